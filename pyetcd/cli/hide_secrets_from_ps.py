@@ -34,10 +34,12 @@ def original_arguments() -> list[str]:
 
 
 def reexecute(argv: Sequence[str]) -> NoReturn:
-    """Re-execute this program with the given arguments, and hide their secrets from ``ps``.
+    """Re-execute this program with the arguments ``argv``, without showing any secret in ``ps``.
 
-    If the arguments contain a secret, they are passed through a pipe. Raises OSError if the arguments do not fit in the
-    pipe's buffer, or if the Python interpreter cannot be executed.
+    If ``argv`` contains a secret, the new command line is redacted, and the program receives the original arguments
+    through a pipe.
+
+    Raises OSError if the arguments do not fit in the pipe's buffer, or if the Python interpreter cannot be executed.
     """
     redacted, python = without_secrets(argv), sys.orig_argv[: len(sys.orig_argv) - len(sys.argv) + 1]
     if redacted != list(argv):

@@ -1,7 +1,7 @@
-"""Signal handling for the shutdown of a migration or backup process.
+"""Handles the signals that shut down a migration or backup process.
 
-If the process runs a member that is serving clients, a shutdown signal stops that member gracefully. A migration
-process sometimes restarts itself. A shutdown signal that arrives during such a restart still stops the process.
+The functions in this module stop a running member gracefully. They also ensure that no shutdown signal is lost while a
+migration process restarts itself.
 """
 
 from __future__ import annotations
@@ -16,13 +16,12 @@ SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 def on_shutdown(on_signal: Callable[[], object]) -> None:
-    """Install a signal handler that calls ``on_signal`` and then shuts down the running member gracefully.
+    """Make SIGTERM, SIGINT and SIGHUP call ``on_signal`` and then shut down the running member gracefully.
 
-    The handler receives SIGTERM, SIGINT and SIGHUP. A process gets SIGHUP when its terminal closes. A signal that the
-    process ignores, as under nohup, stays ignored.
+    A signal that the process ignores, such as SIGHUP under nohup, stays ignored.
 
-    Call this function on the main thread, after server/process/signals.py has installed the member's own SIGTERM
-    handler. The new handler calls the member's handler to perform the shutdown.
+    The caller must run on the main thread. The member must already have installed its SIGTERM handler
+    (server/process/signals.py), because that handler performs the shutdown.
     """
     graceful_handler = signal.getsignal(signal.SIGTERM)
 
@@ -39,8 +38,8 @@ def on_shutdown(on_signal: Callable[[], object]) -> None:
 def exit_on_next_signal() -> None:
     """Make the next shutdown signal terminate the process immediately.
 
-    This function replaces the handlers that ``on_shutdown`` installed. A signal that arrived before this call is not
-    lost, because it has already been reported to the ``on_signal`` callback of ``on_shutdown``.
+    This function replaces the handlers that ``on_shutdown`` installed. Those handlers have already reported any earlier
+    signal, so no signal is lost.
     """
     for number in SHUTDOWN_SIGNALS:
         if signal.getsignal(number) is not signal.SIG_IGN:
@@ -48,10 +47,10 @@ def exit_on_next_signal() -> None:
 
 
 def terminate_after_close(close: Callable[[], object]) -> None:
-    """Call the function ``close`` on a background thread, and then terminate this process.
+    """On a background thread, call ``close()`` and then terminate this process.
 
-    ``pyetcd migrate stop`` uses this function during the initial copy, when there is no member to shut down yet.
-    ``close`` must not return until the process has sent all its pending responses.
+    The caller's ``close`` function must block until the process has sent all its pending responses. ``pyetcd migrate
+    stop`` ends the process this way during the initial copy, when there is no member to shut down yet.
     """
 
     def end() -> None:

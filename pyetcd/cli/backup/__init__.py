@@ -1,4 +1,7 @@
-"""The subcommands of ``pyetcd backup``. They connect the backup package to the server's storage and runtime."""
+"""The subcommands of ``pyetcd backup``.
+
+The subcommands combine the backup logic in ``pyetcd.backup`` with the pyetcd server and its storage.
+"""
 
 from pyetcd.cli.backup.command import build_parser, main
 

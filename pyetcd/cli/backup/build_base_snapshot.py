@@ -1,13 +1,15 @@
-"""Builds a new base snapshot from an archive, in a child process.
+"""Builds a new base snapshot from a backup archive.
 
-A base snapshot is a full copy of the data. A restore starts from a base snapshot and applies the later changes. The
-build runs in a child process so that its CPU and memory usage does not delay the backup. The command line is:
+A base snapshot is a full copy of the data, from which a restore starts. The build runs in a child process so that its
+CPU and memory usage does not delay the backup. The command line is:
 
     python -m pyetcd.cli.backup.build_base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE
 
-The child process writes the data as of REVISION to FILE, and prints the snapshot's compact revision. HISTORY is the
-number of the timeline that contains REVISION (see backup/file_names.py). MOMENT is the snapshot's time, as Unix time in
-milliseconds. The archive's encryption key is passed on standard input, in hex.
+The child process reads the archive's encryption key from standard input, in hex. It writes the data as of REVISION to
+FILE, and prints the snapshot's compact revision. MOMENT is the snapshot's time, as Unix time in milliseconds.
+
+An archive can hold several numbered sequences of revisions, called timelines (see backup/file_names.py). HISTORY is the
+number of the timeline that contains REVISION.
 """
 
 from __future__ import annotations
@@ -45,10 +47,10 @@ class BaseMaker:
         self._process: subprocess.Popen[str] | None = None
 
     def __call__(self, base: BaseSnapshot, target: Path) -> int:
-        """Build a snapshot file, and return its compact revision.
+        """Write a snapshot file in a child process, and return the snapshot's compact revision.
 
         Args:
-            base: The timeline, the revision and the time of the snapshot to build.
+            base: The description of the snapshot to build, including its revision and time.
             target: The path of the file to write.
 
         Raises:
@@ -73,13 +75,12 @@ class BaseMaker:
 
 
 def make(storage: Storage, history: int, revision: int, timestamp: int, target: Path) -> int:
-    """Write a snapshot file to ``target``, and return the snapshot's compaction revision.
+    """Write a snapshot of the data at ``revision`` to ``target``, and return the snapshot's compact revision.
 
-    The snapshot contains the data as of ``revision``. It omits the history that the source cluster had already
-    compacted at that point.
+    The snapshot omits the old key versions that the source cluster had already compacted.
 
-    ``history`` is the number of the timeline that contains ``revision``. An archive starts a new timeline when, for
-    example, the source is restored from a backup and reuses revision numbers.
+    An archive can hold several numbered sequences of revisions, called timelines. The ``history`` argument is the
+    number of the timeline that contains ``revision``.
     """
     archive = Archive(storage)
     with open_restore_point(archive, archive.catalog.plan_restore(revision, history, timestamp)) as found:

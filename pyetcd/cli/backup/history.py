@@ -71,8 +71,9 @@ def _describe_no_match(args: argparse.Namespace, query: HistoryQuery) -> str:
 class _Printer:
     """Prints archived changes as they are read.
 
-    ``last`` holds the timeline number and the revision of the last printed change. The timeline is needed because
-    revision numbers repeat if the source cluster was restored from a backup.
+    The attribute ``last`` identifies the last printed change as a ``(timeline, revision)`` pair. A timeline is a
+    numbered sequence of revisions. The revision alone would be ambiguous, because a cluster that is restored from a
+    backup reuses revision numbers.
     """
 
     def __init__(self, args: argparse.Namespace, query: HistoryQuery) -> None:
@@ -84,7 +85,7 @@ class _Printer:
         self._previous_bytes = 0
 
     def print_changes(self, archive: Archive) -> None:
-        """Print the changes that have not been printed yet, and then report the gaps in the selected time range."""
+        """Print the changes that match the query and have not been printed yet. Then report gaps in the archive."""
         reader, resume_at, skipped = HistoryReader(archive, key_rows), self.last or (0, 0), self._printed_of_last
         for change in reader.changes(self._query):
             position = change.history, change.revision
@@ -95,9 +96,9 @@ class _Printer:
         self._report_gaps(find_gaps(archive.catalog))
 
     def _report_gaps(self, gaps: list[Gap]) -> None:
-        """Warn about each gap in the archive that could hide changes in the selected time range.
+        """Print a warning if changes in the query's time range may be missing because the archive has a gap.
 
-        Raises CorruptArchive if the cause of such a gap is a lost file that may have contained changes.
+        If the changes are missing because an archive file was lost, raise CorruptArchive instead.
         """
         for gap in gaps:
             text = f"the archive has a gap after {format_time(gap.since)}: {gap.cause}"
@@ -108,7 +109,11 @@ class _Printer:
                     print(f"Warning: {text}.", file=sys.stderr)
 
     def _as_text(self, change: KeyChange, archive: Archive, reader: HistoryReader) -> str:
-        """Return a header line, followed by the value or its difference from the previous value."""
+        """Format one change as a header line, followed by the key's new value.
+
+        If the key's previous value is known, show a diff instead of the whole value. A deletion has only the header
+        line.
+        """
         kv, catalog = change.kv, archive.catalog
         is_first_snapshot = catalog.bases and (change.history, change.revision) <= catalog.bases[0][:2]
         undated = "before the archive" if is_first_snapshot else "time unknown"
@@ -131,7 +136,7 @@ class _Printer:
         return format_value(key, value, show_secrets=self._args.show_secrets)
 
     def _swap_previous(self, change: KeyChange) -> bytes | None:
-        """Store the value of ``change`` as its key's latest value, and return the previously stored value or None."""
+        """Cache the key's new value for the next diff. Return the key's previous value, or None if it is not cached."""
         key = change.kv.key
         previous = self._previous.pop(key, None)
         if previous is not None:

@@ -133,7 +133,10 @@ def _read_keys(args: argparse.Namespace, is_selected: Callable[[bytes], bool]) -
 
 
 def _report(outcomes: Iterable[RecoveryOutcome], revision: int, args: argparse.Namespace) -> int:
-    """Print each change as it happens, and then a summary. Return the exit status."""
+    """Print each outcome of the recovery as it arrives, and then a summary. Unchanged items are only counted.
+
+    With ``--json``, print one report at the end instead. Return 1 if any item failed, and 0 otherwise.
+    """
     items = []
     try:
         for each in outcomes:

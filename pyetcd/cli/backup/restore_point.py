@@ -63,10 +63,10 @@ def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevi
 
 
 def _latest(archive: Archive) -> ResolvedRevision:
-    """Return the newest restorable revision.
+    """Return the newest restorable revision, for ``--at latest``.
 
-    Raises NotRestorable if the files with the most recent changes were lost, so that ``--at latest`` never silently
-    restores older data.
+    Raises NotRestorable if the archive has no snapshot, or if files with the most recent changes were lost. Returning
+    an older revision would hide that loss from the user.
     """
     catalog = archive.catalog
     ranges = catalog.restorable_ranges()
@@ -91,7 +91,7 @@ def _latest(archive: Archive) -> ResolvedRevision:
 
 
 def describe_early_end(archive: Archive) -> str:
-    """Return a message that explains why the archive's change files end before the last revision in its manifest."""
+    """Return the warning for an archive that lacks the latest changes that the backup wrote."""
     return (
         "the latest changes are missing from the archive, although the backup had reached revision "
         f"{archive.catalog.manifest.revisions[-1].last}. This is normal if the archive was copied while the "
@@ -102,8 +102,8 @@ def describe_early_end(archive: Archive) -> str:
 class ProgressLine:
     """Shows the progress of a restore on a terminal.
 
-    A restore reads the changes up to three times: to find the key versions that compaction has removed, to count the
-    database pages, and to write the pages.
+    The progress starts over for each pass through the changes. A restore makes up to three passes: to find the
+    compacted key versions, to count the database pages, and to write the pages.
     """
 
     def __init__(self) -> None:
@@ -124,12 +124,13 @@ class ProgressLine:
 def to_server_state(
     restore_point: RestorePoint, progress: ProgressLine | None = None, *, is_dense: bool = False
 ) -> PastState:
-    """Convert a restore point to the form that the server uses to write a snapshot file or to serve the data.
+    """Convert a restore point to a PastState, from which pyetcd can write a snapshot file or serve the data.
 
-    Set ``is_dense`` to save space. The result then omits the history that the source cluster had already compacted.
+    If ``is_dense`` is true, the result saves space by omitting the key versions that the source cluster had already
+    compacted.
 
-    Raises CorruptArchive if the revision in the base snapshot differs from the revision in its file name. Raises
-    BrokenFile if the snapshot is not a valid bbolt database, and OSError if the snapshot cannot be read.
+    Raises CorruptArchive if the archived snapshot has a different revision than its file name says. Raises BrokenFile
+    if the snapshot is not a valid bbolt database, and OSError if the snapshot cannot be read.
     """
     leases = restore_point.leases
     check_snapshot_revision(restore_point.archive, restore_point.way.base, restore_point.base)

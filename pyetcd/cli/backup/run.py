@@ -71,9 +71,10 @@ def _recorder(
 
 
 def _save_final_manifest(recorder: Recorder) -> None:
-    """Update the archive's manifest, which records what the archive must contain, when the backup shuts down.
+    """Update the archive's manifest one last time at shutdown.
 
-    The manifest then also covers the last file that the backup wrote, so a reader can detect the loss of that file.
+    The manifest records what the archive must contain. Without this update, a reader could not detect the loss of the
+    last file that the backup wrote.
     """
     recorder.manifest_updater.refresh(recorder.session.guard.position, is_stopped=True)
     recorder.manifest_updater.save()

@@ -1,1 +1,4 @@
-"""The subcommands of ``pyetcd migrate``. They connect the migrate package to the server's storage and runtime."""
+"""The subcommands of ``pyetcd migrate``.
+
+The subcommands combine the migration logic in ``pyetcd.migrate`` with the pyetcd server and its storage.
+"""

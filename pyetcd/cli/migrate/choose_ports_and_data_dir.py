@@ -82,17 +82,20 @@ def _journal(data_dir: str) -> Journal | None:
 
 
 def choose_data_dir(endpoints: Sequence[str], *, once: bool) -> str:
-    """Return the data directory to use if the user did not specify a directory.
+    """Return the default data directory for a migration from the cluster at ``endpoints``.
 
-    If the current directory has an unfinished migration of the same source, that migration is resumed. Otherwise, the
-    result is ``migrated.etcd``, or ``migrated-2.etcd`` if that name is taken, and so on.
+    If the current directory has an unfinished migration from that cluster, return that migration's directory so that
+    the migration resumes. Otherwise, return the first unused name among ``migrated.etcd``, ``migrated-2.etcd`` and so
+    on.
 
-    A one-time copy (``once``) never reuses the directory of a continuous migration. A continuous migration may be left
-    unfinished on purpose, as a mirror for disaster recovery.
+    ``once`` is true for a one-time copy (``--once``). One-time copies and continuous migrations never reuse each
+    other's directories.
     """
     targets = set(map(normalize_endpoint, endpoints))
     for path in sorted(Path().glob("migrated*.etcd")):
         journal = _journal(str(path))
+        # A continuous migration may be left unfinished on purpose, as a replica for disaster recovery. A one-time copy
+        # must not take over its directory.
         if journal is not None and journal.state is not State.DONE and journal.get("once", False) == once:
             saved = journal.get("source")
             if isinstance(saved, list) and targets & set(map(normalize_endpoint, saved)):

@@ -26,8 +26,8 @@ def member_config(
 ) -> tuple[Config, Logger]:
     """Load the member's settings from flags, environment variables or a configuration file.
 
-    Return the pair (configuration, logger). If you pass a logger as ``instead``, the function returns that logger and
-    does not open the configured log outputs.
+    Return the pair (configuration, logger). By default, the logger writes to the configured log outputs. To leave those
+    outputs unopened, pass your own logger in the ``instead`` argument.
 
     Raises FatalExit if a setting is invalid, and MigrateError if a migration does not support a setting.
     """
@@ -63,9 +63,10 @@ def config_file(flags: Sequence[str]) -> str:
 
 
 def effective_settings(flags: Sequence[str]) -> Settings:
-    """Return the server settings that the user specified.
+    """Return the server settings from the user's flags, environment variables or configuration file.
 
-    This function does not report invalid settings, because ``member_config`` reports them.
+    This function ignores errors in the environment variables and in the configuration file. The command reports those
+    errors later, when it calls ``member_config``.
     """
     settings = _parse(flags)
     with suppress(ConfigError, FatalExit):
@@ -104,9 +105,9 @@ def _without_data_dir(environ: Mapping[str, str], data_dir: str) -> Mapping[str,
 
 
 def _check_same_directory(data_dir: str, other: str, who: str) -> None:
-    """Raise MigrateError if the directory ``other`` is not the directory that ``--data-dir`` names.
+    """Raise MigrateError unless ``data_dir`` and ``other`` are the same directory.
 
-    ``who`` is the name of the setting from which ``other`` comes, for use in the error message.
+    The ``who`` argument tells the user where the second path came from, such as "the configuration file etcd.yaml".
     """
     if os.path.realpath(data_dir) != os.path.realpath(other):
         raise MigrateError(f"--data-dir is {data_dir}, but {who} specifies {other}; use the same directory in both")

@@ -29,11 +29,12 @@ CUTOVER_OPTIONS = ("fence", "command", "undo", "max_lag", "max_lag_seconds", "ve
 
 
 def control(given: argparse.Namespace) -> int:
-    """Run the subcommand ``given.verb``, and return the exit status.
+    """Run ``status``, ``verify``, ``cutover``, ``rollback`` or ``stop``, and return the exit status.
 
-    Raises MigrateError if the subcommand fails, for example because the migration process is not running or rejects the
-    request. Without ``--data-dir``, also raises MigrateError unless exactly one migration is found in the current
-    directory or its direct subdirectories.
+    ``given`` holds the parsed command line.
+
+    Raises MigrateError if the subcommand fails, for example because the migration process is not running. Also raises
+    MigrateError if ``--data-dir`` is omitted and the data directory cannot be determined.
     """
     data_dir = Path(given.data_dir) if given.data_dir else find_migration()
     remove_leftover_fence(data_dir)

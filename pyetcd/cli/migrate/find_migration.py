@@ -28,9 +28,11 @@ PendingRequest = Callable[[], dict[str, Any]]
 def find_migration() -> Path:
     """Return the data directory of a migration, for a command that was run without ``--data-dir``.
 
-    The result is the directory that ETCD_DATA_DIR names, or the only migration in the current directory. Running
-    migrations are preferred, then stopped migrations, and then completed migrations. Raises MigrateError if there is no
-    migration, or if the choice is ambiguous.
+    If ETCD_DATA_DIR names the directory of a migration, return that directory. Otherwise, search the current directory
+    and its direct subdirectories. The search prefers a running migration to a stopped migration, and a stopped
+    migration to a completed migration.
+
+    Raises MigrateError if the search finds no migration, or several equally good matches.
     """
     named = os.environ.get("ETCD_DATA_DIR")
     if named and _has_state(Path(named)):
@@ -45,9 +47,10 @@ def find_migration() -> Path:
 
 
 def command_for(words: str, data_dir: Path) -> str:
-    """Return the command line that runs the ``pyetcd migrate`` subcommand ``words`` on ``data_dir``.
+    """Return a ``pyetcd migrate`` command line that the user can run for the migration in ``data_dir``.
 
-    The command line omits ``--data-dir`` if the subcommand would find that directory by itself.
+    The ``words`` argument is the subcommand, such as "status". The command line includes ``--data-dir`` only if the
+    subcommand would not find the directory by itself.
     """
     with suppress(MigrateError, OSError):
         if find_migration().samefile(data_dir):
@@ -82,16 +85,15 @@ def send_with_retry(data_dir: Path, verb: str, timeout: float | None = None, **a
 
 
 def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool = False) -> dict[str, Any]:
-    """Send a request to the migration process, and retry while that process is starting. Return the response.
+    """Send a request to the migration process, and return the response.
 
-    Retries can also be needed in the middle of a migration, because the process restarts itself to load a new copy of
-    the source.
+    If the process is starting or restarting, retry until it responds. The process restarts itself whenever it has to
+    load a fresh copy of the source cluster's data.
 
     Args:
         data_dir: The data directory of the migration.
         request: A function that sends the request and returns the response.
-        once: Whether the request must not run twice. If true, a request that was sent but got no response is not
-            retried.
+        once: If true, never repeat a request that the process may already have received.
 
     Raises:
         NotRunning: If the migration process is neither running nor starting, or does not start within
@@ -128,10 +130,10 @@ def _is_starting(data_dir: Path) -> bool:
 
 
 def remove_leftover_fence(data_dir: Path) -> None:
-    """Unblock writes to the source if a killed cutover or rollback left its fence (write block) in place.
+    """Unblock writes to the source cluster if an interrupted cutover or rollback left them blocked.
 
-    The function reports the removal on standard error. It does nothing while the migration process is running, because
-    that process removes the fence itself.
+    The function reports the result on standard error. If the migration process is running, the function does nothing,
+    because that process unblocks the writes itself.
     """
     try:
         if not leftover_fence_message(Journal(data_dir)):

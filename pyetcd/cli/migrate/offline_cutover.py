@@ -1,4 +1,4 @@
-"""Runs ``pyetcd migrate cutover --force`` on the data directory of a mirror that is not running."""
+"""Runs ``pyetcd migrate cutover --force`` while the migration process is not running."""
 
 from __future__ import annotations
 
@@ -27,16 +27,19 @@ CONNECT_SECONDS = 3.0
 def promote_stopped_mirror(
     data_dir: Path, announce: Callable[[dict[str, Any]], object], *, dry_run: bool
 ) -> dict[str, Any]:
-    """Make a stopped mirror the primary, and return the report. For a dry run, only return the plan.
+    """Force a cutover to the stopped pyetcd member in ``data_dir``, so that the member becomes the primary.
 
-    The callback ``announce`` receives the plan before the mirror becomes the primary.
+    Return a report that says which of the source cluster's writes the member may lack. Before the cutover, the function
+    passes the planned steps and that report to the callback ``announce``. If ``dry_run`` is true, the function only
+    returns the planned steps and the report.
 
     Raises MigrateError in these cases:
 
     - ``data_dir`` has no migration, or another process is using the directory.
     - The member cannot be started, or stops before the cutover has finished.
-    - The mirror has no complete copy, the member is already the primary, or a server still listens at a source
-      endpoint. A dry run returns these problems in the plan instead.
+    - The member has no complete copy of the data, the member is already the primary, or a server still listens at a
+      source endpoint. A dry run does not raise an error for these problems. It returns them in the ``obstacles`` field,
+      without the report.
     """
     if not Journal(data_dir).path.exists():
         raise MigrateError(f"no migration found in {data_dir}")
@@ -65,9 +68,9 @@ def promote_stopped_mirror(
 
 
 def _with_member(data_dir: Path, task: FinalTask) -> dict[str, Any]:
-    """Start the member without listening on any port, and run ``task`` on the member.
+    """Start the member in ``data_dir`` without listening on any port, run ``task``, and return the task's result.
 
-    The member must be started because its last revision is known only after it has replayed its WAL.
+    A cutover needs a running member, because the member's last revision is known only after WAL replay.
     """
     try:
         config = quiet_member_config(str(data_dir), [])
@@ -78,10 +81,10 @@ def _with_member(data_dir: Path, task: FinalTask) -> dict[str, Any]:
 
 
 def _source_condition(endpoints: list[str]) -> Condition:
-    """Check the precondition of a forced cutover: the source must be unavailable.
+    """Return a Condition that is met if no endpoint of the source cluster accepts connections.
 
-    This command does not have the source's credentials, so it checks only whether the source's ports accept
-    connections.
+    A forced cutover requires the source to be unavailable. This command cannot query the source's health, because the
+    command does not have the source's credentials.
     """
     with ThreadPoolExecutor() as pool:
         listening = [each for each, found in zip(endpoints, pool.map(_is_listening, endpoints), strict=True) if found]

@@ -60,9 +60,10 @@ def replace_members(arguments: Sequence[str]) -> int:
 
 
 def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord, towards: str) -> dict[str, Any]:
-    """Return the settings for starting new members.
+    """Return the program, the ``--run`` template and the server flags with which to start new members.
 
-    Command-line options override the settings that were saved for this direction (migration or rollback).
+    Each setting comes from the command line, or else from the state file. The state file has separate settings for the
+    migration and for the rollback, and ``towards`` selects between them.
     """
     known = record.settings.get(towards, {})
     return {
@@ -214,10 +215,10 @@ def _start_web_ui(address: str, replacement: Replacement, data_dir: Path) -> Web
 def _prepare_replacement(
     record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
 ) -> bool:
-    """Resume the saved rolling replacement or begin a new replacement.
+    """Resume the saved rolling replacement or begin a new replacement. Return whether the replacement can proceed.
 
-    Return True if the replacement can proceed. If a preflight check fails, print the plan with the results of all
-    checks, and return False.
+    A new replacement must first pass the preflight checks. If a check fails, the function prints the planned
+    replacement and the results of all checks.
     """
     from pyetcd.migrate.replace.listen_addresses import with_addresses
     from pyetcd.migrate.replace.plan import make_replace_plan
@@ -243,15 +244,16 @@ def _prepare_replacement(
 def _prepare_completion(
     record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
 ) -> bool:
-    """Record in the state file that each pyetcd member must be restarted without ``--compat-release``. Return True.
+    """Prepare ``pyetcd migrate replace complete``, the last step of a rolling replacement. Always return True.
 
-    That restart is the last step of a rolling replacement. The flag makes a member emulate an older etcd version.
-    Without the flag, the member reports version 3.7.
+    The function records in the state file that each pyetcd member must restart without ``--compat-release``. The
+    members then stop emulating an older etcd version and report version 3.7.
 
     Raises MigrateError in these cases:
 
     - An etcd member is still in the cluster, a member is down, or a rollback has started.
-    - The saved ``--run`` template has no ``{command}`` placeholder, and the user did not pass a new template.
+    - The saved ``--run`` option has no ``{command}`` placeholder for the new flags, and the user did not pass ``--run``
+      again.
     """
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.finalize import mark_for_completion
@@ -279,7 +281,7 @@ def _prepare_completion(
 
 
 def _stop_running(data_dir: Path) -> None:
-    """Stop the replacement process if it is running, so that a rollback can begin."""
+    """Stop any ``pyetcd migrate replace`` process that is using ``data_dir``, so that a rollback can begin."""
     from pyetcd.migrate.control_socket import NotRunning, stop_process
 
     with suppress(NotRunning):

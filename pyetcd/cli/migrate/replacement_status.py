@@ -1,6 +1,7 @@
 """The ``pyetcd migrate replace status`` command.
 
-It queries the replacement process, or the cluster if that process is not running.
+If another ``pyetcd migrate replace`` process is replacing members, the command asks that process for the status.
+Otherwise, the command reads the state file and queries the cluster.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ def _read_status(given: argparse.Namespace) -> dict[str, Any]:
 
 
 def _status_from_cluster(given: argparse.Namespace) -> dict[str, Any]:
-    """Build the status from the state file and the cluster, for a replacement that is not running."""
+    """Build the status from the state file and from the cluster. Use this if no process is replacing members."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.state_file import read_replacement
     from pyetcd.migrate.replace.status import summary

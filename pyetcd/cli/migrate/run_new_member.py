@@ -28,12 +28,13 @@ def serve_mirror(
     signaled: Callable[[], object] = lambda: None,
     stopping: Callable[[], object] = lambda: None,
 ) -> int:
-    """Run the mirror (the new pyetcd member) until the mirror is stopped, and return the exit status.
+    """Run the migration's new pyetcd member until the member stops, and return the exit status.
 
     Args:
         config: The member's configuration.
         log: The member's logger.
-        serving: A callback that receives the member's MirrorControl when the member begins to serve clients.
+        serving: A callback that runs when the member begins to serve clients. The callback receives an object that
+            controls the member.
         takes_writes: Whether the member accepts writes from the start.
         signaled: A callback that runs each time the process receives a shutdown signal.
         stopping: A callback that runs on a separate thread before the member begins to stop.

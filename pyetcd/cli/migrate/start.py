@@ -76,8 +76,8 @@ def start(given: argparse.Namespace, server_flags: Sequence[str]) -> int:
 class Start:
     """One run of ``pyetcd migrate start``. The constructor locks the data directory.
 
-    If ``for_person`` is true, the command prints human-readable text: the settings that it chose, a summary, and the
-    commands to run next.
+    If ``for_person`` is true, the command prints the automatically chosen settings, a summary and the next steps as
+    human-readable text.
     """
 
     def __init__(
@@ -153,7 +153,7 @@ class Start:
         """Open the control socket and the web UI, and copy the source cluster's data.
 
         Raises MigrateError if ``--once`` is used after a cutover has begun, or if the web UI cannot listen on its
-        address. ``Migration.prepare`` lists the errors of the copy.
+        address. Any exception from the copy (``Migration.prepare``) also propagates.
         """
         migration = self._migration
         if self._options.once:
@@ -252,7 +252,7 @@ class Start:
             return verify_and_detach(self._migration)
 
     def _report_copy(self) -> int:
-        """Print the result of ``--once``, and return the exit status."""
+        """Print whether a one-time copy (``--once``) is complete and matches the source. Return the exit status."""
         try:
             summary = self._summary(self._copy_once.result())
         except MigrateError as error:

@@ -44,9 +44,10 @@ def indented(command: str) -> str:
 
 
 class LogFile:
-    """A log sink that appends the JSON lines to a file, and prints warnings and errors as sentences.
+    """A log sink that appends JSON log lines to a file. It also prints warnings and errors to standard error as text.
 
-    The sink buffers its lines until ``open`` is called, because the data directory must be locked first.
+    The sink keeps log lines in memory until ``open`` is called. This lets the caller lock the data directory before the
+    log file is created.
     """
 
     def __init__(self) -> None:
@@ -54,9 +55,9 @@ class LogFile:
         self._descriptor: int | None = None
 
     def open(self, path: Path) -> None:
-        """Start writing to the file, which stays open until the process exits.
+        """Open the log file ``path``, and write the lines that were logged before this call.
 
-        Raises OSError if the file cannot be opened, or if the buffered log lines cannot be written.
+        The file stays open until the process exits. Raises OSError if the file cannot be opened or written.
         """
         self._descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
         os.write(self._descriptor, self._buffered)
@@ -88,16 +89,16 @@ def as_sentence(line: dict[str, Any]) -> str:
 
 @contextmanager
 def exit_on_interrupt(message: str) -> Iterator[None]:
-    """Make Ctrl-C print ``message`` and exit the process immediately while the ``with`` block runs.
+    """Inside the ``with`` block, make Ctrl-C print ``message`` and exit the process immediately.
 
-    If the block starts a pyetcd server, the server's own signal handler takes over from then on. With Python's default
-    KeyboardInterrupt, the process would wait for requests in other threads, and some libraries would print a traceback.
-    An immediate exit is safe, because the files on disk are consistent at all times.
+    If the block starts a pyetcd server, the server's own signal handler takes over from then on.
     """
 
     def leave(*_: object) -> None:
         with suppress(OSError):
             os.write(2, (SHOW_CURSOR * os.isatty(2) + (message and f"{message}\n")).encode())
+        # With KeyboardInterrupt, the process would wait for requests in other threads, and some libraries would print a
+        # traceback. An immediate exit is safe, because the files on disk are always consistent.
         os._exit(INTERRUPTED)
 
     if signal.getsignal(signal.SIGINT) is not signal.default_int_handler:  # A background job ignores the signal.
@@ -133,7 +134,10 @@ def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, serve
 
 
 def describe_copy(summary: dict[str, Any], start_command: str) -> str:
-    """Return the text to print after a one-time copy: a summary and the command that starts a server on the copy."""
+    """Return the text to print after ``--once`` has copied the source cluster successfully.
+
+    The text has a summary, followed by ``start_command``, which the user can run to serve the copied data.
+    """
     return paragraphs(
         "The copy is complete and matches the source. The source was not modified.",
         format_summary(summary),

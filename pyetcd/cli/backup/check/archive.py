@@ -27,10 +27,10 @@ MAX_HASHES = 5
 
 
 class RecordedHash(NamedTuple):
-    """A hash that the cluster reported during the backup.
+    """A HashKV result that the cluster reported during the backup.
 
-    ``history`` is the number of the timeline that contains the hashed revision. A timeline is one sequence of revisions
-    in the archive. backup/file_names.py explains when a new timeline starts.
+    An archive can hold several numbered sequences of revisions, called timelines (see backup/file_names.py). The
+    ``history`` field is the number of the timeline that contains the hashed revision.
     """
 
     history: int
@@ -38,9 +38,10 @@ class RecordedHash(NamedTuple):
 
 
 def check_archive(archive: Archive, findings: Findings) -> None:
-    """Check the snapshots, change files and hashes, and report to ``findings``.
+    """Check the archive's snapshots, change files and hashes, and report each result to ``findings``.
 
-    Raises ArchiveFileMissing if a listed file disappears during the check, and OSError if a file cannot be read.
+    Raises ArchiveFileMissing if a file disappears from the archive during the check, and OSError if a file cannot be
+    read.
     """
     hashes: list[RecordedHash] = []
     catalog = archive.catalog
@@ -80,10 +81,9 @@ def _check_indexes(archive: Archive) -> Iterator[str]:
 
 
 def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> bool:
-    """Return whether a restore can reproduce a hash that the cluster reported.
+    """Return whether the archive has all the revisions that are needed to recompute one of the cluster's hashes.
 
-    ``answer`` is the cluster's HashKV result. The hash covers a range of revisions, and the archive must have all of
-    them.
+    The arguments ``answer`` and ``history`` are the fields of a RecordedHash.
     """
     try:
         return archive.catalog.plan_restore(answer.revision, history).base.compacted <= answer.compacted
@@ -115,7 +115,10 @@ def _check_snapshots(archive: Archive) -> Iterator[str]:
 
 
 def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], object]) -> Iterator[str]:
-    """Read all change files and yield their errors. Call ``on_hash`` for each hash that they contain."""
+    """Read every file of archived changes, and yield an error message for each corrupt file.
+
+    These files also store the cluster's HashKV results. The function passes each result to ``on_hash``.
+    """
     for changes in (*archive.catalog.changes, *archive.catalog.redundant):
         try:
             for path, block in archive.blocks(changes):
@@ -128,11 +131,7 @@ def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], obje
 
 
 def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]:
-    """Compare restored data with each hash that the cluster reported, and yield a message for each error or mismatch.
-
-    A hash depends on the compact revision. The restored data is therefore compacted to the compact revision that the
-    cluster had when it computed the hash.
-    """
+    """Recompute each of the cluster's hashes from the archive. Yield a message for each mismatch or failed restore."""
     for history, answer in hashes:
         try:
             restored = restored_hash(archive, answer, history)
@@ -147,12 +146,12 @@ def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]
 
 
 def restored_hash(archive: Archive, answer: SourceHash, history: int = 0) -> int:
-    """Restore the data that one of the cluster's hashes covers, and return the HashKV value of the restored data.
+    """Restore the revision at which the cluster computed a hash, and return the hash of the restored data.
 
     Args:
         archive: The archive to restore from.
         answer: The cluster's HashKV result, which includes the revision and the compact revision.
-        history: The number of the timeline that contains the revision.
+        history: The number of the timeline (a separate sequence of revisions in the archive) to restore from.
 
     Raises:
         BackupError: If the revision is not in the archive, or if a required file is corrupt or missing.
@@ -160,6 +159,7 @@ def restored_hash(archive: Archive, answer: SourceHash, history: int = 0) -> int
         OSError: If a file cannot be read.
     """
     with open_restore_point(archive, archive.catalog.plan_restore(answer.revision, history)) as found:
+        # The hash depends on the compact revision, so use the compact revision that the cluster had.
         store = Store(in_memory(to_server_state(dataclasses.replace(found, compacted=answer.compacted))))
     store.load()
     return store.hash_kv(answer.revision).hash

@@ -26,10 +26,10 @@ INTACT, CORRUPT = 0, 1
 
 
 def check(args: argparse.Namespace) -> int:
-    """Print the result of each step, and return 1 if any step failed.
+    """Check an archive or a snapshot file, and print the results. Return 0 if the backup is intact, and 1 otherwise.
 
-    A corrupt backup counts as a failed step. Raises BackupError if the check cannot run, for example because the
-    location holds no archive or the encryption key is wrong. Raises OSError if a file cannot be read or written.
+    Raises BackupError if the check cannot run, for example because the location holds no archive or the encryption key
+    is wrong. Raises OSError if a file cannot be read or written.
     """
     findings = Findings()
     try:

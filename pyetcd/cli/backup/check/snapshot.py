@@ -42,7 +42,10 @@ def _check_file(path: str, findings: Findings) -> None:
 
 
 def count_keys(path: Path, findings: Findings) -> Counter[str]:
-    """Print the number and size of the current keys by prefix, and return the key counts."""
+    """Print the number and total size of a snapshot's keys, grouped by prefix. Deleted keys do not count.
+
+    Return the number of keys for each prefix.
+    """
     keys, sizes = _by_prefix(path)
     largest = [(name, count, sizes[name]) for name, count in keys.most_common(LINES)]
     for name, count, size in [("all", keys.total(), sizes.total()), *largest]:
