@@ -10,13 +10,10 @@ from pyetcd.client.core.failures import LeaseLost
 
 
 class Body:
-    """Allows the code inside one ``async with lock:`` block to be interrupted.
-
-    This class is built on ``asyncio.timeout``, which can distinguish its own cancellation of the task from any other
-    cancellation.
-    """
+    """Interrupts the code inside one ``async with lock:`` block if the lock is lost."""
 
     def __init__(self) -> None:
+        # asyncio.timeout can cancel a task and later tell that cancellation apart from any other.
         self._time = asyncio.timeout(None)
 
     async def enter(self) -> None:

@@ -38,7 +38,10 @@ class Outage:
         self._deadline = 0.0  # the latest deadline of any waiting request
 
     async def over(self, until: float) -> None:
-        """Wait until a member responds. The ``until`` argument is the deadline for the wait."""
+        """Wait until a member responds or the clock reaches the time ``until``.
+
+        A timeout raises no error. In that case, ``is_active`` is still true.
+        """
         self.is_active = True
         self._deadline = max(self._deadline, until)
         with suppress(TimeoutError):

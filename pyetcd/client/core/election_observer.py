@@ -63,7 +63,7 @@ class LeaderWatch:
                 return (leader,)
 
     async def _wait_for_change(self, watching: ResumingWatch) -> Item | None:
-        """Wait for a change to any candidate of the election, and then return the item of the elected candidate."""
+        """Wait until any candidate's key changes. Return the current leader's item, or None if there is no leader."""
         try:
             change = await watching.next()
         except errors.Compacted:

@@ -119,23 +119,19 @@ class Store:
         return await self._write(put, ttl, write)
 
     async def _write(self, put: rpc.PutRequest, ttl: int | None, write: Callable[[float | None], Awaitable[A]]) -> A:
-        """Send a put request. If ``ttl`` is set, first grant a new lease and attach the lease to the request.
+        """Send a put request by calling ``write``, and return the result of that call.
 
-        The new lease is revoked if the key was not stored. After an ``Unavailable`` error, the key may have been
-        stored, so the lease is left to expire.
+        If ``ttl`` is set, first grant a new lease and attach the lease to the request. If the key is then definitely
+        not stored, revoke the lease.
 
         Args:
-            put: The request. This method sets the request's ``lease`` field if ``ttl`` is set.
+            put: The put request. This method may set its ``lease`` field.
             ttl: Seconds after which the key expires, or None to grant no lease.
-            write: ``write(timeout)`` sends ``put``, either alone or in a transaction, and returns a true value only if
-                the key was stored. ``timeout`` is the number of seconds left after the lease was granted, or None for
-                the client's full timeout.
-
-        Returns:
-            The result of ``write``.
+            write: A function that sends the request, either alone or in a transaction. Its argument is a timeout in
+                seconds, or None for the client's timeout. Its result must be truthy only if the key was stored.
 
         Raises:
-            ValueError: If ``ttl`` is set and ``put`` already has a lease, or if ``ttl`` is less than 1.
+            ValueError: If ``ttl`` is set and the request already has a lease, or if ``ttl`` is less than 1.
         """
         self._session.unused_locks.warn_before_write()
         if ttl is None:

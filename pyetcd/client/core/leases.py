@@ -35,9 +35,6 @@ class Grant:
 
     If the lease is lost while background renewal is running, this object calls ``on_lost()``. Closing the client also
     counts as losing the lease.
-
-    The client counts the TTL from the time at which it sent the last renewal. The server starts counting later, when
-    the renewal arrives. The client therefore considers the lease expired before the server does.
     """
 
     def __init__(self, session: Session, on_lost: Callable[[], None] = lambda: None) -> None:
@@ -52,8 +49,8 @@ class Grant:
     async def open(self, ttl: int, *, patient: bool = False) -> None:
         """Ask the server to grant the lease. The server may grant a longer TTL than requested.
 
-        If ``patient`` is true, a failed request is retried only after the client has found a member that responds.
-        Background tasks use this option, so that they do not each keep retrying during an outage.
+        Background tasks pass ``patient=True`` to avoid repeated retries during an outage. A failed request is then
+        retried only after the client has found a member that responds.
 
         Raises EtcdError if the server rejects the request, or if no member responds within the client's timeout.
         """
@@ -70,8 +67,8 @@ class Grant:
     async def renew(self, within: float | None = None) -> None:
         """Reset the lease to its full TTL.
 
-        Background renewals pass ``within``, a timeout in seconds that replaces the client's timeout. If ``within`` is
-        set and the request fails, the method waits until a member responds again before it retries.
+        The ``within`` argument is a timeout in seconds for background renewals. Setting it overrides the client's
+        timeout. Setting it also delays retries during an outage until a member responds again.
 
         Raises LeaseLost if the lease no longer exists, and another EtcdError if the request fails.
         """
@@ -80,6 +77,8 @@ class Grant:
         response = await self._session.call(KEEP_ALIVE, request, within=within, patient=within is not None)
         if response.TTL <= 0:
             raise LeaseLost("etcdserver: requested lease not found")
+        # Count the TTL from when the request was sent. The server starts counting later, when the request arrives, so
+        # the client considers the lease expired before the server does.
         self._expires_at = sent_at + response.TTL
 
     def keep(self) -> None:
@@ -100,7 +99,7 @@ class Grant:
             self.on_lost()
 
     async def _sleep(self, seconds: float) -> None:
-        """Sleep until the next renewal is due. Return early if a test server reports that the lease has expired."""
+        """Sleep for ``seconds``. Return early if a test expires the lease by advancing an in-process server's clock."""
         while seconds > 0 and self.id not in ended.ids:
             step = min(seconds, ended.look_seconds)
             await self._session.transport.pause(step)

@@ -43,11 +43,11 @@ class Candidate:
         return not self._closed and not self._grant.lost and self._grant.left > 0
 
     async def open(self, ttl: int, wait: float | None) -> None:
-        """Wait until this candidate is first in the queue.
+        """Acquire the lock: join the queue, and wait until this candidate is first.
 
-        ``wait`` is the timeout in seconds, or None to wait indefinitely.
+        ``ttl`` is the TTL of the candidate's lease. ``wait`` is the timeout in seconds, or None to wait indefinitely.
 
-        Raises EtcdError, such as NotAcquired on a timeout or after ``close``.
+        Raises NotAcquired if the wait times out or ``close`` is called, and another EtcdError if a request fails.
         """
         until = None if wait is None else self._session.transport.now() + seconds(wait, "wait")
         while not await self._try_acquire(ttl, until):
@@ -125,9 +125,10 @@ class Candidate:
         )
 
     def leads(self) -> Condition:
-        """Return a transaction condition that is true while the candidate's key exists.
+        """Return a transaction condition that checks whether this candidate still holds the lock.
 
-        For a candidate that has acquired the lock, the condition means that the candidate still holds the lock.
+        The condition checks only that the candidate's key still exists, so the caller must have acquired the lock
+        first.
         """
         return create_revision(self.key) == self.token
 
@@ -150,13 +151,18 @@ class Candidate:
         return found if found.kvs else None
 
     async def _wait_for_deletion(self, older: rpc.RangeResponse, until: float | None) -> None:
-        """Wait until the key directly ahead of this candidate is deleted.
+        """Wait until the key directly ahead of this candidate in the queue is deleted.
 
-        The ``older`` argument is the Range response that contains that key.
+        The caller must then check the queue again. This method can also return without seeing a deletion, for example
+        after a compaction.
 
-        The method also returns if the watch on that key may have missed the deletion, for example after a compaction.
-        The caller must therefore check the queue again. Raises NotAcquired when the deadline (``until``) passes, and
-        can raise any other EtcdError.
+        Args:
+            older: The Range response that contains the key to wait for.
+            until: The deadline, or None to wait indefinitely.
+
+        Raises:
+            NotAcquired: If the deadline passes or ``close`` is called.
+            EtcdError: If the watch on the key fails.
         """
         key, revision = Range(older.kvs[0].key), older.header.revision
         self._watching = watching = ResumingWatch(self._space, key, after=revision, until=until)

@@ -83,10 +83,9 @@ class ReusableLock(Generic[E]):
 
     @property
     def leader(self) -> Candidate:
-        """The wait queue entry (Candidate) through which this object most recently acquired the lock.
+        """The Candidate that most recently acquired the lock for this object. In an election, this is the leader.
 
-        The property is named ``leader`` because elections use this class too. Raises NotHeld if this object has never
-        acquired the lock.
+        Raises NotHeld if this object has never acquired the lock.
         """
         self._space.session.check_process()
         if self._latest is None:
@@ -113,8 +112,9 @@ class ReusableLock(Generic[E]):
     async def take(self, wait: float | None, *, inside: bool = False) -> None:
         """Acquire the lock, waiting at most ``wait`` seconds.
 
-        ``inside`` is true if a ``with`` block acquires the lock and will release it on exit. Raises NotAcquired if the
-        wait times out or is interrupted by ``close``, and can raise any other EtcdError.
+        The caller passes ``inside=True`` if a ``with`` block will release the lock on exit.
+
+        Raises NotAcquired if the wait times out or ``close`` is called, and another EtcdError if a request fails.
         """
         self._unused.cancel()
         self._space.session.check_process()

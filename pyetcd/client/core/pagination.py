@@ -49,11 +49,11 @@ class Selection(NamedTuple):
     def request(self, names: KeyCodec, prefix: Text) -> rpc.RangeRequest:
         """Return the Range request for the keys under ``prefix``.
 
-        ``names`` is the client's key codec. For a client that was created with ``prefix="app/"``, a request for
-        ``"jobs/"`` covers the keys under ``"app/jobs/"``.
+        The codec ``names`` prepends the client's namespace. For example, in the namespace "app/", the prefix "jobs/"
+        selects the keys under "app/jobs/".
 
-        Raises ValueError if ``order`` is unknown or ``limit`` is out of range. Raises TypeError if ``limit`` is not an
-        integer, or if ``prefix`` is neither a string nor a bytes-like object.
+        Raises ValueError if ``self.order`` is unknown or ``self.limit`` is out of range. Raises TypeError if
+        ``self.limit`` is not an integer, or if ``prefix`` is neither a string nor a bytes-like object.
         """
         if self.order not in get_args(Order):
             raise ValueError(
@@ -92,9 +92,10 @@ class Pages:
         self._more = True
 
     async def next_page(self) -> list[Item]:
-        """Return the next page, or an empty list at the end.
+        """Return the next page of items, or an empty list after the last page.
 
-        Raises EtcdError, such as Compacted if the revision was compacted during the read.
+        Raises Compacted if the server has compacted ``self.revision``, at which all pages are read. Raises another
+        EtcdError if the request fails for any other reason.
         """
         pairs: Sequence[kv.KeyValue] = ()
         while self._more and not pairs:

@@ -75,7 +75,10 @@ class PrefixCache(Generic[V]):
         self._watch(revision)
 
     def follow(self) -> None:
-        """Start a background task that keeps the cache up to date, starting from the revision that ``open`` read."""
+        """Start a background task that keeps the cache up to date.
+
+        The caller must first fill the cache by calling ``open``.
+        """
         self._task = self._space.session.transport.start(self._follow())
 
     def present(self) -> dict[str, V]:

@@ -25,8 +25,10 @@ ANY_KEY = rpc.RangeRequest(key=b"\0", limit=1, keys_only=True).SerializeToString
 class Session:
     """Sends requests, with failover between members and renewal of expired auth tokens.
 
-    ``timeout`` limits each request, including all retries, in seconds. The ``caller`` argument is a function that
-    returns the ID of the current thread or task.
+    Args:
+        timeout: The maximum number of seconds for each request, including all retries.
+        caller: A function that returns the ID of the current thread or task. The session uses the ID to warn about
+            locks that were created but never acquired.
     """
 
     def __init__(
@@ -80,9 +82,12 @@ class Session:
     ) -> A:
         """Send a unary request and return the response.
 
-        If ``repeatable`` is true, the request is safe to retry even if its RPC normally is not. ``within`` overrides
-        the client's timeout, in seconds. If ``patient`` is true, the request is not retried repeatedly during an
-        outage. Instead, it waits until the client's background check finds a usable member.
+        Args:
+            method: The RPC to call.
+            request: The message to send.
+            repeatable: If true, treat the request as safe to retry even if it is a write.
+            within: A timeout in seconds that overrides the client's timeout.
+            patient: If true, do not retry during an outage until the client has found a member that responds.
 
         Raises:
             OutcomeUnknown: If a write was sent and no response arrived.
@@ -108,10 +113,10 @@ class Session:
             request: The first message to send.
             accept: A callback that checks the stream's first response. The callback rejects the response by raising
                 CallFailed. If that failure is retryable, this method opens a new stream.
-            until: The time at which the stream ends (see ``Transport.now``), or None for no limit.
+            until: The deadline for the entire stream, on the clock of ``Transport.now``, or None for no limit.
 
         Raises:
-            Unavailable: If no member sends a first response within the client's timeout, or before the stream ends.
+            Unavailable: If the client's timeout or the deadline passes before any member sends a first response.
             EtcdError: If the server rejects the request.
         """
         body = request.SerializeToString()
@@ -232,7 +237,7 @@ class Session:
         return False
 
     def _attempt_timeout(self, end: float, repeatable: bool) -> float:
-        """Return the timeout for one attempt to send a request whose deadline is ``end``.
+        """Return the timeout in seconds for one attempt. ``end`` is the deadline for all attempts of the request.
 
         If the request is safe to retry (``repeatable``) and there are several endpoints, the timeout is half of the
         remaining time. The other half is left for a retry on another member.
@@ -261,7 +266,10 @@ class Session:
 
 
 class Namespace(NamedTuple):
-    """A client's Session, which sends requests, and its KeyCodec, which adds the client's prefix to keys."""
+    """The two objects that every key operation needs.
+
+    ``session`` sends the requests, and ``names`` adds the client's prefix to keys.
+    """
 
     session: Session
     names: KeyCodec

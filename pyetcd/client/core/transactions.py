@@ -301,10 +301,10 @@ OPERATION = (
 
 
 def callables(given: Sequence[F], sentence: str) -> Sequence[F]:
-    """Check that each transaction condition or operation in ``given`` is callable, and return ``given``.
+    """Check the arguments of ``when``, ``then`` or ``otherwise``, and return them unchanged.
 
-    Raises TypeError if an element is not callable. The error message starts with ``sentence``. This check catches a
-    typical mistake, which is to pass ``client.put(...)`` instead of the module-level ``put(...)``.
+    Raises TypeError if an element of ``given`` is not callable. The ``sentence`` argument is the start of the error
+    message. A typical cause is to pass ``client.put(...)`` instead of the module-level ``put(...)``.
     """
     for each in given:
         if not callable(each):

@@ -44,7 +44,7 @@ class UnusedLock:
         pending.add(self)
 
     def warn(self) -> None:
-        """Issue the warning, unless it was already issued or canceled."""
+        """Issue LockNotAcquiredWarning for this lock, unless the warning was already issued or canceled."""
         self._once()
 
     def cancel(self) -> None:
@@ -75,12 +75,11 @@ class UnusedLocks:
         return UnusedLock(lock, self._pending, self._caller(), self._now())
 
     def warn_before_write(self) -> None:
-        """Issue LockNotAcquiredWarning for lock objects that the program has not tried to acquire.
+        """Issue LockNotAcquiredWarning for each lock object that the program has not tried to acquire.
 
-        The client calls this method before each write, because the program may wrongly assume that such a lock protects
-        the write. A lock that another thread or task created less than GRACE_SECONDS ago is skipped, because its
-        creator may be about to acquire it.
+        The client calls this method before each write, because the program may wrongly assume that it holds the lock.
         """
         for lock in self._pending.copy():
+            # Skip a lock that another thread or task has just created, because the creator may be about to acquire it.
             if lock.creator == self._caller() or self._now() - lock.created_at > GRACE_SECONDS:
                 lock.warn()

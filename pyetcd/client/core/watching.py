@@ -67,10 +67,10 @@ class ResumingWatch:
             self._stream.cancel()
 
     async def next(self, timeout: float | None = None) -> Change | None:
-        """Wait for the next change and return it. Return None if the watch was closed or its ``until`` time has passed.
+        """Wait for the next change and return it. Return None if the watch was closed or has reached its deadline.
 
-        Raises TimeoutError if no change arrives within ``timeout`` seconds. The watch stays open in that case, and the
-        next call returns any change that arrives later. Also raises EtcdError, such as Compacted.
+        Raises TimeoutError if no change arrives within ``timeout`` seconds. The watch then stays open, and no change is
+        lost. Raises EtcdError if the watch fails, for example after a compaction.
         """
         self._in_background |= timeout is not None
         until = self._session.transport.now() + seconds(timeout, "timeout")
@@ -115,9 +115,10 @@ class ResumingWatch:
         return self._closed or (self._until is not None and self._session.transport.now() >= self._until)
 
     async def _read(self) -> list[Change]:
-        """Return the changes of one response, or an empty list if the connection was lost.
+        """Read one watch response and return its changes. Return an empty list if the connection is lost.
 
-        Raises EtcdError if the server cancels the watch, or if the watch must be reopened and ``open`` fails.
+        After a lost connection, the next call first reopens the watch. Raises EtcdError if reopening fails, or if the
+        server cancels the watch.
         """
         if self._stream is None:
             await self.open()
@@ -150,9 +151,9 @@ class ResumingWatch:
     def _refusal(self, reason: str) -> CallFailed:
         """Return the error for a watch that the server rejected with ``reason``.
 
-        Before 3.5.5, etcd reports an expired auth token as "permission denied". If the client has credentials, the
-        first such rejection after ``open`` is therefore converted to an expired-token error, which makes the client
-        authenticate again. A later rejection is returned as a real permission error.
+        Before 3.5.5, etcd reports an expired auth token as "permission denied". If the client has credentials, this
+        method therefore converts "permission denied" to an expired-token error, so that the client authenticates again.
+        The conversion happens at most once per call to ``open``.
         """
         failure = watch_rejection(reason)
         if self._token_may_be_expired and KNOWN.get(failure.text) is errors.PermissionDenied:

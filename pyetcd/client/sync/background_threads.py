@@ -49,7 +49,7 @@ class SyncTask:
 
 
 def pause(seconds: float) -> None:
-    """Sleep for ``seconds``. Inside a task, raises Cancelled as soon as the task is cancelled."""
+    """Sleep for ``seconds``. On the thread of a SyncTask, raise Cancelled as soon as that task is cancelled."""
     task: SyncTask | None = getattr(_current, "task", None)
     if task is None:
         time.sleep(seconds)
