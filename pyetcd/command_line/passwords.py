@@ -58,10 +58,15 @@ def add_credential_flags(parser: ArgumentParser, prefix: str = "", whose: str = 
 
 
 def read_credentials(args: Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> UserCredentials:
-    """Return the credentials from the options of ``add_credential_flags``, prompting for a missing password.
+    """Return the user name and password from the parsed options ``args``. Prompt for the password if it is missing.
 
-    Environment variables apply only if there is no ``prefix``. Raises CredentialsError, or OSError if the password
-    file cannot be read.
+    ``prefix`` must be the option prefix that was passed to ``add_credential_flags``. If ``prefix`` is empty,
+    ETCDCTL_USER and ETCDCTL_PASSWORD supply missing values.
+
+    Raises:
+        CredentialsError: If both a password and a password file are given, if the file's content is invalid, or if the
+            prompt fails.
+        OSError: If the password file cannot be read.
     """
     user, password, file = (
         getattr(args, f"{prefix}{name}".replace("-", "_")) for name in ("user", "password", "password-file")
