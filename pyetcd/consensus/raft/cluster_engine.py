@@ -30,16 +30,22 @@ ROLES: Final = (Role.FOLLOWER, Role.CANDIDATE, Role.LEADER)
 
 
 class ClusterEngine:
-    """The Raft engine of the member ``node_id`` in a multi-node cluster.
+    """The Raft engine of one member in a multi-node cluster.
 
-    ``applied`` and ``applied_term`` are the index and the term of the last applied entry. ``entries`` is the log after
-    that entry, and ``members`` is the membership at that entry. A member that joins an existing cluster starts with an
-    empty log and an empty hard state. To start a new cluster, call :meth:`bootstrap` instead of the constructor.
+    To start a new cluster, call :meth:`bootstrap` instead of the constructor. To join an existing cluster, pass an
+    empty log and an empty hard state.
 
-    The function ``chance(n)`` returns a random number below n. The engine uses it to randomize the election timeout, so
-    that split votes do not repeat forever.
+    Args:
+        node_id: The ID of this member.
+        entries: The log entries after the last applied entry.
+        applied: The index of the last applied entry.
+        applied_term: The term of the last applied entry.
+        members: The membership as of the last applied entry.
+        chance: A function that takes n and returns a random number below n. The engine uses the function to randomize
+            the election timeout, so that split votes do not repeat forever.
 
-    The constructor raises ValueError if the log and the hard state are inconsistent.
+    Raises:
+        ValueError: If the log and the hard state are inconsistent.
     """
 
     is_alone = False
@@ -119,10 +125,10 @@ class ClusterEngine:
         election_ticks: int = 10,
         pre_vote: bool = True,
     ) -> ClusterEngine:
-        """Create a multi-node engine that takes over from the single-node engine ``alone``.
+        """Create a multi-node engine that takes over from a single-node engine (the ``alone`` argument).
 
-        This member remains the leader. The term stays the same, and no entry is appended. All entries in the log of
-        ``alone`` must already have been applied.
+        This member remains the leader in the same term, and no entry is appended. The caller must first apply all of
+        the single-node engine's log entries.
         """
         term, last = alone.term, alone.last_index
         engine = cls(
@@ -231,10 +237,10 @@ class ClusterEngine:
         self._requests.add(batch)
 
     def propose_conf_change(self, data: bytes, request: object = None) -> None:
-        """Propose a membership change.
+        """Propose a membership change. Raises NoLeader if no leader can accept the change.
 
-        If another membership change is in progress, Raft appends an empty entry instead. ``request`` is not attached to
-        that empty entry.
+        If another membership change is in progress, Raft commits an empty entry instead of this change. In that case,
+        ``request`` never appears in ``Ready.committed``.
         """
         if self._core.propose_conf_change(data) is None:
             raise NoLeader
@@ -263,13 +269,10 @@ class ClusterEngine:
         self._core.transfer_leader(member)
 
     def process_ended(self, member: int) -> None:
-        """Handle the exit of the process of ``member``. If that member was the leader, start an election early.
+        """Record that the process of ``member`` has exited.
 
-        An early election does not wait for the election timeout.
-
-        The voters campaign one at a time to avoid a split vote. Voters that have not noticed the exit, including
-        upstream etcd members, reject the vote request. If no candidate wins a quorum, the cluster falls back to a
-        regular election.
+        If that member was the leader, schedule an election without waiting for the election timeout (see
+        EarlyElection). If no candidate wins, the cluster falls back to a regular election.
         """
         if member != self.leader:
             return
@@ -333,11 +336,10 @@ class ClusterEngine:
         return ready
 
     def _wait_for(self, rows: list[tuple[int, int, int, bytes]]) -> list[Entry]:
-        """Queue newly appended log entries in ``_waiting``, where they stay until they are committed.
+        """Convert newly appended log entries from tuples to Entry objects, queue them, and return them.
 
-        ``rows`` has the entries as tuples. Return the same entries as Entry objects. If this member proposed an entry,
-        the original request is attached to the entry. Entries from a new leader replace any queued entries at the same
-        or later indexes.
+        The entries stay in ``self._waiting`` until they are committed. They replace any queued entries at the same or
+        later indexes, which can happen after a leader change.
         """
         entries = self._requests.attach(rows)
         waiting = self._waiting
@@ -347,7 +349,7 @@ class ClusterEngine:
         return entries
 
     def _take_committed(self, ready: Ready, count: int) -> None:
-        """Move the ``count`` oldest entries, which are now committed, from the waiting queue to ``ready.committed``."""
+        """Move the ``count`` oldest entries, which are now committed, from ``self._waiting`` to ``ready.committed``."""
         ready.committed = taken = self._waiting[:count]
         del self._waiting[:count]
         for entry in taken:
@@ -364,8 +366,8 @@ class ClusterEngine:
 def _advance_hard_state(state: HardState, applied: int, applied_term: int) -> HardState:
     """Return the Raft hard state, updated so that it is not behind the last applied entry.
 
-    After a crash, the stored term and commit index can be lower than the term and index of the last applied entry.
-    Raising the term is safe, because this member cannot have voted in a term that it never stored.
+    The update is needed after a crash, which can leave the stored term and commit index too low.
     """
+    # Increasing the term is safe, because this member cannot have voted in a term that it never stored.
     term, vote, commit = raise_term(state, applied_term)
     return HardState(term, vote, max(commit, applied))

@@ -9,12 +9,14 @@ _APART: Final = 2
 
 
 class EarlyElection:
-    """Schedules this member's election after the leader's process has exited, without waiting for the election timeout.
+    """Schedules elections after the leader's process has exited, without waiting for the election timeout.
 
-    The voters take turns, which avoids a split vote. For example, the voters A, B and C start elections in the order A,
-    B, C, A, B, C, until there is a leader or a new term. The repetition is needed because the first elections can fail.
-    A member rejects vote requests for as long as the member believes that the old leader is alive. A busy pyetcd member
-    notices the leader's exit late, and an upstream etcd member waits for a full election timeout.
+    To avoid a split vote, the voters take turns: A, B, C, A, B, C, and so on. They stop when there is a leader or a new
+    term.
+
+    The turns repeat because the first elections can fail. A member rejects vote requests while it believes that the old
+    leader is alive. A busy pyetcd member can be slow to notice the exit, and an upstream etcd member waits for a full
+    election timeout.
     """
 
     __slots__ = ("_every", "_term", "_ticks")
@@ -23,10 +25,12 @@ class EarlyElection:
         self._every = self._term = self._ticks = 0
 
     def begin(self, before: int, voters: int, term: int) -> None:
-        """Schedule an election without waiting for the election timeout, because the leader's process has exited.
+        """Schedule this member's turns to start an election.
 
-        Each voter gets a different start time, which avoids a split vote. ``voters`` is the number of voters, and
-        ``before`` is the number of voters that campaign before this member does. ``term`` is the exited leader's term.
+        Args:
+            before: The number of voters whose turn comes before this member's turn.
+            voters: The number of voters that take turns.
+            term: The term of the leader that exited.
         """
         self._ticks = 1 + _APART * before
         self._every = _APART * voters

@@ -55,7 +55,7 @@ class Requests:
         return entries
 
     def take(self, data: bytes) -> object:
-        """Remove and return the request that proposed the entry ``data``. Return None if another member proposed it."""
+        """Remove and return the request whose log entry has the payload ``data``. Return None if none is tracked."""
         return self._requests.pop(data, (0, None))[1] if self._requests else None
 
     def take_back(self, data: bytes) -> object:
@@ -73,8 +73,8 @@ class Requests:
     def lost(self, term: int) -> list[object]:
         """Remove and return the requests that were lost when the previous leader exited.
 
-        Call this method after an entry has been committed, and pass the entry's term. The result is empty until that
-        term is later than the term of the exited leader.
+        ``term`` is the term of the latest committed entry. If that term is not later than the exited leader's term, the
+        requests could still be committed, so the result is empty.
         """
         # Once an entry of a later term is committed, no further entry of the exited leader's term can be committed.
         if term <= self._term:
@@ -83,7 +83,7 @@ class Requests:
         return [request for data in possibly_lost if (request := self.take(data)) is not None]
 
     def tick(self) -> None:
-        """Advance the clock by one Raft tick, and stop tracking proposals that are LOST_AFTER_TICKS ticks old."""
+        """Advance the clock by one Raft tick, and forget each proposal whose age has reached ``LOST_AFTER_TICKS``."""
         self._now += 1
         for data, (since, _) in list(self._requests.items()):
             if since > self._now - LOST_AFTER_TICKS:
@@ -111,16 +111,11 @@ class SharedReads:
 
     As in etcd, all reads that arrive while a ReadIndex request is in flight share the next ReadIndex request.
 
-    Each ReadIndex request has an ID, which is a byte string that Raft calls the context. Every request needs a new
-    context, even a retry. With a leader that runs etcd 3.5 or 3.6, a reused context could cause a stale read:
-
-    1. The leader confirms its leadership for the first request by sending heartbeats that carry the context.
-    2. A follower's response is delayed, and another member becomes the leader.
-    3. The old leader receives the retry, and then mistakes the delayed response for a confirmation of the retry.
+    Each ReadIndex request has a unique ID, which Raft calls the context. A retry also gets a new context.
 
     Args:
-        run: A number that identifies this process and is part of every context. The number keeps the contexts distinct
-            from the contexts of other members, and from the contexts that this member used before a restart.
+        run: A number that identifies this process and is part of every context. The number prevents collisions with the
+            contexts of other members, and with this member's contexts from before a restart.
     """
 
     __slots__ = ("_batches", "_last_context", "_newest", "_now", "_number", "_run", "_term", "new")
@@ -138,10 +133,10 @@ class SharedReads:
         self.new.append(read)
 
     def ask(self, term: int) -> bytes | None:
-        """Group all unsent reads into one ReadIndex request, and return the context (unique ID) of that request.
+        """Group all unsent reads into one ReadIndex request, and return that request's ID.
 
-        ``term`` is the current Raft term. Return None if the previous request was sent in the same term and is still
-        unanswered.
+        ``term`` is the current Raft term. If the previous request was sent in the same term and is still unanswered, do
+        nothing and return None.
         """
         if self._term == term and self._newest in self._batches:
             return None
@@ -157,6 +152,10 @@ class SharedReads:
         return context
 
     def _retry_context(self, batch: ReadBatch) -> bytes:
+        # If the leader runs etcd 3.5 or 3.6, reusing the context could cause a stale read:
+        # 1. The leader confirms its leadership for the first request by sending heartbeats that carry the context.
+        # 2. A follower's response is delayed, and another member becomes the leader.
+        # 3. The old leader receives the retry, and mistakes the delayed response for a confirmation of the retry.
         return self._new_context(batch)
 
     @property
@@ -167,10 +166,10 @@ class SharedReads:
         return (int.from_bytes(context[:8]) + int.from_bytes(context[8:])) % (1 << 64)
 
     def answered(self, context: bytes) -> list[object]:
-        """Handle the response to the ReadIndex request ``context``, and return the reads that waited for it.
+        """Return the reads that waited for a ReadIndex response. ``context`` is the request ID in that response.
 
-        Each retry of a ReadIndex request has a new context, so the same reads can get several responses. Only the first
-        response returns the reads. Later responses return an empty list.
+        If the request was retried, the same reads can get several responses. This method returns the reads for the
+        first response, and an empty list for any later response.
         """
         batch = self._batches.get(context)
         if batch is None:
@@ -183,7 +182,7 @@ class SharedReads:
             del self._batches[context]
 
     def tick(self) -> list[bytes]:
-        """Advance the clock by one Raft tick, and return a new ID (context) for each ReadIndex request to retry."""
+        """Advance the clock by one Raft tick. Return a new request ID for each ReadIndex request to send again."""
         self._now += 1
         retries: list[bytes] = []
         for batch in dict.fromkeys(self._batches.values()):
@@ -198,8 +197,8 @@ class SharedReads:
 class ForwardedProposals:
     """A queue that holds proposals from followers while there is no leader that can accept them.
 
-    Without the queue, Raft would drop these proposals during a leader change. The clients that sent the requests would
-    then wait for their timeout, which expires long after a new leader is elected.
+    Without the queue, Raft would drop these proposals during a leader change. Clients would then wait until their
+    requests time out, which takes much longer than an election.
     """
 
     __slots__ = ("_size", "messages")
@@ -215,6 +214,6 @@ class ForwardedProposals:
             self.messages.append(message)
 
     def take(self) -> list[bytes]:
-        """Remove and return all messages, so that they can be retried."""
+        """Empty the queue, and return the queued raftpb.Message bytes so that the caller can retry them."""
         taken, self.messages, self._size = self.messages, [], 0
         return taken
