@@ -82,9 +82,10 @@ class Ready:
         self.snapshot: bytes | None = None
 
     def __repr__(self) -> str:
-        """Return a summary for logs and recorded test scripts.
+        """Return a summary that appears in logs and that tests compare with expected text.
 
-        An example is ``Ready 3 entries=[2/2] hard=(2,1,1) sync committed=[1/1]``.
+        An example is ``Ready 3 entries=[2/2] hard=(2,1,1) sync committed=[1/1]``. Entries are shown as term/index, and
+        the hard state as (term,vote,commit).
         """
         parts = [f"Ready {self.number}"]
         if self.entries:

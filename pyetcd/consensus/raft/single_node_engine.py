@@ -4,14 +4,14 @@ A single voter needs no messages, because it is its own quorum. The engine only 
 terms and indexes, which clients and tools can see. A new member is in term 2 at index 2 before its first proposal
 (docs/protocol/membership.md#fresh-cluster-numbers).
 
-The member passes through three roles:
+The engine passes through three roles:
 
-1. As a follower, the engine returns the committed entries in the log, so that the member can apply them.
-2. After ``campaign`` is called, the member becomes a candidate and votes for itself.
-3. Once the vote is on disk, the member is the leader. Each entry is then committed as soon as it is on disk.
+1. Follower: The engine returns the committed entries in the log, so that the member can apply them.
+2. Candidate: After ``campaign`` is called, the engine votes for itself.
+3. Leader: The engine is the leader once its vote is on disk. It then commits each entry as soon as the entry is on
+   disk.
 
-The member becomes a follower again only at a restart. A restart builds a new engine from the hard state and the log
-entries after the applied index.
+The engine never steps down. After a restart, the member builds a new engine, which starts as a follower.
 """
 
 from __future__ import annotations
@@ -26,11 +26,16 @@ from pyetcd.errors import NoLeader
 
 
 class SoloEngine:
-    """The Raft engine for a cluster whose only voter is the member ``node_id``.
+    """The Raft engine for a cluster with one voter.
 
-    ``applied`` is the index of the last applied entry. ``entries`` contains the later log entries as read from disk, in
-    ascending order and without gaps. For the member's first start, call :meth:`bootstrap` instead of the constructor.
-    The constructor raises ValueError if the log and the hard state are inconsistent.
+    For the first start of a member, call :meth:`bootstrap` instead of the constructor. The constructor raises
+    ValueError if the log and the hard state are inconsistent.
+
+    Args:
+        node_id: The ID of the only voter.
+        hard_state: The hard state that was read from disk.
+        entries: The log entries after the applied index, in ascending order and without gaps.
+        applied: The index of the last applied entry.
     """
 
     is_alone = True
@@ -167,9 +172,10 @@ class SoloEngine:
     def compact(self, index: int) -> None: ...
 
     def persisted(self, ready: Ready) -> None:
-        """Commit the entries of the batch ``ready``, which is now on disk.
+        """Record that a Ready batch is on disk.
 
-        If the batch contains this member's vote for itself, the member becomes the leader.
+        A leader then commits the batch's entries. A candidate becomes the leader if the batch contains its vote for
+        itself.
         """
         if ready.entries:
             self._persisted_index = ready.entries[-1].index

@@ -1,8 +1,12 @@
 """Raft's records, encoded exactly as in the WAL of etcd 3.7 (docs/protocol/files.md#log-records).
 
-To produce the same bytes, the encoders must omit the same protobuf fields as etcd. The entry for a normal proposal has
-no type field, and the first entry of a new leader has no data field. A hard state always has all three fields, even if
-they are zero. The decoders also accept the encoding of older etcd versions, which always write every field.
+To produce the same bytes as etcd, the encoders follow these rules:
+
+- The entry for a normal proposal has no type field.
+- An entry without data, such as the first entry of a new leader, has no data field.
+- A hard state always has all three fields, even if they are zero.
+
+The decoders also accept the encoding of older etcd versions, which always write every field.
 """
 
 from __future__ import annotations
@@ -24,16 +28,14 @@ class EntryType(IntEnum):
 class Entry:
     """A Raft log entry, which consists of a term, an index, a type and the proposed data.
 
-    ``type`` is an :class:`EntryType` as a plain int.
-
-    ``request`` is an optional in-memory form of ``data``, which the member passed to the engine when it proposed the
-    entry. The proposing member uses ``request`` to avoid decoding ``data``. ``request`` is neither replicated nor
-    stored, so ``data`` alone defines what the entry means.
-
-    This class is not a named tuple, for performance reasons. Every write creates an entry, and in the mypyc build,
-    creating and reading a named tuple takes seven times as long as using this class.
+    Attributes:
+        type: An :class:`EntryType` as a plain int.
+        request: The in-memory form of ``data``, or None. Only the member that proposed the entry has this value, and
+            uses it to avoid decoding ``data``. The value is neither replicated nor stored.
     """
 
+    # This class is not a named tuple, because every write creates an entry. In the mypyc build, creating and reading a
+    # named tuple takes seven times as long as using this class.
     __slots__ = ("data", "index", "request", "term", "type")
 
     def __init__(self, term: int, index: int, type: int = 0, data: bytes = b"", request: Any = None) -> None:
@@ -63,12 +65,13 @@ class HardState(NamedTuple):
 
 
 def raise_term(state: HardState, term: int) -> HardState:
-    """Return the hard state ``state``, with its term increased to ``term`` if the stored term is lower.
+    """Return a hard state whose term is at least ``term``, which is the term of an entry or a snapshot on disk.
 
-    ``term`` comes from an entry or a snapshot on disk. The hard state is written after entries and snapshots, so a
-    crash can leave the hard state out of date. The increase is safe, because this member cannot have voted in a term
-    that it never stored.
+    If ``state`` has a lower term, the result has the new term, no vote and the same commit index. Otherwise, the result
+    is ``state`` itself.
     """
+    # The hard state is written after entries and snapshots, so a crash can leave it with an older term. Clearing the
+    # vote is safe, because this member cannot have voted in a term that its hard state never recorded.
     return state if state.term >= term else HardState(term, 0, state.commit)
 
 

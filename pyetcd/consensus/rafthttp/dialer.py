@@ -36,7 +36,7 @@ class Contexts(Structural):
 class Dialer:
     """Opens connections to peers.
 
-    ``timeout`` limits each connection attempt, in seconds. In etcd, this limit is the election timeout plus one second.
+    ``timeout`` limits each connection attempt, in seconds. To match etcd, pass the election timeout plus one second.
     """
 
     def __init__(self, reactor: Reactor, timeout: float, contexts: Contexts | None = None) -> None:
@@ -71,11 +71,9 @@ class Dialer:
         transport.carry(protocol)
 
     async def _open(self, address: Address, protocol: Protocol) -> None:
-        """Connect ``protocol`` to ``address``, trying each IP address of the host in turn.
-
-        If the reactor has no ``resolve_host`` method, the host name is passed to the reactor unresolved. Such a reactor
-        (LoopReactor) tries each IP address by itself.
-        """
+        """Connect ``protocol`` to ``address``, trying each IP address of the host in turn."""
+        # A reactor without a resolve_host method, such as LoopReactor, takes the host name and tries each IP address
+        # itself.
         resolve = None if address.path else getattr(self.reactor, "resolve_host", None)
         *first, last = [address.host] if resolve is None else await resolve(address.host)
         for host in first:
@@ -118,7 +116,10 @@ class _Once(Factory):
 
 
 def _to_os_error(error: ConnectError) -> OSError:
-    """Convert Twisted's ConnectError to an OSError: the original cause, or a new error with the same errno."""
+    """Convert Twisted's ConnectError to an OSError.
+
+    If an OSError caused ``error``, return that OSError. Otherwise, return a new OSError with the same errno, if any.
+    """
     if isinstance(error.__cause__, OSError):
         return error.__cause__
     number = getattr(error, "osError", None)

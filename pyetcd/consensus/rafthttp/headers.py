@@ -40,8 +40,8 @@ class MemberIdentity(NamedTuple):
 
     Attributes:
         peer_urls: The member's advertised peer URLs.
-        tables: The name of the RocksDB snapshot format that this member accepts in addition to etcd's snapshot format.
-            The name is empty if the member accepts only etcd's format.
+        tables: If the member also accepts snapshots as RocksDB tables, the name of that snapshot format. If the member
+            accepts only etcd's snapshot format, an empty string.
     """
 
     id: int
@@ -67,9 +67,8 @@ class MemberIdentity(NamedTuple):
     def check_request(self, headers: Mapping[str, str]) -> Refusal | None:
         """Check the version and cluster ID headers of a Raft request.
 
-        Return the error response, or None if they are valid.
-
-        Raises ValueError if a version header is malformed. etcd closes the connection in that case.
+        Return None if the headers are acceptable, and otherwise the error response to send. Raises ValueError if a
+        version header is malformed. The caller should then close the connection, as etcd does.
         """
         server = parse_release(headers.get("x-server-version") or _DEFAULT_VERSION)
         minimum = parse_release(headers.get("x-min-cluster-version") or _DEFAULT_VERSION)
@@ -117,10 +116,16 @@ class StreamRequest(NamedTuple):
 def validate_stream_request(
     path: str, headers: Mapping[str, str], own: MemberIdentity, known: MemberRegistry
 ) -> StreamRequest | Refusal:
-    """Validate a stream request, and run the checks in etcd's order (docs/protocol/peers.md#streams).
+    """Validate a peer's request to open a Raft message stream.
 
-    Return the parsed request or a Refusal. Raises ValueError in the same cases as ``check_request``.
+    Return the parsed request if it is valid, and otherwise the error response to send. Raises ValueError if a version
+    header is malformed.
+
+    Args:
+        own: The identity of this member.
+        known: Looks up whether the sender is a current or a removed member.
     """
+    # The checks run in etcd's order (docs/protocol/peers.md#streams).
     refusal = own.check_request(headers)
     if refusal is not None:
         return refusal

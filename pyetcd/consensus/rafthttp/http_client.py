@@ -1,9 +1,12 @@
 """The HTTP/1.1 client for peer requests.
 
-Single requests use h11 (http_exchange.py). A Raft stream is a long-lived response with one HTTP chunk per message. For
-those streams, this module only writes the request headers (``request_head``) and parses the response headers
-(``read_head``). Twisted's HTTP client is not used, because it takes twice as long to read a chunk: 5.1 µs instead of
-2.5 µs (tests/consensus/rafthttp/bench_streams.py).
+Ordinary requests go through the h11 library (http_exchange.py).
+
+A Raft message stream is a long-lived response with one HTTP chunk per message. For a stream, this module only formats
+the request headers (``request_head``) and parses the response headers (``read_head``).
+
+Twisted's HTTP client is not used, because it takes twice as long to read a chunk: 5.1 µs instead of 2.5 µs
+(tests/consensus/rafthttp/bench_streams.py).
 """
 
 from __future__ import annotations
@@ -72,8 +75,8 @@ class PeerConnection:
     ) -> HTTPResponse:
         """Send a request and return its response.
 
-        If ``more`` is given, its blocks are sent after ``body`` with chunked transfer encoding, and the request has no
-        timeout.
+        To stream a long request body, pass an async iterable of bytes as the argument ``more``. Those bytes are sent
+        after ``body`` with chunked transfer encoding. A streamed request has no timeout.
         """
         exchange = await self._open(url)
         if more is not None:

@@ -21,7 +21,10 @@ UNKNOWN_SENDER_ID = 0
 class IncomingSnapshot:
     """Receives one incoming snapshot from the body of an HTTP request.
 
-    ``transfers_of`` is a function that returns the snapshot counters for a sender.
+    Args:
+        refusal: The error response if the request was already rejected because of its headers, or else None.
+        transfers_of: A function that takes a sender's ID and returns the object that counts that sender's snapshot
+            transfers.
     """
 
     def __init__(self, raft: Raft, refusal: Refusal | None, transfers_of: Callable[[int], Transfers]) -> None:
@@ -32,9 +35,10 @@ class IncomingSnapshot:
         self._sink: SnapshotSink | None = None
 
     def feed(self, data: bytes, resume: Callable[[], object]) -> bool:
-        """Process the next bytes of the request body.
+        """Process the next bytes of the request body. Return whether the caller may pass more bytes immediately.
 
-        Return False if the caller must pause until ``resume`` is called.
+        If the result is False, the caller must pause. The snapshot writer calls ``resume`` when the caller may
+        continue.
         """
         if self._refusal is None:
             try:

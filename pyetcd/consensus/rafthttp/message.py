@@ -1,6 +1,7 @@
 """Reads the fields of a raftpb.Message that the transport needs, without decoding the entries.
 
-All etcd versions write fields in ascending order (docs/protocol/peers.md#raft-messages). The entries are field 7.
+The functions rely on the order of the fields. All etcd versions write the fields in ascending order of field number
+(docs/protocol/peers.md#raft-messages), so fields 1 to 6 come before the log entries in field 7.
 """
 
 from __future__ import annotations
@@ -43,7 +44,10 @@ class Header(NamedTuple):
 
 
 def read_header(message: bytes) -> Header:
-    """Read the fields before the entries. Raises ValueError when the bytes cannot begin a raftpb.Message."""
+    """Parse the leading fields of an encoded raftpb.Message, and stop before its log entries.
+
+    Raises ValueError if those fields are malformed or out of order.
+    """
     found = _match(message)
     if found.end() < len(message) and checked_varint(message, found.end())[0] >> 3 < _ENTRIES:
         raise ValueError("the fields of a Raft message are out of order")
@@ -78,7 +82,8 @@ def log_end(message: bytes) -> tuple[int, int]:
 
 
 def _entry_index(entry: bytes) -> int:
-    """Return the index of an encoded entry. The type, term and index are varints that precede the data."""
+    """Return the log index of an encoded raftpb.Entry, or 0 if the entry has no index field."""
+    # The type, the term and the index are varints that precede the data, so the search ends at any other wire type.
     at = 0
     while at < len(entry):
         tag, at = checked_varint(entry, at)

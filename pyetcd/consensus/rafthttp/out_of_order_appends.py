@@ -1,9 +1,11 @@
 """Restores the log order of the leader's append messages (MsgApp) if they arrive out of order.
 
-etcd 3.7 sends the append messages of a batch in reverse order. Without this module, Raft would reject a message that
-arrives too early, and the leader would send the entries again. To transfer a backlog of 12 MB in messages of one
-megabyte, the leader would need 80 messages instead of 13 (docs/protocol/peers.md#faults-of-official-peers). This module
-therefore holds back each early message until the preceding entries have arrived.
+etcd 3.7 sends the append messages of a batch in reverse order. Raft rejects a message that arrives too early, and the
+leader then has to send the entries again. This module therefore holds back each early message until the preceding
+entries have arrived.
+
+For example, suppose that a follower is 12 MB behind and each message holds one megabyte. The leader needs 13 messages
+with this module, and 80 messages without it (docs/protocol/peers.md#faults-of-official-peers).
 """
 
 from __future__ import annotations
@@ -27,9 +29,10 @@ class EarlyAppends:
     """A buffer between the transport and Raft that holds out-of-order append messages until the earlier ones arrive.
 
     Args:
-        last_index: Returns the last index of the Raft log, which grows as soon as Raft accepts an append.
-        step: Passes a message to Raft.
-        later: Schedules a callback after a delay in seconds.
+        last_index: A function that returns the last index of the Raft log. The result must include an append as soon as
+            Raft has accepted the append.
+        step: A function that passes a message to Raft.
+        later: A function that schedules a callback after a delay in seconds.
     """
 
     def __init__(
@@ -68,20 +71,18 @@ class EarlyAppends:
             self._later(GAP_TIMEOUT, self._check_gap)
 
     def _release(self, messages: list[bytes]) -> None:
-        """Pass the held append messages ``messages`` to Raft, in reverse order of arrival.
-
-        This restores the order of the log, because etcd 3.7 sends the appends of a batch in reverse order
-        (docs/protocol/peers.md#faults-of-official-peers).
-        """
+        """Pass buffered append messages to Raft, in reverse order of arrival."""
+        # Reversing restores the order of the log, because etcd 3.7 sends the appends of a batch in reverse order
+        # (docs/protocol/peers.md#faults-of-official-peers).
         for message in reversed(messages):
             self._size -= len(message)
             self._step(message)
 
     def _check_gap(self) -> None:
-        """Stop buffering out-of-order appends if the earlier appends have stopped arriving.
+        """Check whether the gap between the end of the Raft log and the buffered appends is closing.
 
-        If an earlier append has arrived since the last check, schedule another check. Otherwise, pass all buffered
-        appends to Raft.
+        If an append with a lower index has been buffered since the last check, schedule another check. Otherwise, stop
+        waiting and pass all buffered appends to Raft.
         """
         lowest = min(self._waiting, default=None)
         if lowest is not None and self._lowest is not None and lowest < self._lowest:

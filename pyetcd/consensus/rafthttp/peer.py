@@ -55,10 +55,10 @@ class Peer:
             self._open_streams()
 
     def become_member(self, urls: Sequence[str]) -> None:
-        """Open the Raft message streams to this peer, which has just been added to the local member list.
+        """Open the Raft message streams to this peer, because the peer has just been added to the local member list.
 
-        Until now, this member knew the peer only from the peer's own requests. ``urls`` replaces the URLs that those
-        requests named.
+        ``urls`` are the peer's URLs in the member list. They replace the URLs that the peer sent in its request
+        headers.
         """
         # Messages that are already queued for the peer are kept, because losing one causes a delay of several seconds.
         self.remote = False
@@ -66,11 +66,13 @@ class Peer:
         self._open_streams()
 
     def send(self, kind: int, message: bytes) -> None:
-        """Send a Raft message of type ``kind`` to the peer.
+        """Send a Raft message of type ``kind`` to the peer, by the first of these routes that is available:
 
-        An append message (MsgApp) uses the ``msgapp`` stream if that stream is open. In all other cases, the message
-        uses the ``message`` stream. If that stream is not open either, the message is sent in a POST request. If the
-        message is dropped because a queue is full, the loss is reported to Raft.
+        1. The ``msgapp`` stream, for an append message (MsgApp) only.
+        2. The ``message`` stream.
+        3. A separate POST request.
+
+        If the route's queue is full, this method drops the message and reports the loss to Raft.
         """
         writers = self._writers
         writer = (writers.get("msgapp") if kind == _APPEND else None) or writers.get("message")

@@ -39,10 +39,11 @@ class PeerProcess:
         self._streams -= 1
 
     def refuses(self, url: str) -> None:
-        """Handle a refused connection to ``url``, which means that no process listens at that URL.
+        """Record that a connection to ``url`` was refused, and report the peer's exit if all of the following are true:
 
-        Call the ``ended`` callback if the peer's process has evidently exited. That is the case if the peer was
-        connected earlier, all of its streams are now closed, and all of its URLs refuse connections.
+        - The peer was connected earlier.
+        - All streams of the peer are closed.
+        - All URLs of the peer refuse connections.
         """
         self._refused.add(url)
         if self._known and not self._streams and self._refused.issuperset(self._urls.all):

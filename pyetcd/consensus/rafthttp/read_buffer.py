@@ -20,11 +20,11 @@ class ReadBuffer:
         self._arrived = 0
 
     def feed(self, data: bytes) -> None:
-        """Add received bytes to the buffer, and pass each complete block to the decoder.
+        """Add received bytes to the buffer.
 
-        The decoder specifies the size of each block. To avoid repeated copying, the fragments of a large block are
-        joined only after the last fragment has arrived.
+        Each time the buffer has as many bytes as the decoder has requested, pass those bytes to the decoder.
         """
+        # To avoid repeated copying, join the buffered pieces only after the last needed piece has arrived.
         if self._pieces:
             self._pieces.append(data)
             self._arrived += len(data)

@@ -38,7 +38,10 @@ class Raft(Protocol):
     """The interface through which the transport passes incoming messages and delivery reports to the local member."""
 
     def received(self, sender: int, message: bytes) -> object:
-        """Process a raftpb.Message. An exception closes the sender's connection."""
+        """Process an encoded raftpb.Message from the member ``sender``.
+
+        If this method raises an exception, the transport closes the connection on which the message arrived.
+        """
 
     def snapshot_begins(self, message: bytes) -> SnapshotSink:
         """Begin receiving a snapshot, and return the writer that stores the snapshot's database.
@@ -67,7 +70,13 @@ class Raft(Protocol):
 
 
 class TransportContext(NamedTuple):
-    """The objects that every peer connection needs: this member's identity, Raft, the dialer and the log."""
+    """The objects that every peer connection needs.
+
+    Attributes:
+        own: This member's identity.
+        raft: The receiver of incoming messages and of reports about lost messages.
+        dialer: The object that opens connections to peers.
+    """
 
     own: MemberIdentity
     raft: Raft

@@ -29,9 +29,9 @@ class SnapshotBody:
 
     @property
     def missing(self) -> str:
-        """etcd's error text for a request body that ends before its leading Raft message is complete.
+        """The error text to report if the request body ends now, or "" if the Raft message in the body is complete.
 
-        The text is "EOF" or "unexpected EOF", or empty if the whole message has arrived.
+        As in etcd, the text is "EOF" or "unexpected EOF".
         """
         if self._write is not None:
             return ""

@@ -53,7 +53,11 @@ def decode_messages(deliver: Deliver) -> Decoder:
 
 
 def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
-    """Decode the ``msgapp`` stream from member ``remote``, and pass each append to ``deliver`` as a full message."""
+    """Decode the ``msgapp`` stream, and pass each append message to ``deliver`` as an encoded raftpb.Message.
+
+    ``local`` is the ID of this member, and ``remote`` is the ID of the sender. The stream can omit these IDs from a
+    message, in which case the decoder adds them.
+    """
     ends = b"\x08\x03\x10%b\x18%b" % (varint(local), varint(remote))
     whole, head, index = b"", _head(ends, 0), 0
     while True:
@@ -78,13 +82,14 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
 
 
 def _head(ends: bytes, term: int) -> bytes:
-    """Rebuild the first fields of an append message (MsgApp) that arrived in the short form, which omits them.
+    """Return the start of an encoded append message (MsgApp), up to and including the tag of its ``index`` field.
 
-    The result ends with the tag of the ``index`` field, so the caller appends the index next.
+    The decoder uses the result to complete a message that the sender wrote without these fields.
 
     Args:
         ends: The encoded fields for the message type, the recipient ID and the sender ID.
-        term: The term of the previous append on the stream. It fills both the ``term`` and ``logTerm`` fields.
+        term: The value for both the ``term`` field and the ``logTerm`` field. Pass the term of the previous append on
+            the stream.
     """
     return b"%b\x20%b\x28%b\x30" % (ends, varint(term), varint(term))
 

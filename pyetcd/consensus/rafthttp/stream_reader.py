@@ -104,7 +104,8 @@ class StreamResponseReader(Protocol):
         return self._unchunk(body)
 
     def _check(self) -> None:
-        """Close the stream if nothing has arrived since the last check. Even an idle peer sends heartbeats."""
+        """Close the stream if nothing has arrived since the last check."""
+        # Even an idle peer sends heartbeats, so silence means that the peer or the connection has failed.
         if self._received:
             self._received = False
             self._watch = self._reactor.callLater(PROGRESS_TIMEOUT, self._check)

@@ -31,7 +31,10 @@ class Channel(Protocol):
 
 
 class StreamWriter:
-    """Sends this member's messages to one peer. ``kind`` is ``msgapp`` or ``message``."""
+    """Sends this member's Raft messages to one peer over one stream.
+
+    ``kind`` is the type of the stream: "msgapp" for append messages only, or "message" for any Raft message.
+    """
 
     def __init__(self, kind: str, channel: Channel, status: PeerStatus) -> None:
         self.kind = kind

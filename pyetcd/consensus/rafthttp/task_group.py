@@ -23,7 +23,10 @@ class TaskGroup:
         self._all: set[Deferred[Any]] = set()
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
-        """Start ``work`` in the next event loop iteration, so that it cannot reenter the caller."""
+        """Start the coroutine ``work`` in the next event loop iteration.
+
+        The delay ensures that the coroutine cannot call back into the caller before this method returns.
+        """
         running: Deferred[Any] = deferLater(self._reactor, 0, Deferred.fromCoroutine, work)
         self._all.add(running)
 

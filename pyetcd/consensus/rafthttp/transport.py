@@ -41,8 +41,9 @@ MISDIRECTED = Refusal(500, "error processing raft message")
 class Transport:
     """Carries Raft messages to and from the other members.
 
-    ``peers`` maps member IDs to peers and excludes this member. ``departed`` keeps the status of removed peers, because
-    their counters remain in the metrics.
+    Attributes:
+        peers: The Peer object for each other member, by member ID.
+        departed: The PeerStatus objects of removed peers. They are kept so that their counters stay in the metrics.
     """
 
     def __init__(self, local: TransportContext) -> None:
@@ -62,9 +63,10 @@ class Transport:
     # -- membership ------------------------------------------------------------------------------------------------
 
     def add_peer(self, id: int, urls: Sequence[str]) -> None:
-        """Connect to a member of the cluster.
+        """Connect to a member that is in the local member list.
 
-        If ``add_remote`` registered the peer before the peer was in the local membership, the existing Peer is reused.
+        If the transport already knows the member from an incoming request (see ``add_remote``), this method reuses the
+        existing Peer object.
         """
         known = self.peers.get(id)
         if known is None:
@@ -74,7 +76,7 @@ class Transport:
             self._log_peer_event("added remote peer", id, urls)
 
     def add_remote(self, id: int, urls: Sequence[str]) -> None:
-        """Register the peer ``id``, so that messages can be sent to the peer before it is in the local membership."""
+        """Register a peer that is not in the local member list yet, so that messages can be sent to the peer."""
         remotes = sum(peer.remote for peer in self.peers.values())
         if id not in self.peers and id != self.own.id and remotes < MAX_REMOTES and not self._closed:
             self._add(id, urls, remote=True)
@@ -113,7 +115,10 @@ class Transport:
                 peer.send(kind, message)
 
     def send_snapshot(self, to: int, message: bytes, database: AsyncIterable[bytes]) -> None:
-        """Send a snapshot, and report the result to Raft through ``snapshot_sent``."""
+        """Send a snapshot to the member ``to``.
+
+        The transport later reports success or failure by calling ``Raft.snapshot_sent``.
+        """
         peer = self.peers.get(to)
         if peer is None:
             self._reactor.callLater(0, self._local.raft.snapshot_sent, to, False)
@@ -123,7 +128,11 @@ class Transport:
     # -- in --------------------------------------------------------------------------------------------------------
 
     def validate_stream(self, path: str, headers: Mapping[str, str]) -> StreamRequest | Refusal:
-        """Validate a stream request. Raises ValueError if the connection must be closed without a response."""
+        """Validate a peer's request to open a Raft message stream.
+
+        Return the parsed request if it is valid, and otherwise the error response to send. Raises ValueError if a
+        version header is malformed. The caller must then close the connection without a response.
+        """
         validated = validate_stream_request(path, headers, self.own, self)
         if validated == UNKNOWN_SENDER:
             self._register_sender(headers)
@@ -152,9 +161,10 @@ class Transport:
             peer.detach(writer)
 
     def validate_message(self, headers: Mapping[str, str]) -> Refusal | None:
-        """Check the headers of a request that carries a single Raft message.
+        """Check the headers of a POST request that carries one Raft message.
 
-        Raises ValueError in the same cases as ``validate_stream``.
+        Return None if the headers are acceptable, and otherwise the error response to send. Raises ValueError if a
+        version header is malformed. The caller must then close the connection without a response.
         """
         refusal = self.own.check_request(headers)
         if refusal is None:
@@ -165,7 +175,11 @@ class Transport:
         return refusal
 
     def take_message(self, message: bytes) -> Refusal | None:
-        """Pass a single message to Raft, or return the reason for rejecting it."""
+        """Pass the message from the body of a POST request to Raft, and return None.
+
+        If the message is malformed, is addressed to another member or comes from a removed member, return the error
+        response instead.
+        """
         try:
             header = read_header(message)
         except ValueError:
@@ -179,7 +193,11 @@ class Transport:
         return None
 
     def take_snapshot(self, headers: Mapping[str, str]) -> IncomingSnapshot:
-        """Begin to receive a snapshot. Raises ValueError in the same cases as ``validate_stream``."""
+        """Return the object that receives the body of a snapshot request.
+
+        Raises ValueError if a version header is malformed. The caller must then close the connection without a
+        response.
+        """
         refusal = self.validate_message(headers)
         self.refused_snapshots += refusal is not None
         return IncomingSnapshot(self._local.raft, refusal, self._received_snapshots)
