@@ -80,7 +80,7 @@ def parse_uint32(text: str) -> int:
 def duration_nanoseconds(text: str) -> int:
     """Parse a Go duration such as ``1h30m``, ``1.5s``, ``-2ms`` or ``0``, and return it in nanoseconds.
 
-    Raises ValueSyntaxError with the error messages of time.ParseDuration.
+    Raises ValueSyntaxError if the text is invalid. The error message is the same as that of Go's time.ParseDuration.
     """
     body = text[1:] if text[:1] in ("+", "-") else text
     if body == "0":

@@ -1,4 +1,4 @@
-"""JSON that is byte-identical to the output of Go's encoder. etcd stores such JSON and writes it to the log."""
+"""Encodes JSON exactly as Go does, so that pyetcd stores and logs the same bytes as etcd."""
 
 from __future__ import annotations
 

@@ -32,5 +32,5 @@ def quoted(raw: bytes) -> str:
 
 
 def quoted_byte(byte: int) -> str:
-    """Return a byte in single quotes, treating its value as a code point."""
+    """Return the character ``chr(byte)`` in single quotes, escaped as in a Go character literal."""
     return "'" + _escaped(chr(byte), "'") + "'"

@@ -62,9 +62,9 @@ def _insertion_sort(data: list[Pair], a: int, b: int) -> None:
 
 
 def _scatter(data: list[Pair], a: int, b: int) -> None:
-    """Swap three entries near the middle with pseudorandom entries, to break up a pattern that causes bad pivots.
+    """Swap three entries near the middle of ``data[a:b]`` with entries at pseudorandom positions.
 
-    The random generator is seeded with the length of the range.
+    The swaps break up a pattern that causes bad pivots. The random generator is seeded with the length of the range.
     """
     length = b - a
     state, mask = length, (1 << length.bit_length()) - 1
@@ -80,10 +80,10 @@ def _scatter(data: list[Pair], a: int, b: int) -> None:
 
 
 def _choose_pivot(data: list[Pair], a: int, b: int) -> tuple[int, int]:
-    """Choose a pivot for ``data[a:b]``. Return the pivot's index, and a swap count that hints at the existing order.
+    """Choose a pivot for ``data[a:b]`` without moving any entries, and return ``(pivot index, count)``.
 
-    The swap count is the number of comparisons that found two entries out of order. No entries are moved. A count of 0
-    suggests that the range is ascending, and the maximum count of 12 suggests that the range is descending.
+    The count is the number of comparisons that found two entries out of order. A count of 0 suggests that the range is
+    ascending. The maximum count, 12, suggests that the range is descending.
     """
     quarter, swaps = (b - a) // 4, 0
     # The pivot is the median of three candidates. In a long range, each candidate is itself the median of three
@@ -130,10 +130,10 @@ def _nearly_sorted(data: list[Pair], a: int, b: int) -> bool:
 
 
 def _sink(data: list[Pair], positions: range) -> None:
-    """Move one entry toward its sorted position.
+    """Move one entry left or right toward its sorted position.
 
-    For each index in ``positions``, swap the entry at that index with its predecessor. Stop at the first pair that is
-    already in order.
+    For each index ``j`` in ``positions``, swap ``data[j - 1]`` and ``data[j]``. Stop at the first pair that is already
+    in order. A descending range moves the entry left, and an ascending range moves it right.
     """
     for j in positions:
         if data[j][0] >= data[j - 1][0]:

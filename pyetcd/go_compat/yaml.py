@@ -73,7 +73,10 @@ for _tag in (_PLAIN, *(_TAG + name for name in ("bool", "int", "float", "null"))
 
 
 def _value(word: str) -> Any:
-    """Return the value of a plain scalar. Times, dates and base-60 numbers remain strings."""
+    """Convert an unquoted YAML scalar to None, a boolean, a number or a string.
+
+    A timestamp, a date or a base-60 number such as ``1:30`` stays a string.
+    """
     if word in _WORDS:
         return _WORDS[word]
     if word[0] not in "+-.0123456789":
