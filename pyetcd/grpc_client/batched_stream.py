@@ -1,8 +1,8 @@
 """A long-running streaming RPC whose many small messages are read in batches.
 
 This module bypasses grpcio to save CPU time, because grpcio passes each message separately from one thread to another.
-The benchmark ``python -m tests.backup.bench`` measures a backup process that watches all keys at 1,000 changes per
-second. For 1,000 changes, that process uses 185 ms of CPU time with grpcio and 18 ms with this module.
+A backup process that watches 1,000 changes per second uses 185 ms of CPU time per second with grpcio, and 18 ms with
+this module (``python -m tests.backup.bench``).
 """
 
 from __future__ import annotations
@@ -96,9 +96,9 @@ class BatchedStream:
         raise self._parser.ending
 
     def _receive(self) -> bytes:
-        """Wait until data arrives, wait ``pause`` seconds for more data, and return the bytes received.
+        """Wait until data arrives, pause briefly so that more data can accumulate, and return the bytes received.
 
-        The pause is skipped if the previous read returned a large amount of data.
+        The method skips the pause if the previous read returned a large amount of data.
 
         Raises OSError if the connection is closed or fails, or if the server does not respond to a ping.
         """

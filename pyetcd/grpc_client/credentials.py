@@ -20,7 +20,10 @@ def channel_credentials(ca: File = None, certificate: File = None, key: File = N
 
     Without ``ca``, the default trusted CAs verify the server.
 
-    Raises BadCertificate if ``check_files`` rejects the files, and OSError if a file cannot be read.
+    Raises:
+        BadCertificate: If a file has invalid contents, if the key is protected by a password, or if ``certificate`` and
+            ``key`` are not a matching pair.
+        OSError: If a file cannot be read.
     """
     roots, chain, private = check_files(ca, certificate, key)
     return grpc.ssl_channel_credentials(roots, private, chain)
@@ -74,6 +77,6 @@ def _read_key_pair(certificate: Path, key: Path) -> tuple[bytes, bytes]:
 def _clean(pem: bytes) -> bytes:
     """Return only the PEM blocks in ``pem``, without any text around them.
 
-    A file can start with a Unicode byte order mark, which grpcio cannot parse.
+    In particular, this removes a leading Unicode byte order mark, which grpcio cannot parse.
     """
     return b"".join(text for _, text in blocks(pem))

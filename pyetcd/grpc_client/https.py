@@ -25,10 +25,12 @@ class GetResponse(NamedTuple):
 
 
 def https_context(ca: File = None, certificate: File = None, key: File = None) -> ssl.SSLContext:
-    """Build a TLS context. The arguments and errors are the same as for ``channel_credentials``.
+    """Build a client TLS context from PEM files. Pass "" or None to omit a file.
 
     The context accepts the same CA certificates as Go does. Python's default context is stricter. For example, since
     Python 3.13 it rejects certificates without an Authority Key Identifier.
+
+    Raises BadCertificate if a certificate or the key is unusable, and OSError if a file cannot be read.
     """
     check_files(ca, certificate, key)
     info = TLSInfo(cert_file=str(certificate or ""), key_file=str(key or ""), trusted_ca_file=str(ca or ""))

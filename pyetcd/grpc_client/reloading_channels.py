@@ -17,7 +17,7 @@ from .endpoints import Endpoint
 class ReloadingChannels:
     """A set of gRPC channels, one for each endpoint, that can be reopened with renewed TLS files.
 
-    Raises BadCertificate or OSError for an unusable TLS file.
+    The constructor raises BadCertificate if a TLS file is unusable, and OSError if a TLS file cannot be read.
     """
 
     def __init__(self, endpoints: Iterable[Endpoint], ca: str = "", certificate: str = "", key: str = "") -> None:
@@ -56,5 +56,9 @@ class ReloadingChannels:
             channel.close()
 
     def _read_files(self) -> tuple[bytes, ...]:
-        """Return the contents of the TLS files. A pipe is skipped, because it can be read only once."""
+        """Return the contents of the CA file, the certificate file and the key file.
+
+        The item is empty for anything that is not a regular file. In particular, this method does not read a pipe,
+        because a pipe can be read only once.
+        """
         return tuple(Path(each).read_bytes() if each and Path(each).is_file() else b"" for each in self._files)

@@ -105,7 +105,7 @@ class ResponseParser:
         return consumed
 
     def _end(self, text: str) -> None:
-        """Record that the RPC ended without a status, unless the server has already sent a status."""
+        """End the RPC with the status UNAVAILABLE and the message ``text``, unless the RPC has already ended."""
         self.ending = self.ending or CallEnded(UNAVAILABLE, text)
 
     def _handle_control_frame(self, kind: int, flags: int, payload: bytes) -> None:
@@ -126,7 +126,7 @@ class ResponseParser:
     def _handle_headers(self, flags: int, fragment: bytes) -> None:
         """Process one fragment of an HTTP/2 header block.
 
-        If the complete block contains the final status of the RPC, record that status in ``ending``.
+        If the fragment completes a block that has a gRPC status or an HTTP error status, record that the RPC has ended.
         """
         self._headers += fragment
         if not flags & END_HEADERS:
