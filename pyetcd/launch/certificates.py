@@ -79,9 +79,14 @@ class Authority:
         usages: Sequence[x509.ObjectIdentifier] = BOTH,
         days: tuple[int, int] = (-1, 30),
     ) -> SignedPair:
-        """Issue a certificate, and write it and its key to ``<stem>.crt`` and ``<stem>.key``.
+        """Issue a certificate. Write the certificate to ``<stem>.crt`` and its key to ``<stem>.key``.
 
-        Existing files are replaced. ``days`` is the validity period as a (start, end) pair, in days from now.
+        Existing files are replaced.
+
+        Args:
+            dns, ips: The subject alternative names.
+            usages: The extended key usages. The default allows both server and client authentication.
+            days: The start and the end of the validity period, in days from now.
         """
         key = ec.generate_private_key(ec.SECP256R1())
         builder = self._builder(_name(common_name), key, days)
@@ -96,7 +101,7 @@ class Authority:
         return self.issue(stem, "server", dns=["localhost"], ips=["127.0.0.1"])
 
     def revoke(self, *serials: int, encoding: serialization.Encoding = serialization.Encoding.DER) -> str:
-        """Write a certificate revocation list with the given serial numbers, and return its path."""
+        """Write a certificate revocation list that revokes the serial numbers ``serials``. Return the file's path."""
         now = datetime.datetime.now(datetime.UTC)
         builder = x509.CertificateRevocationListBuilder().issuer_name(self._name)
         builder = builder.last_update(now - DAY).next_update(now + DAY)

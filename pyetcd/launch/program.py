@@ -167,8 +167,8 @@ class Program:
             timeout: Seconds after which the process is killed.
 
         Returns:
-            The exit status, which is the negative signal number if a signal ended the process, or 0 if the server was
-                not running.
+            The exit status, or 0 if the server was not running. If a signal ended the process, the status is the
+            negative signal number.
         """
         if self.process is None:
             return 0

@@ -6,9 +6,7 @@ import sys
 
 
 def python_module(name: str, python: str = sys.executable) -> tuple[str, ...]:
-    """Return the command that runs the installed module ``name``.
-
-    Plain ``python -m`` puts the current directory first on ``sys.path``.  Any file there could then replace a part of
-    pyetcd or of the standard library, possibly in a process that runs as root.  ``-P`` prevents that.
-    """
+    """Return the command that runs the installed module ``name``."""
+    # Without -P, "python -m" puts the current directory first on sys.path. Any file in that directory could then
+    # replace a part of pyetcd or of the standard library, possibly in a process that runs as root.
     return (python, "-P", "-m", name)
