@@ -61,11 +61,14 @@ class Owner(Protocol):
 
     @property
     def now(self) -> Callable[[], float]:
-        """The function that returns the current time of the event loop's clock."""
+        """The event loop's clock, as a function that returns the current time in seconds."""
 
     @property
     def committed(self) -> Callable[[int, int], object]:
-        """The callback that receives the index and term of each batch after the batch is written to the backend."""
+        """The callback to run after a batch of entries is written to the backend.
+
+        The callback receives the index and the term of the batch's last entry.
+        """
 
     @property
     def log(self) -> LineLog: ...
@@ -84,14 +87,14 @@ class Owner(Protocol):
 
 
 class Applier:
-    """Applies committed entries and completes their proposals.
+    """Applies committed entries, and responds to the clients that proposed them.
 
     Attributes:
-        header: Builds response headers from the last applied entry.
+        header: The object that builds response headers from the last applied entry.
         term: The term of the last entry that this process has applied completely, or 0 before the first entry.
-        replaying: True from startup until there is a leader. During that time, the entries in the WAL are replayed
-            without yielding to the event loop, because no other work is waiting. A backend failure during the replay
-            aborts startup.
+        replaying: True while the member replays the WAL, from startup until there is a leader. The replay does not
+            yield to the event loop, because no other work is waiting. If the backend fails during the replay, startup
+            is aborted.
     """
 
     def __init__(
@@ -306,10 +309,16 @@ class Applier:
     # -- slices -------------------------------------------------------------------------------------------------
 
     def _begin_slices(self, entries: list[Entry], entry: Entry, work: SlicedWork, answers: list[Answer]) -> None:
-        """Start applying the large entry ``entry`` in short steps. ``entries`` is the batch that contains the entry.
+        """Start applying an entry that is too large to apply in one step.
 
         This method first writes the results of the batch's earlier entries to the backend, and responds to their
-        clients. The batch's later entries wait until ``entry`` is complete.
+        clients. The batch's later entries wait until the large entry is complete.
+
+        Args:
+            entries: The whole batch.
+            entry: The large entry.
+            work: The steps that apply the large entry.
+            answers: The proposals of the earlier entries, each with its result.
         """
         self._continue_later(entries, entry, self._apply_in_slices(entry, work))
         if entry is not entries[0]:
@@ -369,10 +378,10 @@ class Applier:
         return False
 
     def _apply_in_slices(self, entry: Entry, work: SlicedWork) -> Iterator[None]:
-        """Apply one large entry incrementally, yielding periodically so that other work can run.
+        """Apply one large entry in short steps, and yield between the steps so that other work can run.
 
-        The new state becomes visible to reads in the last step that changes the store. That step also commits the new
-        state and the entry's index to the backend, without yielding in between.
+        Reads see none of the entry's changes until all of them have been made. A single step then makes the changes
+        visible and commits them to the backend, together with the entry's index.
         """
         proposal: Any = entry.request
         start_time = self._now()

@@ -4,14 +4,14 @@ Every append message carries the commit index. If the leader has nothing more to
 separate message. Separate messages are expensive. When only one client writes, a separate message after every commit
 accounts for a third of the CPU time of a three-member cluster.
 
-After each commit, the leader therefore chooses one of three times for the notification:
+After each commit, the leader therefore follows the first of these rules that applies:
 
-- With the next append message, if another write is likely to follow. If no write follows within WAIT seconds, the
-  leader sends a separate message.
-- Before responding to the clients, if the commit includes a request to the leader that is not a put, a delete or a
-  transaction. etcd uses this order too. The order matters because the client may immediately rely on the result at
-  another member. For example, the client may send a new auth token to a follower.
-- Right after responding to the clients, in all other cases.
+1. If one of the leader's own clients sent a request other than a put, a delete or a transaction, notify the followers
+   before responding, as etcd does. The client may immediately rely on the result at another member. For example, the
+   client may send a new auth token to a follower.
+2. If another write is likely to follow and no follower is waiting to respond to a client, let the next append message
+   carry the commit index. If no write follows within WAIT seconds, send a separate message.
+3. Otherwise, notify the followers right after responding to the clients.
 """
 
 from __future__ import annotations
@@ -55,8 +55,8 @@ class CommitBroadcaster:
     def proposed(self) -> None:
         """Record that this member has submitted more proposals.
 
-        A proposal that comes right after a commit suggests that a client is writing in a loop. ``committed`` then
-        expects another write soon, and lets that write's append message carry the commit index.
+        A proposal that comes right after a commit suggests that a client is writing in a loop. After the next commit,
+        the broadcaster then waits briefly for another write, whose append message can carry the commit index.
         """
         self._is_followed = self._loop.now() < self._committed_at + WAIT
 

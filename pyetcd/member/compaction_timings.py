@@ -13,13 +13,13 @@ Finished = Callable[[Compaction, float], object]
 
 
 class CompactionTimings:
-    """A CompactionQueue that wraps the compactor and times each compaction.
+    """Passes compactions to a Compactor, and measures how long each compaction takes.
 
     Attributes:
-        index_pauses, pauses: Histograms of the milliseconds for which each compaction step blocked the event loop.
-            ``index_pauses`` covers the steps that update the in-memory index, and ``pauses`` covers the steps that
-            delete from the backend.
-        totals: Milliseconds from the request to the end of the compaction.
+        index_pauses: A histogram of how long each update of the in-memory index blocked the event loop, in
+            milliseconds.
+        pauses: A histogram of how long each deletion from the backend blocked the event loop, in milliseconds.
+        totals: A histogram of the milliseconds from queuing a compaction to finishing it.
         keys: The number of backend entries removed.
         last: The Unix time at which the last compaction ended, or 0 before the first compaction.
     """
@@ -41,9 +41,9 @@ class CompactionTimings:
         self._queue.add(_Timed(compaction, self))
 
     def step(self, compaction: Compaction, batch_limit: int, since: float) -> bool:
-        """Run and time one step of a compaction. Return True if the compaction is now complete.
+        """Run the next batch of a compaction, and record its duration. Return True if the compaction is now complete.
 
-        ``since`` is the time at which the compaction was requested.
+        The argument ``since`` is the time at which the compaction was queued.
         """
         pauses = self.pauses if compaction.in_backend else self.index_pauses
         start_time = self._now()

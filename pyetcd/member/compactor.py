@@ -94,10 +94,10 @@ class Compactor:
             self._schedule_step(pause=was_in_backend)
 
     def _is_over(self, compaction: Pass) -> bool:
-        """Run one more batch of a compaction, and return whether the compaction has ended.
+        """Run the next batch of a compaction. Return True if the compaction is now complete or has failed.
 
-        The compaction also ends if a batch fails, for example because a revision cannot be read. The error is then
-        stored in the attribute ``failure``, and the remaining work is postponed until the next startup.
+        A batch can fail because a revision cannot be read, for example. This method then stores the error in
+        ``self.failure``, and the remaining work is postponed until the next startup.
         """
         try:
             return compaction.step(self.batch_limit)
@@ -106,10 +106,10 @@ class Compactor:
             return True
 
     def _schedule_step(self, pause: bool) -> None:
-        """Schedule the next step of the current compaction.
+        """Schedule the next step of the current compaction, either after a pause or in the next event loop iteration.
 
-        A step that deletes a batch from the backend is followed by a pause. Steps that only update the in-memory index
-        run in consecutive event loop iterations.
+        The caller asks for a pause after a step that deleted from the backend. A step that only updated the in-memory
+        index needs no pause.
         """
         if pause:
             self.loop.later(self.pause, self._step)

@@ -36,10 +36,10 @@ class Wal(Protocol):
     """The WAL interface that the member needs."""
 
     def save(self, ready: Ready, done: Callable[[BaseException | None], object]) -> bool:
-        """Write the entries and the hard state of ``ready``, and sync them if ``ready`` requires it.
+        """Write the entries and the hard state of a Ready batch to the WAL, and sync them if the batch requires it.
 
-        Return True if the write is already complete. Otherwise, ``done`` runs on the event loop later and receives None
-        or the error.
+        If the caller can continue immediately, return True and do not call ``done``. Otherwise, return False and call
+        ``done`` later on the event loop, with None on success or with the error.
         """
 
 
@@ -66,7 +66,8 @@ class Events:
 
     Attributes:
         crash: Called with an unexpected exception, after which the member's in-memory state may be inconsistent.
-        committed: Called with the index and term of each batch after the batch is written to the backend.
+        committed: Called after a batch of entries is written to the backend, with the index and the term of the batch's
+            last entry.
         disk_failed: Called once with the error that stopped all writes.
         no_space: Called when an entry has exceeded the quota, just before the alarm is raised.
         log: Receives log messages about slow responses from other members.
@@ -86,9 +87,9 @@ class Loop(EventLoop, Protocol):
 
     @property
     def failed(self) -> Callable[[Exception, WaitingCall | None], object]:
-        """A function ``failed(exception, call)`` that logs the exception and fails the request ``call``.
+        """A function ``failed(exception, call)`` that logs the exception and fails the client request ``call``.
 
-        Use this function in a callback that serves several requests. Catch each request's exception and pass it to this
-        function, so that the other requests are still served. A callback for a single request does not need the
-        function, because the event loop fails that request if the callback raises an exception.
+        A callback that serves several requests should catch each request's exception and pass it to ``failed``, so that
+        the other requests are still served. A callback that serves only one request can let the exception propagate,
+        because the event loop then fails that request.
         """

@@ -7,7 +7,10 @@ from pyetcd.log_interface import LineLog
 
 
 class ElectionLog:
-    """Logs each change of one member's role, term and leader.  ``term`` and ``leader`` are the last values seen."""
+    """Logs each change of a member's Raft role, term or leader.
+
+    The attributes ``term`` and ``leader`` hold the values from the last call to ``observe``.
+    """
 
     def __init__(self, log: LineLog, member_id: int, term: int) -> None:
         self.term = term

@@ -1,8 +1,8 @@
-"""Measures the durations of applied entries, requests, reads and watch responses.
+"""Measures how long the member takes to apply entries, to serve requests and to send watch responses.
 
-The measurements are on the hot path. Most entries are applied quickly enough to fall into the first histogram bucket,
-so recording such an entry only updates a count and a sum. Slower entries are recorded in ordinary histograms. Both
-kinds of measurement are merged each time /metrics is scraped.
+The measurements are on the hot path, so they must be cheap. Most entries are applied quickly enough to fall into the
+first histogram bucket. For such an entry, the member only updates a count and a sum. Slower entries are recorded in
+ordinary histograms. Both kinds of measurement are merged each time /metrics is scraped.
 """
 
 from __future__ import annotations
@@ -48,9 +48,9 @@ class LabeledHistogram:
 
 
 class QuickReads:
-    """Counts the reads of a single key at the current revision, and estimates their total duration from samples.
+    """Counts single-key reads of the current revision, and estimates their total duration.
 
-    To keep these reads fast, the server normally times only every 64th read (the constant SAMPLE).
+    Timing every read would slow these reads down, so the estimate is based on one read in every 64 (SAMPLE).
     """
 
     __slots__ = ("_sampled", "_seconds", "count")
@@ -66,7 +66,10 @@ class QuickReads:
 
     @property
     def seconds(self) -> float:
-        """The estimated total duration of all reads in seconds: ``count`` times the mean duration of the samples."""
+        """The estimated total duration of all reads, in seconds.
+
+        The estimate is the number of reads multiplied by the mean duration of the sampled reads.
+        """
         return self._seconds / self._sampled * self.count if self._sampled else 0.0
 
 
@@ -77,9 +80,10 @@ class RequestTimings:
     gRPC services measure the other durations, such as those of reads and snapshots.
 
     Attributes:
-        warning: Seconds after which applying an entry or serving a read is logged as slow (--warning-apply-duration).
-        patience: Seconds after which a proposal counts as slow, measured from its arrival to its response. The callback
-            ``on_slow_answer`` receives each slow proposal.
+        warning: The threshold in seconds for logging a read or the application of an entry as slow
+            (--warning-apply-duration).
+        patience: The threshold in seconds for a slow proposal, measured from its arrival to its response.
+        on_slow_answer: The callback that receives each slow proposal.
     """
 
     def __init__(self, warning: float = 0.1) -> None:
@@ -119,10 +123,12 @@ class RequestTimings:
     # -- from the member ----------------------------------------------------------------------------------------
 
     def applied(self, field: str, message: Any, outcome: Result, seconds: float) -> None:
-        """Record the time that it took to apply an entry, and report the entry if it was slow or failed.
+        """Record the time that it took to apply an entry.
 
-        The member skips this method for an entry that succeeded in less than ``fast_below`` seconds. For such an entry,
-        the member updates the counters directly, which is cheaper.
+        If the entry was slow, call the callback ``on_slow_apply``. If the entry failed, call ``on_failed_apply``.
+
+        The applier does not call this method for an entry that succeeded in less than ``self.fast_below`` seconds. The
+        applier counts such an entry directly, which is cheaper.
         """
         success = not isinstance(outcome, EtcdError) or isinstance(outcome, Compacted)
         self._applies.add(request_kind(field), success, seconds)
@@ -146,9 +152,9 @@ class RequestTimings:
         self._answered_alike(answers[begin:], now - first.deadline + timeout)
 
     def _answered_alike(self, answers: list[tuple[Proposal, Result]], seconds: float) -> None:
-        """Record the same duration, ``seconds``, for all requests in ``answers``.
+        """Record the same duration for several proposals. ``answers`` holds ``(proposal, result)`` pairs.
 
-        The requests must be of the same kind and must have arrived in the same event loop iteration.
+        The proposals must be of the same kind and must have arrived in the same event loop iteration.
         """
         field = answers[0][0].field
         if field:
@@ -163,9 +169,9 @@ class RequestTimings:
             self.requests.add(request_kind(proposal.field), False, now - proposal.deadline + timeout)
 
     def watched(self, responses: int, seconds: float) -> None:
-        """Record the time, ``seconds``, that it took to send the watch responses for one batch of entries.
+        """Record how long it took to send the watch responses for one batch of entries.
 
-        ``responses`` is the number of watch responses.
+        ``responses`` is the number of watch responses, and ``seconds`` is the total time for all of them.
         """
         each = seconds / responses
         self.watch_responses.add(each, responses)

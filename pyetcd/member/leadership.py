@@ -9,18 +9,18 @@ the member's event loop, so the server and the simulation can run the same code.
 An elected leader becomes the primary lessor (``primary``) once it has applied an entry of its own term. Only the
 primary lessor renews and expires leases.
 
-A lease always lasts for its full TTL after a renewal, even if the leader changes. The leader proves that it is still
-the leader by making a ReadIndex request, which a quorum confirms. Let t be the time at which the last confirmed request
-was made, and let E be the election timeout:
+This module guarantees that a renewed lease lasts for its full TTL, even if the leader changes. For that purpose, the
+leader regularly asks a quorum to confirm its leadership, by making a ReadIndex request. Let t be the time at which the
+leader made its last successful ReadIndex request, and let E be the election timeout. The guarantee follows from two
+rules:
 
-1. The current leader acknowledges renewals only until t + E/2, so no client expects its lease to last beyond
-   t + E/2 + TTL.
-2. Every later leader is elected after t, and gives each lease its full TTL plus E. A later leader therefore expires no
-   lease before t + E + TTL.
+1. The current leader acknowledges renewals only until t + E/2. No client therefore expects its lease to last beyond t +
+   E/2 + TTL.
+2. A new leader gives each lease its full TTL plus E. Any new leader is elected after t, so it expires no lease before t
+   + E + TTL.
 
-If a renewal arrives after t + E/2, the current leader makes a new ReadIndex request before it responds, which advances
-t. The guarantee does not depend on how long an election takes, or on how long the quorum's responses waited in a
-socket.
+If a renewal arrives after t + E/2, the current leader first makes a new ReadIndex request, which advances t. The
+guarantee holds even if an election is slow or the quorum's responses are delayed.
 """
 
 from __future__ import annotations
@@ -57,17 +57,20 @@ class LeadingMember(Protocol):
         """Schedule an event loop iteration in which the engine sends its messages."""
 
     def propose_as_leader(self, field: str, request: bytes, message: Any, done: Done) -> None:
-        """Propose a request that must be dropped, rather than forwarded, if this member stops being the leader."""
+        """Propose a request that only this leader may append to the log.
+
+        If this member loses its leadership first, the request fails instead of being forwarded to the new leader.
+        """
 
 
 class Waiter:
     """A lease request that waits for a quorum to confirm the leader, and possibly for entries to be applied.
 
     Attributes:
-        action: The callback that is called once, when the wait ends. The attribute is then set to None.
-        since: The loop time at which the request arrived.
-        index: The index of the log entry that must be applied before the request is served, or None until the quorum
-            has responded.
+        action: The callback to run when the wait ends, or None if the wait has already ended.
+        since: The event loop time at which the request arrived.
+        index: The log index that must be applied before the request is served. The value is None until the quorum has
+            responded.
     """
 
     __slots__ = ("action", "call", "cancel_timer", "index", "needs_state", "since")
@@ -89,8 +92,8 @@ class Leadership:
         is_primary: True if this member is the primary lessor, which is the member that renews and expires leases. A
             leader becomes the primary lessor when it has applied an entry of its own term.
         confirmed_until: The event loop time until which this member may renew leases without asking a quorum.
-        awaits_applier: True while this object is waiting for log entries to be applied. The member must then call the
-            method ``applied`` after each event loop iteration.
+        awaits_applier: True while a new leader or a lease request is waiting for log entries to be applied. While it is
+            True, the member must call ``Leadership.applied`` each time it has processed Raft's output.
         on_promoted: A callback that runs once per term, when this member becomes the primary lessor.
     """
 
@@ -144,11 +147,11 @@ class Leadership:
         return leader
 
     def applied(self, term: int) -> None:
-        """Handle newly applied entries. ``term`` is the term of the last applied entry.
+        """Resume whatever was waiting for log entries to be applied. ``term`` is the term of the last applied entry.
 
-        If this member is a new leader and has now applied an entry of its own term, promote it to primary lessor (the
-        member that renews and expires leases). If it is already the primary lessor, resume the lease requests that were
-        waiting for these entries (see ``when_current``).
+        A new leader becomes the primary lessor (the member that renews and expires leases) once it has applied an entry
+        of its own term. A member that is already the primary lessor serves the lease requests that no longer have to
+        wait.
         """
         if not self.is_primary:
             if self._is_ready_to_lead(term):
@@ -158,11 +161,11 @@ class Leadership:
         self.awaits_applier = bool(self._waiters) if self.is_primary else self.term != 0
 
     def leader_refuses_connections(self) -> None:
-        """Record when the election timeout would expire, because an election is about to start before that time.
+        """Record that an election will start before the election timeout, because the leader refuses connections.
 
-        The election starts early because the leader refuses connections, which usually means that its process has
-        exited. If a firewall is the cause, however, the old leader is still renewing leases. A winner of the early
-        election therefore extends every lease by the time that the election saved (``_lease_extension``).
+        The leader's process has usually exited in that case. If a firewall is the cause, however, the old leader is
+        still renewing leases. So if this member wins the early election, it also extends every lease by the part of the
+        election timeout that was skipped.
         """
         self._regular_election_at = self._loop.now() + self._limits.election_timeout
 
@@ -228,14 +231,14 @@ class Leadership:
         self._revoker.stop()
 
     def _lease_time_limit(self) -> float:
-        """Return a cutoff in event loop time. This leader may revoke only the leases that expired by the cutoff.
+        """Return the latest expiry time, on the event loop's clock, for which this leader may revoke a lease.
 
-        The cutoff is the earlier of two times:
+        The result is the earlier of two times:
 
-        - ``confirmed_until``, the time until which this member is certain to be the leader. After that time, another
-          member may be the leader and may be renewing leases.
-        - The arrival time of the oldest waiting lease request, if any. A lease request can be waiting for a quorum, or
-          for entries to be applied. Without this limit, a lease could be revoked although its renewal arrived in time.
+        - The time until which this member is certain to be the leader (``self.confirmed_until``). After that time,
+          another member may be the leader and may be renewing leases.
+        - The arrival time of the oldest lease request that is still waiting, if any. That request may be a renewal that
+          arrived in time.
         """
         waiters = self._waiters
         return min(self.confirmed_until, waiters[0].since) if waiters else self.confirmed_until
@@ -243,9 +246,10 @@ class Leadership:
     # -- confirmation by a quorum -----------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Ask a quorum to confirm this leader again before ``confirmed_until`` is reached.
+        """Ask a quorum to confirm this member's leadership again if the last confirmation will expire soon.
 
-        Clients that renew their leases then do not have to wait for a quorum. Call this at every heartbeat.
+        Clients that renew their leases then do not have to wait for a quorum. The member must call this method at every
+        heartbeat.
         """
         now = self._loop.now()
         if self.is_primary and now >= self._next_refresh and len(self._lessor):
@@ -253,31 +257,32 @@ class Leadership:
             self._ask_quorum(None)
 
     def when_confirmed(self, action: Action, call: WaitingCall | None) -> None:
-        """Call ``action`` once a quorum has confirmed that this member was the leader at the time of this call.
+        """Ask a quorum to confirm that this member is still the leader, and then run ``action``.
 
-        ``action`` never runs before this method returns. Its argument is one of these values:
+        ``call`` is the client request that is waiting, if any. ``action`` never runs before this method returns. Its
+        argument is one of these values:
 
         - None on success.
         - NotPrimaryLessor if this member steps down first.
         - Timeout if no quorum responds within the request timeout.
 
-        If this member is not the primary lessor (the leader that manages leases) at the time of the call, this method
-        raises NotPrimaryLessor and never calls ``action``.
+        If this member is not currently the primary lessor (the leader that manages leases), this method raises
+        NotPrimaryLessor and never runs ``action``.
         """
         self._wait(Waiter(action, call, self._loop.now(), False))
 
     def when_current(self, action: Action, call: WaitingCall | None) -> None:
-        """Call ``action`` once a quorum has confirmed this leader and every entry committed so far is applied.
+        """Run ``action`` once a quorum has confirmed this leader and every entry committed so far is applied.
 
-        The argument of ``action`` is one of these values:
+        ``call`` is the client request that is waiting, if any. The argument of ``action`` is one of these values:
 
         - None on success.
         - NotPrimaryLessor if this member steps down first.
         - Timeout if no quorum responds within the request timeout.
         - ApplyWaitTimeout if a quorum responds, but the entries are not applied within the request timeout.
 
-        If this member is not the primary lessor (the leader that manages leases) at the time of the call, this method
-        raises NotPrimaryLessor and never calls ``action``.
+        If this member is not currently the primary lessor (the leader that manages leases), this method raises
+        NotPrimaryLessor and never runs ``action``.
         """
         self._wait(Waiter(action, call, self._loop.now(), True))
 
@@ -315,11 +320,11 @@ class Leadership:
             waiter.index = index if waiter.needs_state else 0
 
     def _extend_confirmation(self, requested_at: float) -> None:
-        """Extend ``confirmed_until``, because a quorum has confirmed that this member is still the leader.
+        """Extend the time during which this leader may renew leases, because a quorum has confirmed its leadership.
 
-        The extension is counted from ``requested_at``, the time at which the confirmation (a ReadIndex request) was
-        requested. It is not counted from the arrival of the responses, because the responses may have been delayed.
+        ``requested_at`` is the time at which the leader asked for the confirmation.
         """
+        # Count from the request and not from the arrival of the responses, because the responses may have been delayed.
         self.confirmed_until = max(self.confirmed_until, requested_at + self._span)
 
     def _serve_waiters(self) -> None:

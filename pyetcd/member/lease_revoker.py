@@ -1,8 +1,9 @@
 """Revokes expired leases and saves the remaining TTL of long leases, both through Raft (docs/protocol/lease.md).
 
 A client that renewed in time must not lose its lease because this process was busy or paused. The renewal may still be
-unread in a socket when the lease's deadline passes. Leases therefore expire by a slightly delayed clock,
-``Lessor.read_until``. This module advances that clock ten times a second, but only after the sockets have been read.
+unread in a socket when the lease's deadline passes. Deadlines are therefore not compared with the current time. They
+are compared with ``Lessor.read_until``, the time up to which the server has read all incoming requests. This module
+updates that time ten times a second.
 """
 
 from __future__ import annotations
@@ -35,9 +36,8 @@ class LeaseRevoker:
     def __init__(self, lessor: Lessor, propose: Propose, loop: Loop, limit: Callable[[], float] = _no_limit) -> None:
         """Create a revoker for the leases in ``lessor``.
 
-        The function ``limit`` returns a cutoff in event loop time, which may be in the past. Only leases that expired
-        by the cutoff are revoked. For a lease that expired after the cutoff, a renewal may still succeed (see
-        ``Leadership._lease_time_limit``).
+        The function ``limit`` returns a time on the event loop's clock, which may be in the past. A lease whose
+        deadline is after that time is not revoked yet, because a renewal of the lease may still succeed.
         """
         self._limit = limit
         self.lessor = lessor
@@ -66,14 +66,18 @@ class LeaseRevoker:
         self._cancel = self.loop.later(CLOCK_INTERVAL, self._update_clock)
 
     def _update_clock(self) -> None:
-        """Advance the clock by which leases expire (``Lessor.read_until``), once the sockets have been read again."""
+        """Schedule an update of ``Lessor.read_until``, the time with which lease deadlines are compared."""
         self._schedule_clock_update()
         # A renewal that has already arrived may still be waiting in a socket. By the end of the next event loop
         # iteration, the event loop is certain to have read it. Only then may the clock advance to the present time.
         self.loop.soon(partial(self.loop.soon, partial(self._all_read, self.loop.now())))
 
     def _all_read(self, timestamp: float) -> None:
-        """Tell the lessor that the server has read every renewal that arrived by ``timestamp``."""
+        """Let leases with deadlines up to ``timestamp`` expire, and poll for expired leases if a poll is due.
+
+        The caller must ensure that the server has read every renewal that arrived by ``timestamp``. If the
+        constructor's ``limit`` function returns an earlier time, this method uses that time instead.
+        """
         if self._cancel is None:
             return
         timestamp = min(timestamp, self._limit())

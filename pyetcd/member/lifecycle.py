@@ -85,7 +85,7 @@ class Availability:
 
     @property
     def read_error(self) -> EtcdError | None:
-        """NoLeader while an election prevents linearizable reads on a single-node cluster, and otherwise None."""
+        """The error for a linearizable read on a single node: NoLeader during an election, and otherwise None."""
         return NoLeader() if self.phase is Phase.ELECTING else None
 
     def _refusal(self) -> EtcdError | None:

@@ -38,7 +38,10 @@ class Read:
 
 
 class QuorumCheck:
-    """A ReadIndex request by which a leader confirms its leadership.  ``confirmed`` receives the read index."""
+    """A ReadIndex request by which a leader confirms its leadership.
+
+    Once a quorum has responded, the callback ``confirmed`` is called with the read index.
+    """
 
     __slots__ = ("confirmed",)
 
@@ -86,10 +89,10 @@ class Reads:
             """The read fails when a leader is elected, or else at its deadline."""
 
     def answered(self, states: Iterable[ReadState]) -> None:
-        """Handle the results of ReadIndex requests. The read indexes in ``states`` are in nondecreasing order.
+        """Handle the results of ReadIndex requests, which must be in nondecreasing order of read index.
 
-        Each result belongs either to a client's read or to a QuorumCheck, which a leader makes to confirm that it is
-        still the leader.
+        If a result belongs to a client's read, the read now waits for that index to be applied. If a result belongs to
+        a check of this member's leadership (a QuorumCheck), this method runs the check's callback.
         """
         for read, index in states:
             if not isinstance(read, Read):

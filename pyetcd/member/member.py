@@ -2,7 +2,7 @@
 
 All requests that arrive in one event loop iteration (a "turn") form one batch and share one WAL write. While that write
 is in progress, the member applies the previous batch and sends its responses. No request is acknowledged before its
-entry is on disk. consensus/raft/ready.py defines the order of effects.
+entry is on disk. consensus/raft/ready.py defines the required order of writing, sending and applying.
 
 lifecycle.py decides when requests are accepted, and pending_proposals.py tracks the waiting proposals. applier.py
 applies entries, and leadership.py implements the leader's duties.
@@ -107,12 +107,14 @@ class Member:
     # -- reading ------------------------------------------------------------------------------------------------
 
     def linearizable(self, action: Callable[[EtcdError | None], object], call: WaitingCall | None = None) -> None:
-        """Run ``action`` for the request ``call`` once this member has applied every entry that is already committed.
+        """Run ``action`` once this member has applied every entry that is already committed.
 
-        ``action`` receives None, or the error that prevents the read. On a single node, ``action`` runs immediately,
-        because a single node applies entries as soon as they are committed. In a multi-node cluster, ``action`` runs
-        later. Because the timing varies, put all work that follows the wait in ``action``, not after the call to this
-        method.
+        ``action`` receives None, or the error that prevents the read. ``call`` is the client request that is waiting,
+        if any.
+
+        In a multi-node cluster, ``action`` runs after this method returns. On a single node, ``action`` runs
+        immediately, because a single node applies entries as soon as they are committed. The caller must therefore do
+        the whole read inside ``action``.
         """
         if self.reads is None:
             action(self.availability.read_error)
@@ -122,7 +124,7 @@ class Member:
 
     @property
     def engine(self) -> Engine:
-        """The current Raft engine. See :class:`Consensus`."""
+        """The member's Raft engine. The engine is replaced when a single node becomes a multi-node cluster."""
         return self.consensus.engine
 
     @property
@@ -188,10 +190,11 @@ class Member:
         self.pending.requests.append((data, proposal))
 
     def propose_as_leader(self, field: str, request: bytes, message: Any, done: Done) -> None:
-        """Propose a request that the leader itself generates, with the permissions of the root user.
+        """Propose a request that comes from the leader itself, such as the revocation of an expired lease.
 
-        The request is never forwarded to another member. If this member cannot append the request to its own log in the
-        current term, ``done`` receives the error NotPrimaryLessor, which means that this member is not the leader.
+        The request is applied with the permissions of the root user, and is never forwarded to another member. If this
+        member is not the leader, or steps down before the request is in its log, ``done`` receives the error
+        NotPrimaryLessor.
         """
         refusal = self.availability.refusal if self.leadership.term else NotPrimaryLessor()
         if refusal is not None:
@@ -235,15 +238,13 @@ class Member:
     # -- other members ------------------------------------------------------------------------------------------
 
     def receive(self, message: bytes) -> None:
-        """Pass a raftpb.Message from another member to the Raft engine.
-
-        The engine's output is processed afterward only if the message may have produced output. Many messages, such as
-        late acknowledgments, produce none.
-        """
+        """Pass a raftpb.Message from another member to the Raft engine."""
         consensus = self.consensus
         leader = consensus.leader
         if not self._step_engine(consensus.engine.step, message) or self._deadline:
             return
+        # Schedule the processing of the engine's output only if there may be any. Many messages, such as late
+        # acknowledgments, produce no output.
         if not leader or leader != consensus.leader or (not self._saving and consensus.engine.may_have_ready):
             self._begin_turn()
 
@@ -327,7 +328,10 @@ class Member:
     # -- start and stop -----------------------------------------------------------------------------------------
 
     def start(self, peers: PeerAccess | None = None) -> None:
-        """Apply the entries in the log. A single node then elects itself. Proposals wait until there is a leader."""
+        """Start the member by applying the committed entries in its log. A single node then elects itself.
+
+        ``peers`` is the member's connection to the other members, if any. Proposals wait until there is a leader.
+        """
         if peers is not None:
             self.peers = peers
         if self.engine.is_alone:
@@ -469,7 +473,10 @@ class Member:
             self._has_answers = True
 
     def _installed(self, ready: Ready, error: BaseException | None) -> None:
-        """Finish processing ``ready`` after its snapshot from the leader has replaced the local state."""
+        """Continue with a Ready batch after the attempt to install its snapshot from the leader.
+
+        If ``error`` is None, write the rest of the batch to the WAL. Otherwise, report the error as a crash.
+        """
         if error is not None:
             self._events.crash(error)
             return

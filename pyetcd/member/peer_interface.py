@@ -32,10 +32,9 @@ class PeerAccess(Protocol):
         """Handle a change of the leader (``Member.leader``)."""
 
     def welcome(self, then: Callable[[], object]) -> object:
-        """Prepare this member to communicate with a member that is about to be added, and then call the callback
-        ``then``.
+        """Prepare this member to communicate with a member that is about to be added.
 
-        ``then`` is called even if the preparation fails.
+        The callback ``then`` runs afterward, even if the preparation fails.
         """
 
     def active_for(self, member: int) -> float:

@@ -32,9 +32,12 @@ class Pending:
         durations: RequestTimings,
         timeout_error: Callable[[float], EtcdError],
     ) -> None:
-        """Create an empty queue. ``timeout`` is the number of seconds from a proposal to its deadline.
+        """Create an empty queue.
 
-        ``timeout_error`` receives the time at which a proposal was made and returns the error for its timeout.
+        Args:
+            timeout: The number of seconds after which a proposal times out.
+            timeout_error: A function that chooses the error for a proposal that has timed out. Its argument is the time
+                at which the proposal was made.
         """
         self.failed = 0
         self.requests: list[tuple[bytes, Proposal]] = []
@@ -58,8 +61,8 @@ class Pending:
     def submit(self) -> None:
         """Submit all queued proposals to the Raft engine, which forwards them if another member is the leader.
 
-        A leader accepts no proposals during a leadership transfer. The proposals then wait for the next leader, whereas
-        etcd rejects them (``raft proposal dropped``).
+        If there is no leader, or if this member is transferring its leadership, the proposals stay queued for the next
+        leader. This differs from etcd, which rejects proposals during a transfer (``raft proposal dropped``).
         """
         try:
             if self.requests:

@@ -45,9 +45,10 @@ class Proposal:
         self.call = call
 
     def finish(self, result: Result, failed: Callable[[Exception, Call | None], object]) -> None:
-        """Pass ``result`` to the ``done`` callback, at most once.
+        """Pass ``result`` to this proposal's callback (``self.done``), unless the proposal has already finished.
 
-        An exception from ``done`` goes to ``failed``, so that other callers still get responses.
+        If the callback raises an exception, this method passes the exception to the function ``failed`` instead of
+        raising it. The caller can thus go on to finish other proposals.
         """
         done = self.done
         if done is not None:
@@ -59,9 +60,9 @@ class Proposal:
 
 
 class LeaderProposal(Proposal):
-    """A proposal that the leader generated from its own view of the cluster, such as the revocation of a lease.
+    """A proposal that comes from the leader itself, such as the revocation of an expired lease.
 
-    The proposal is never forwarded to another leader.
+    The proposal is never forwarded to a new leader, because it is based on what the old leader knew.
     """
 
     __slots__ = ()

@@ -1,11 +1,12 @@
 """Delays new proposals while the previous batch is being replicated, so that the proposals can share one batch.
 
-Each batch costs every member a WAL sync and several messages, however few entries the batch has.
+Larger batches are more efficient, because even the smallest batch costs every member a WAL sync and several messages.
 
 A proposal is submitted without delay in two cases:
 
 - No batch is being replicated.
-- The members are far apart. The network delay dominates in such a cluster, and waiting would only add latency.
+- The network between the members is slow. The network delay dominates in such a cluster, and waiting would only add
+  latency.
 """
 
 from __future__ import annotations
@@ -22,15 +23,15 @@ MAX_WAIT: Final = 0.01
 class ProposalPacer:
     """Delays proposals briefly in a multi-node cluster, so that Raft replicates them in larger batches.
 
-    Proposals wait until the previous batch is replicated, but no longer than MAX_WAIT seconds. The member must call the
-    method ``admits`` before it submits proposals.
+    Proposals wait until the previous batch is replicated, but no longer than MAX_WAIT seconds. Before the member
+    submits proposals, it must ask for permission by calling ``admits()``.
 
     Args:
-        wake: A callback that runs when the wait has reached its limit. The member must then call ``admits`` again.
+        wake: A callback that runs when the maximum wait is over. The member must then call ``admits()`` again.
 
     Attributes:
-        is_near: True once a batch has been replicated within MAX_WAIT seconds under the current leader. Until then,
-            proposals never wait, because waiting on a slow network would only add latency.
+        is_near: Whether the network is known to be fast. The value becomes True when a batch is replicated within
+            MAX_WAIT seconds under the current leader. While the value is False, proposals never wait.
     """
 
     def __init__(self, loop: EventLoop, wake: Callable[[], object]) -> None:
@@ -56,7 +57,7 @@ class ProposalPacer:
         return False
 
     def replicated(self) -> None:
-        """Record that no batch is in flight anymore."""
+        """Record that Raft has replicated all submitted proposals."""
         self.is_near = self.is_near or self._loop.now() < self._submitted_at + MAX_WAIT
 
     def leader_changed(self) -> None:

@@ -21,10 +21,11 @@ class Successor(NamedTuple):
 class Consensus:
     """Holds a member's Raft engine and the ID of the leader that the member currently knows.
 
-    The parts of the member refer to this object instead of the engine, because the engine can be replaced.
+    The engine is replaced when a single node becomes a multi-node cluster. Code that uses the engine must therefore
+    keep a reference to this object, not to the engine.
 
     Attributes:
-        engine: The current engine. It is replaced when a single node becomes a multi-node cluster.
+        engine: The current engine.
         leader: The ID of the current leader, or 0 if there is no leader.
         vote: The ID of the member that this member voted for in the current term, if known.
         successor: The pending replacement of the engine, or None. The replacement waits until all earlier proposals
@@ -40,6 +41,6 @@ class Consensus:
         self.successor: Successor | None = None
 
     def succeed(self, successor: Successor) -> None:
-        """Replace the current Raft engine with a new engine, which the factory ``successor.make`` builds."""
+        """Build the new Raft engine that ``successor`` describes, and use it instead of the current engine."""
         self.successor = None
         self.engine = successor.make(self.engine)

@@ -1,6 +1,6 @@
-"""Counts rejected requests by reason.
+"""Counts rejected learner promotions and rejected snapshots for the metrics.
 
-As in etcd, the counter for each reason exists only after the first rejection with that reason.
+As in etcd, each counter appears in the metrics only after its first rejection.
 """
 
 from __future__ import annotations

@@ -28,9 +28,10 @@ class ResponseHeaders:
         self._revision = -1
 
     def _head(self, size: int) -> bytes:
-        """Return the start of an encoded response header, up to the value of its ``revision`` field.
+        """Return the bytes of an encoded response header that come before the revision number.
 
-        ``size`` is the length of that value in bytes. It is needed because the header begins with its total length.
+        ``size`` is the length of the encoded revision number in bytes. The result depends on ``size`` because it
+        includes the header's total length.
         """
         before = self._prefix + (b"\x18" if size else b"")
         return b"\x0a" + bytes((len(before) + size + len(self._suffix),)) + before

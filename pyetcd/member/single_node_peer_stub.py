@@ -10,8 +10,10 @@ from pyetcd.member.peer_interface import NoPeers
 class SingleNodePeers(NoPeers):
     """The PeerAccess implementation for a member that is alone in its cluster.
 
-    Before a second member is added, this class calls ``grow(done)`` to switch the member to multi-node operation. That
-    function must call ``done()`` afterward, even if the switch fails. Concurrent MemberAdd requests share one switch.
+    Args:
+        grow: A function that switches the member to multi-node operation. This class calls it before a second member is
+            added, and only once for concurrent MemberAdd requests. The function receives a callback, which it must call
+            when the switch has succeeded or failed.
     """
 
     def __init__(self, grow: Callable[[Callable[[], object]], object]) -> None:
