@@ -1,8 +1,12 @@
 """Reads ``--config-file``, which is YAML or JSON with flag names as keys (docs/protocol/flags.md#configuration-file).
 
-As in etcd, keys are case-insensitive, unknown keys are ignored, ``null`` keeps the default, durations are integer
-nanoseconds, and the TLS settings are in two separate sections. The keys are read in sorted order. The first value that
-has the wrong type causes an error with the same message as in Go's JSON decoder.
+The rules are the same as in etcd:
+
+- Keys are case-insensitive, and unknown keys are ignored.
+- The value ``null`` keeps the default.
+- Durations are integers in nanoseconds.
+- The TLS settings are in the sections ``client-transport-security`` and ``peer-transport-security``.
+- Keys are read in sorted order. The first value of the wrong type fails with the message of Go's JSON decoder.
 """
 
 from __future__ import annotations
@@ -62,8 +66,10 @@ _SECURITY_KEYS = {
 def read_config_file(path: str) -> Settings:
     """Return the settings in the configuration file at ``path``.
 
-    Raises ConfigError if the file is invalid. For the errors that make etcd exit without writing to its log, the
-    function raises FatalExit instead.
+    Raises:
+        FatalExit: If a string that needs parsing, such as a list of URLs, is invalid. etcd exits without writing to its
+            log in that case.
+        ConfigError: If the file is invalid in any other way, including an invalid ``feature-gates`` string.
     """
     settings = Settings()
     content = _load(path)
@@ -199,7 +205,10 @@ def _read_discovery(settings: Settings, value: Any) -> None:
 
 
 def _check_type(value: Any, wanted: str, field_path: str) -> Any:
-    """Return the value as the Go type ``wanted``. Raises ConfigError with the message of Go's JSON decoder."""
+    """Check that ``value`` fits the Go type named ``wanted``, and return the converted value.
+
+    If the value does not fit, raise ConfigError with the same message as Go's JSON decoder.
+    """
     if wanted in ("string", "config.V2DeprecationEnum") and isinstance(value, str):
         return value
     if wanted == "bool" and isinstance(value, bool):

@@ -18,10 +18,11 @@ SHADOWED = (
 
 
 def apply_environment(settings: Settings, environ: Mapping[str, str], log: Logger) -> None:
-    """Apply the environment variables for the flags that are not on the command line.
+    """Update ``settings`` from the ETCD_* environment variables.
 
-    Raises ConfigError if a value is invalid. As in etcd, only the last invalid value is reported. If a variable and its
-    flag are both set, this function logs a fatal message and raises FatalExit.
+    If a flag is set both on the command line and in the environment, this function logs a fatal message and raises
+    FatalExit. If a variable has an invalid value, this function raises ConfigError. As in etcd, the error names only
+    the last invalid variable.
     """
     on_command_line = {FLAGS[name].variable for name in settings.given}
     version = environ.get("ETCD_VERSION", "")

@@ -1,7 +1,7 @@
 """Translates the ``--experimental-*`` flags of etcd 3.5 and 3.6 to the flags and feature gates of etcd 3.7.
 
-Existing deployments still pass the experimental flags. Many Helm charts do so. kubeadm omits the flags only if the tag
-of the etcd image is a version number of 3.6.0 or later.
+The translation is needed because existing deployments, including many Helm charts, still pass the experimental flags.
+kubeadm also passes them, unless the tag of the etcd image is a version number of 3.6.0 or later.
 
 pyetcd accepts the experimental flags only when the server is started through a command named ``etcd``
 (docs/protocol/flags.md#removed-flags).

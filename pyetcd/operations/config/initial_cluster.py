@@ -65,7 +65,11 @@ def format_id(identity: int) -> str:
 
 
 def parse_initial_cluster(text: str) -> ClusterUrls:
-    """Parse ``"a=http://1.1.1.1:2380,a=http://…,b=…"`` into URLs by name. Raises ConfigError with etcd's message."""
+    """Parse the value of --initial-cluster, and return a mapping from each member's name to its peer URLs.
+
+    The value has the form ``name=url,name=url``, and a name may be repeated. If a URL is invalid, this function raises
+    ConfigError with etcd's message.
+    """
     texts: dict[str, list[str]] = {}
     for part in text.split(","):
         if part:
@@ -87,7 +91,10 @@ def single_node_cluster(name: str, peer_urls: Sequence[Url]) -> str:
 
 
 def bootstrap_ids(cluster: Mapping[str, Sequence[Url]], token: str) -> tuple[dict[str, int], int]:
-    """Return the member IDs by name, and the cluster ID. Raises ConfigError if two members get the same ID."""
+    """Compute the IDs of a new cluster, and return ``({member name: member ID}, cluster ID)``.
+
+    Raises ConfigError if two members get the same ID.
+    """
     ids: dict[str, int] = {}
     for name, urls in cluster.items():
         identity = member_id(map(str, urls), token)
@@ -166,7 +173,11 @@ def _with_host(url: Url, resolve: Resolver) -> Url:
 
 
 def same_urls(urls: Sequence[Url], texts: Sequence[str], resolve: Resolver = resolve_host) -> bool:
-    """Return whether both lists have the same URLs, either literally or after resolving the host names."""
+    """Return whether the parsed URLs in ``urls`` are the same as the URL strings in ``texts``, in any order.
+
+    The lists also match if they are equal after their host names are resolved. If a string is not a valid URL, the
+    result is False.
+    """
     try:
         others = parse_urls(texts)
     except ValueSyntaxError:

@@ -34,13 +34,15 @@ _SHORTEST_RAFT_TIMEOUT = 5.0
 def load_config(
     command: Sequence[str], settings: Settings, environ: Mapping[str, str], instead: Logger | None = None
 ) -> tuple[Config, Logger]:
-    """Return the configuration and the logger for a parsed command line (command_line.py).
+    """Combine the flags with the environment or the configuration file, and return ``(config, logger)``.
 
-    ``command`` is the full command line, which is logged. If a logger is passed as ``instead``, that logger is used,
-    and the log outputs in the configuration are not opened.
+    If the configuration is invalid, this function logs the reason and raises FatalExit.
 
-    If the flags, the environment variables or the configuration file are invalid, this function logs the reason and
-    raises FatalExit.
+    Args:
+        command: The full command line, which is used only for a log message.
+        settings: The flags that were parsed from the command line.
+        instead: A logger that replaces the configured logger. If it is given, the configured log outputs are not
+            opened.
     """
     log, config_error = instead or Logger(), None
     try:
@@ -71,7 +73,7 @@ def load_config(
 def _from_file(path: str, instead: Logger | None) -> tuple[Settings, Logger]:
     """Read and validate the configuration file at ``path``, and return ``(settings, logger)``.
 
-    If ``instead`` is None, the logger is built from the file's log settings. Otherwise, the logger is ``instead``.
+    By default, the logger is built from the file's log settings. To use another logger, pass it as the second argument.
     """
     settings = read_config_file(path)
     log = instead or build_logger(settings)

@@ -19,7 +19,11 @@ _STANDARD = {"default": 2, "stderr": 2, "stdout": 1}
 
 
 def build_logger(settings: Settings) -> Logger:
-    """Return the member's logger. Raises ConfigError with etcd's message, or FatalExit for an unknown level."""
+    """Build the member's logger from the logging flags.
+
+    Raises FatalExit if the log level is unknown. If any other logging flag is invalid, raises ConfigError with etcd's
+    message.
+    """
     if settings.text("logger") == "capnslog":
         raise ConfigError("--logger=capnslog is removed in v3.5")
     if settings.text("logger") != "zap":

@@ -32,7 +32,13 @@ class FatalExit(Exception):
 
 @dataclass(slots=True)
 class Settings:
-    """The values of all flags. ``given`` has the names of the flags that were set from any source."""
+    """The values of all flags.
+
+    Attributes:
+        given: The names of the flags that were set on the command line, in the environment or in the configuration
+            file.
+        positional: The command-line arguments that are not flags.
+    """
 
     values: dict[str, Value] = field(default_factory=defaults)
     given: set[str] = field(default_factory=set)

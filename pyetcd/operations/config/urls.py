@@ -57,7 +57,10 @@ def split_host_port(address: str) -> tuple[str, str]:
 
 
 def parse_url(text: str) -> Url:
-    """Parse one URL. Raises ValueSyntaxError with the message of Go's url.Parse or of etcd's validation."""
+    """Parse one listen URL or advertised URL.
+
+    Raises ValueSyntaxError if etcd would reject the URL. The error message is the same as in etcd.
+    """
     text = text.strip()
     scheme, host, rest = _split(text)
     if scheme in ("http", "https"):

@@ -2,8 +2,8 @@
 
 Only the headers of gRPC requests are printed, and the values of auth tokens are hidden.
 
-If a client repeats the same headers on a connection, they are printed only once, because the connection caches how to
-handle them and does not call this module again.
+If several requests on one connection have identical headers, only the first request's headers are printed. The later
+requests use a cached routing decision and do not reach this module.
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ def is_enabled(environment: Mapping[str, str]) -> bool:
 
 
 class HeaderLoggingRouter(ServiceRouter):
-    """A gRPC request router that also prints request headers, by calling the function ``write`` for each line."""
+    """A gRPC request router that also prints request headers.
+
+    The constructor's ``write`` argument is the function that prints one line.
+    """
 
     def __init__(
         self, methods: Iterable[Method], has_leader: Callable[[], bool], write: Callable[[str], object]

@@ -66,7 +66,10 @@ class BackgroundFile:
         self._size += len(line)
 
     def flush(self) -> None:
-        """Pass the collected lines to the background thread for writing. Call this method a few times per second."""
+        """Pass the lines added since the last flush to the background thread, which writes them to the file.
+
+        The caller should call this method a few times per second.
+        """
         if not self._lines:
             return
         batch, self._lines, self._size = "".join(self._lines).encode(), [], 0
@@ -84,7 +87,7 @@ class BackgroundFile:
             return self._dropped, self._reason
 
     def close(self, timeout: float) -> None:
-        """Write the remaining lines. The lines that are not written after ``timeout`` seconds count as dropped."""
+        """Wait up to ``timeout`` seconds for the remaining lines to be written. Count the rest as dropped."""
         self.flush()
         with self._changed:
             self._is_closing = True

@@ -1,8 +1,9 @@
 """Logging in etcd's format: zap's JSON or console lines, on standard error by default.
 
-A JSON line is ``{"level":…,"ts":…,"caller":…,"msg":…,<fields>}``. The logger discards a message at a disabled level
-after a single comparison. The caller still spends time building the fields, so check ``log.debugging`` before you build
-the fields of a debug message.
+A JSON line is ``{"level":…,"ts":…,"caller":…,"msg":…,<fields>}``.
+
+Logging at a disabled level is cheap, but building the message's fields may not be. Check ``log.debugging`` before you
+build the fields of a debug message.
 
 Repeated messages are sampled as in etcd. In each second, the first 100 messages with the same level and text are
 written. After that, only every hundredth such message is written (docs/protocol/logs-and-metrics.md#log-format).
@@ -171,8 +172,10 @@ def _caller(depth: int) -> str:
 
 
 class Logger:
-    """Writes log messages at or above ``level``. Pass fields as a mapping, as keyword arguments, or both. In keyword
-    names, ``_`` becomes ``-``.
+    """Writes the log messages whose level is at least ``level``.
+
+    Each logging method accepts fields as a mapping, as keyword arguments, or both. Underscores in a keyword become
+    hyphens, so ``member_id=1`` is logged as the field ``member-id``.
     """
 
     __slots__ = ("_clock", "_name", "_output", "_sampler", "debugging", "level")
@@ -233,8 +236,12 @@ class Logger:
         depth: int = 2,
         caller: str = "",
     ) -> None:
-        """Write one log line. The reported source location is ``caller`` if given, and otherwise the frame ``depth``
-        levels up the stack.
+        """Write one log line.
+
+        Args:
+            more: Additional fields. Underscores in their names become hyphens.
+            depth: The number of stack frames to go up to find the source location for the line.
+            caller: A source location to log instead of the location from the stack.
         """
         now = self._clock()
         if not self._sampler.admits(level, text, now):
@@ -249,8 +256,9 @@ class Logger:
 
 
 def _add_stack(written: dict[str, Any], fields: Fields | None, more: Fields | None) -> None:
-    """If a log field holds an exception, add the traceback of the first such exception to show where the error came
-    from.
+    """Add a ``stacktrace`` field to ``written`` if a value in ``fields`` or ``more`` is an exception with a traceback.
+
+    Only the first such exception is used.
     """
     for value in (*(fields or {}).values(), *(more or {}).values()):
         if isinstance(value, BaseException) and value.__traceback__ is not None:

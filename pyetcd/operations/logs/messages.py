@@ -1,6 +1,6 @@
 """The texts of the log messages that test harnesses and scripts wait for.
 
-docs/protocol/logs-and-metrics.md#lines-others-wait-for lists which tools wait for each message.
+For the tools that depend on each message, see docs/protocol/logs-and-metrics.md#lines-others-wait-for.
 """
 
 from __future__ import annotations

@@ -46,9 +46,9 @@ class Rotation:
 
 
 def parse_rotation(text: str) -> Rotation:
-    """Parse the rotation settings. Raises ConfigError with etcd's message.
+    """Parse the value of --log-rotation-config-json. Keys are case-insensitive, and unknown keys are ignored.
 
-    Keys are case-insensitive, and unknown keys are ignored.
+    If the value is invalid, this function raises ConfigError with etcd's message.
     """
     try:
         found = json.loads(text)

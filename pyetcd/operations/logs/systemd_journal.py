@@ -1,4 +1,7 @@
-"""Logs to systemd's journal (``--log-outputs=systemd/journal``), with one native protocol datagram per line."""
+"""Writes the log to systemd's journal (``--log-outputs=systemd/journal``).
+
+Each line is sent as one datagram in the journal's native protocol.
+"""
 
 from __future__ import annotations
 

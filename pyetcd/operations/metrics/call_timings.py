@@ -13,7 +13,7 @@ GRPC_BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
 
 class CallTimings:
-    """A CallListener that records request durations.
+    """Records the duration of each finished gRPC request in a histogram for the request's method.
 
     As with gRPC's Prometheus interceptor, every method has a histogram even before its first call.
     """

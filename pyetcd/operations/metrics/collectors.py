@@ -43,10 +43,11 @@ _TYPES = {Kind.UNARY: "unary", Kind.SERVER_STREAM: "server_stream", Kind.BIDI: "
 
 
 class _Sum:
-    """The counters of one RPC, summed over all client API versions.
+    """The total counters of one gRPC method.
 
-    As in gRPC's Prometheus interceptor, a failed unary call counts as one sent message, and the end of a client's
-    stream counts as one received message.
+    The router counts requests separately for each value of the ``client-api-version`` header, and this class adds up
+    those counts. As in gRPC's Prometheus interceptor, a failed unary call counts as one sent message, and the end of a
+    client's stream counts as one received message.
     """
 
     def __init__(self) -> None:
@@ -113,9 +114,11 @@ def method_labels(method: Method) -> dict[str, str]:
 
 
 class StoreCollector(Collector):
-    """Reports the keys, revisions and size of the store.
+    """Reports the number of keys, the revisions and the size of the store.
 
-    ``size`` and ``size_in_use`` return database sizes in bytes.
+    Args:
+        size: A function that returns the total size of the database in bytes.
+        size_in_use: A function that returns how many bytes of the database are in use.
     """
 
     def __init__(self, store: Store, size: Callable[[], int], size_in_use: Callable[[], int]) -> None:
@@ -134,8 +137,9 @@ class StoreCollector(Collector):
 class OperationCollector(Collector):
     """Reports the number of store operations of each kind: puts, deletes, ranges and transactions.
 
-    Single-key reads on the fast path are not counted in ``operations``. The function ``quick`` returns their number,
-    and this collector reports them as ranges.
+    Args:
+        operations: The store's counters, which omit the single-key reads that take the fast path.
+        quick: A function that returns the number of those single-key reads. This collector adds them to the ranges.
     """
 
     def __init__(self, operations: Operations, quick: Callable[[], int] = lambda: 0) -> None:

@@ -28,8 +28,9 @@ class Range(NamedTuple):
 def format_for(accept: str) -> str:
     """Return the Content-Type of the /metrics response for an Accept header.
 
-    The result repeats the header's ``escaping`` parameter, which selects how special characters in metric names are
-    escaped. The parameter has no other effect, because etcd's metric names need no escaping.
+    If the header has a valid ``escaping`` parameter, the result includes that parameter. The parameter selects how
+    special characters in metric names are escaped. It does not change the response body, because etcd's metric names
+    have no special characters.
     """
     escaping = "underscores"
     for kind, parameters in sorted(map(_range, accept.split(",")), key=lambda each: each.rank):

@@ -14,7 +14,10 @@ from pyetcd.operations.metrics.samples import histograms, numbers
 class PeerCollector(Collector):
     """Reports the peer metrics. As in etcd, each metric family appears only when it has samples.
 
-    ``refused`` returns how many snapshots this member has rejected from each sender.
+    Args:
+        own: The ID of this member.
+        peers: A function that returns the status of each peer.
+        refused: A function that returns the number of snapshots that this member has rejected, by sender.
     """
 
     def __init__(

@@ -40,9 +40,8 @@ class ProcessCollector(Collector):
 
 
 def _network_bytes() -> tuple[int, int]:
-    """Return the network bytes received and sent (InOctets and OutOctets) from the kernel's IpExt counters, which Go's
-    Prometheus library also uses.
-    """
+    """Return ``(bytes received, bytes sent)`` over the network, or ``(0, 0)`` if the numbers are unavailable."""
+    # Go's Prometheus library also reads these numbers from the kernel's IpExt counters.
     try:
         with open("/proc/self/net/netstat") as file:
             rows = [line.split() for line in file if line.startswith("IpExt:")]

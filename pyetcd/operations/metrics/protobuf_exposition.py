@@ -42,10 +42,10 @@ def _metrics(metric: Metric) -> Iterator[bytes]:
 
 
 def _part(name: str, sample: Sample, own_label: str) -> bytes:
-    """Encode one sample as part of its Histogram or Summary message.
+    """Encode one sample of a histogram or a summary as a field of the protobuf Histogram or Summary message.
 
-    ``own_label`` is the label that holds the sample's bound: "le" for a histogram, or "quantile" for a summary. The
-    +Inf bucket is omitted, because it equals the total count.
+    ``own_label`` is "le" for a histogram and "quantile" for a summary. For a histogram's +Inf bucket, the result is
+    empty, because that bucket equals the total count.
     """
     if sample.name == f"{name}_count":
         return b"\x08" + varint(int(sample.value))

@@ -176,7 +176,7 @@ class ConstantCollector(Collector):
 
     These metrics include:
 
-    - Pending watch events. pyetcd does not queue events for a slow watcher, which reads them from the store later.
+    - Pending watch events. pyetcd queues no events. A slow watcher reads the events from the store later instead.
     - Snapshot installations, which pyetcd does not count.
     - The time for spilling and rebalancing pages. Those operations are specific to bbolt, etcd's storage engine.
     """

@@ -1,10 +1,10 @@
-"""Emulates the metrics of etcd's v2 store.
+"""Emulates the metrics of etcd's v2 store. pyetcd itself has no v2 store.
 
 etcd copies the membership to its v2 store whenever it takes a snapshot. Regardless of --snapshot-count, etcd takes a
-snapshot in memory every 100 entries.
+snapshot in memory every 100 entries. The number of applied entries therefore determines how many v2 store reads and
+writes etcd makes.
 
-pyetcd has no v2 store. At each scrape, pyetcd computes how many v2 store reads and writes etcd would have made, from
-the number of entries applied since the last scrape. The emulation therefore does not slow down client writes.
+pyetcd computes those numbers only when /metrics is scraped, so the emulation does not slow down client writes.
 """
 
 from __future__ import annotations
@@ -48,8 +48,8 @@ class MembershipCopies(Collector):
     """Emulates etcd's read and write counters for the v2 store. pyetcd itself has no v2 store.
 
     Each time etcd takes a snapshot, it copies the list of cluster members to its v2 store. This collector estimates
-    from the applied index how many snapshots etcd would have taken. It then counts the reads and writes of those
-    copies.
+    from the applied index how many snapshots etcd would have taken. It reports the reads and writes that etcd would
+    have needed to copy the list that many times.
     """
 
     def __init__(self, server: AppliedSource, membership: MembershipSource, snapshot_count: int) -> None:

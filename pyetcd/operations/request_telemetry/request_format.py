@@ -3,8 +3,8 @@
 The logs of etcd 3.7.1 use two formats, which come from two generations of its protobuf library:
 
 - The old format puts nested messages in angle brackets, and looks like ``key:"a" value_size:1 ``. etcd uses this format
-  for puts and transactions, whose values it replaces with their sizes. Lease grants, lease revocations and requests
-  with a password also use angle brackets (see ``_HIDDEN``).
+  for puts, transactions, lease grants, lease revocations and requests with a password. The value of a key is replaced
+  with its size.
 - The new format puts nested messages in braces, and looks like ``key:"a" range_end:"b"``. etcd uses this format for
   other requests.
 """

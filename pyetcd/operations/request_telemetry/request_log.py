@@ -31,7 +31,10 @@ _OPERATIONS = {"put": "put", "txn": "transaction", "delete_range": "delete_range
 
 
 class RequestStats:
-    """A CallListener that logs each slow unary request, or every unary request at the debug level."""
+    """Writes the ``request stats`` log message when a unary request finishes.
+
+    If the log level is debug, every unary request is logged. Otherwise, only slow requests are logged, as warnings.
+    """
 
     def __init__(self, log: Logger, slow_threshold: float) -> None:
         self._log = log
@@ -63,14 +66,18 @@ def _stats(seen: ObservedCall, seconds: float, size: int, body: bytes | None) ->
 
 
 def _contents(seen: ObservedCall, size: int, body: bytes | None) -> tuple[int, int, int, int, str]:
-    """Return the values for the ``request stats`` log message of one call.
+    """Return the values for the ``request stats`` log message of one finished request.
 
-    The result is ``(request count, request size, response count, response size, request text)``.
+    Args:
+        seen: The finished request.
+        size: The size of the response in bytes, or -1 if there is no response.
+        body: The encoded response, or None if the response was sent incrementally.
 
-    - The request count is 1 for a Put, the number of executed operations for a Txn, and otherwise 0.
-    - The response count is the number of keys that a Range found or a DeleteRange deleted, and otherwise 0.
-
-    As in etcd, all four numbers are -1 unless the call is a Range, Put, DeleteRange or Txn.
+    Returns:
+        ``(request count, request size, response count, response size, request text)``. As in etcd, all four numbers are
+        -1 unless the request is a Range, Put, DeleteRange or Txn. The request count is 1 for a Put, and the number of
+        executed operations for a Txn. The response count is the number of keys that a Range found or a DeleteRange
+        deleted. The other counts are 0.
     """
     kind = seen.method.path.removeprefix(_PREFIX)
     if kind not in (b"Range", b"Put", b"DeleteRange", b"Txn"):
@@ -115,7 +122,7 @@ def _decoded(message: Any, kind: Any) -> Any:
 class ApplyLines:
     """Writes log messages about slow reads, and about Raft entries that were applied slowly or failed.
 
-    The constructor registers callbacks in ``durations``, through which the member reports these events.
+    The constructor subscribes to these events by setting callbacks on the member's RequestTimings object.
     """
 
     def __init__(self, log: Logger, durations: RequestTimings) -> None:

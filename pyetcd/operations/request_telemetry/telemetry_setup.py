@@ -1,4 +1,4 @@
-"""Sets up the configured request observers: log messages, duration histograms and traces."""
+"""Sets up the logging, the duration histograms and the tracing of requests, according to the configuration."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ _QUICK_READ: Final = 0.001
 
 
 def times_every_call(config: Config) -> bool:
-    """Return whether every request must be timed.
+    """Return whether the server must time every request, including single-key reads, which it normally only samples.
 
-    This is the case if --warning-apply-duration or --warning-unary-request-duration is so low that even a single-key
-    read can exceed it.
+    Timing every request is necessary if --warning-apply-duration or --warning-unary-request-duration is so low that a
+    single-key read can exceed it.
     """
     return min(config.warning_apply_duration, config.warning_unary_request_duration) < _QUICK_READ
 
@@ -36,9 +36,9 @@ class RequestObservers:
     """Sets up the request logging, duration histograms and tracing that the configuration enables.
 
     Attributes:
-        calls: The CallObserver that reports finished requests to the enabled features.
-        paths: The paths of the gRPC methods whose requests are always reported. A request to any other method is
-            reported only if the request is slow.
+        calls: The object that receives finished requests and passes them on to the log, the histograms and the tracer.
+        paths: The paths of the gRPC methods for which every request must be passed to ``calls``. For other methods,
+            only slow requests are passed.
     """
 
     def __init__(
@@ -49,7 +49,7 @@ class RequestObservers:
         now: Callable[[], float],
         methods: Collection[Method],
     ) -> None:
-        """Create the observers that the flags enable. ``methods`` lists all gRPC methods of the server."""
+        """Set up the features that ``config`` enables. ``methods`` lists all gRPC methods of the server."""
         self._slow_threshold = config.warning_unary_request_duration
         self.calls = CallObserver(now, self._slow_threshold)
         if log.level <= Level.WARN:
@@ -79,13 +79,10 @@ class RequestObservers:
             self._spans.close()
 
     def collectors(self) -> Iterable[Any]:
-        """Return the collectors for /metrics.
-
-        The collector modules are imported inside this method, so that a server that gets no HTTP requests never loads
-        those modules.
-        """
+        """Return the Prometheus collectors for request durations. There are none unless --metrics=extensive is set."""
         if self._timings is None:
             return []
+        # Imported here, so that a server never loads the collectors unless it receives an HTTP request.
         from pyetcd.operations.metrics.duration_collectors import HandlingCollector
 
         return [HandlingCollector(self._timings)]

@@ -32,7 +32,7 @@ Attributes = Mapping[str, str | int | bool]
 def open_provider(address: str, service: str, instance: str, rate: int) -> TracerProvider:
     """Return an OpenTelemetry tracer provider that exports spans to the OTLP collector at ``address``.
 
-    ``rate`` is the number of new traces sampled per million.
+    ``rate`` is the sampling rate for new traces, from 0 (no traces) to 1,000,000 (all traces).
     """
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # otherwise gRPC's C core also writes to standard error
     from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
@@ -49,8 +49,9 @@ def open_provider(address: str, service: str, instance: str, rate: int) -> Trace
 
 
 class Spans:
-    """A CallListener that creates a trace span for each request, and a child span for the request's KV or Lease
-    operation.
+    """Creates a trace span for each finished gRPC request.
+
+    A unary KV or Lease request also gets a child span that describes the operation.
     """
 
     def __init__(self, provider: TracerProvider) -> None:
@@ -126,11 +127,13 @@ _KEYED = ("put", "range", "delete_range")
 
 
 def _txn(r: Any) -> Attributes:
-    """Return the span attributes of a transaction.
+    """Return the span attributes of the TxnRequest ``r``.
 
-    ``compare_first_key`` is the first nonempty key in the comparisons, and ``success_first_key`` is the first nonempty
-    key in the success branch. The attribute ``success_first_lease`` is the lease of the first put in the success
-    branch, or -1 if that branch has no put.
+    The attributes include:
+
+    - ``compare_first_key``: The first nonempty key in the comparisons.
+    - ``success_first_key``: The first nonempty key in the success branch.
+    - ``success_first_lease``: The lease of the first put in the success branch, or -1 if the branch has no put.
     """
     kinds = [(op.WhichOneof("request") or "").removeprefix("request_") for op in r.success]
     keys = [getattr(op, f"request_{kind}").key for op, kind in zip(r.success, kinds, strict=True) if kind in _KEYED]
