@@ -15,7 +15,7 @@ POOL: Final = DescriptorPool()
 
 
 def define_types(file: FileDescriptor, module: dict[str, Any]) -> None:
-    """Define the enums and message classes of a file in the namespace of its generated module.
+    """Define the enums and message classes of a .proto file in ``module``, the namespace of the generated module.
 
     Unlike the code that protoc normally generates, this function does not register the classes globally. In pure-Python
     protobuf, that registration would add each class to the default pool, where the class would conflict with the

@@ -31,10 +31,12 @@ _NESTED: Final = 4  # RequestOp.request_txn
 
 
 def parse_deep(parse: Callable[[bytes], T], body: bytes, transaction: bytes) -> T:
-    """Run ``parse(body)`` without protobuf's nesting limit.
+    """Return ``parse(body)``, with a limit of MAX_DEPTH nested transactions instead of protobuf's lower limit.
 
-    ``transaction`` is the encoded TxnRequest in ``body``, and its nesting depth is checked before parsing. Raises
-    DecodeError if the transaction is nested too deeply or ``body`` is malformed.
+    ``transaction`` is the encoded TxnRequest inside ``body``.
+
+    Raises DecodeError if ``body`` is malformed, or if the transaction has more than MAX_DEPTH levels or more than
+    MAX_OPS operations. Also raises DecodeError if the installed protobuf implementation cannot lift its limit.
     """
     if _allow_deep is None or depth(transaction) > MAX_DEPTH:
         raise DecodeError("the transaction is nested too deeply")
@@ -48,8 +50,7 @@ def parse_deep(parse: Callable[[bytes], T], body: bytes, transaction: bytes) -> 
 def depth(transaction: bytes) -> int:
     """Return the nesting depth of an encoded TxnRequest, or MAX_DEPTH + 1 if the depth exceeds MAX_DEPTH.
 
-    Raises DecodeError if the bytes are not a valid transaction, or if the transaction has more operations than etcd
-    would accept.
+    Raises DecodeError if the bytes are not a valid transaction, or if the transaction has more than MAX_OPS operations.
     """
     level, deepest, seen = [memoryview(transaction)], 0, 0
     while level and deepest <= MAX_DEPTH:
@@ -63,9 +64,10 @@ def depth(transaction: bytes) -> int:
 
 
 def submessages(message: memoryview, *numbers: int) -> list[memoryview]:
-    """Return the values of selected length-delimited fields of an encoded protobuf message, without copying.
+    """Return the contents of the length-delimited fields in ``message`` whose field numbers are in ``numbers``.
 
-    The arguments after ``message`` are the field numbers to select. Raises DecodeError if ``message`` is malformed.
+    ``message`` is an encoded protobuf message, and the results are views into it. Raises DecodeError if ``message`` is
+    malformed.
     """
     found, at = [], 0
     try:
@@ -93,10 +95,10 @@ def _skip(message: memoryview, at: int, kind: int) -> int:
 
 
 def parse_txn(kind: type[M], body: bytes) -> M:
-    """Parse a TxnRequest of any depth that etcd accepts.
+    """Parse ``body`` as a TxnRequest, even if it is nested more deeply than protobuf allows by default.
 
-    Raises DecodeError if ``body`` is malformed, or if the transaction has more than MAX_DEPTH levels. A transaction
-    that exceeds the default nesting limit of protobuf also raises DecodeError if it has more than MAX_OPS operations.
+    Raises DecodeError if ``body`` is malformed. A transaction beyond protobuf's default limit also raises DecodeError
+    if it has more than MAX_DEPTH levels or more than MAX_OPS operations.
     """
     try:
         return kind.FromString(body)
