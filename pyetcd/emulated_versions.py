@@ -1,12 +1,10 @@
 """The client-visible behavior of etcd versions before 3.7. The flag ``--compat-release`` emulates this behavior.
 
-The differences from 3.7 were found by replaying test cases against each earlier etcd version and comparing the
-responses with the recorded responses of etcd 3.7.1. ``tests/compat/releases.py`` runs the comparison, and
-docs/reference/etcd-versions.md lists what is emulated.
+To find the differences, ``tests/compat/releases.py`` replays test cases against each earlier etcd version and compares
+the responses with those of etcd 3.7.1. docs/reference/etcd-versions.md lists what is emulated.
 
-The table ``RELEASES`` is read once, when the member starts. The emulation adds almost no cost per request. An operation
-whose behavior differs between versions checks at most one attribute of a ``Release``, and other operations check
-nothing.
+The emulation adds almost no cost to a request. The member looks up its ``Release`` once, at startup. An operation that
+differs between versions then checks at most one attribute of that object.
 """
 
 from __future__ import annotations
@@ -17,9 +15,9 @@ RANGE_STREAM = b"/etcdserverpb.KV/RangeStream"
 
 
 class Release(NamedTuple):
-    """A description of one etcd version and of how its behavior differs from etcd 3.7.
+    """One etcd version, and the ways in which its behavior differs from etcd 3.7.
 
-    In the instance for etcd 3.7, every field that describes a difference is False or empty.
+    The defaults of the fields describe etcd 3.7.
     """
 
     version: str

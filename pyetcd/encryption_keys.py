@@ -35,9 +35,12 @@ def read_key(path: str) -> bytes:
 
 
 def derive_key(key: bytes, salt: bytes | None, owner: str, name: str) -> bytes:
-    """Derive the encryption key for the file ``name`` from the master key ``key``.
+    """Derive the encryption key for one file from the master key.
 
-    ``owner`` is the ID of the archive or the recording that contains the file.
+    Args:
+        key: The master key.
+        owner: The ID of the backup archive or traffic recording that contains the file.
+        name: The name of the file.
     """
     from cryptography.hazmat.primitives.hashes import SHA256
     from cryptography.hazmat.primitives.kdf.hkdf import HKDF
@@ -46,9 +49,10 @@ def derive_key(key: bytes, salt: bytes | None, owner: str, name: str) -> bytes:
 
 
 def key_check(key: bytes, owner: str) -> str:
-    """Return a check value that is derived from ``key`` and is safe to store unencrypted.
+    """Return a fingerprint of ``key`` that is safe to store unencrypted.
 
-    Comparing the check value shows whether decryption failed because of a wrong key or because of a corrupt file.
+    ``owner`` is the ID of the backup archive or traffic recording that stores the fingerprint. A reader compares the
+    stored fingerprint with the fingerprint of its own key, to tell a wrong key from a corrupt file.
     """
     return derive_key(key, None, owner, "key check").hex()
 

@@ -84,10 +84,10 @@ def run_in_slices(
 
     Args:
         steps: The work to do.
-        soon: Schedules the next step, so that other work can run between the steps.
-        done: Receives the yielded value, or the EtcdError that a step raised.
-        call: The request for which the work is done. If the request ends first, the remaining steps are skipped and
-            ``done`` is not called.
+        soon: A function that schedules a callback for the next event loop iteration.
+        done: A callback that receives the first value other than None, or the EtcdError that the iterator raised.
+        call: The client request that the work belongs to. If the request ends before the work is finished, the
+            remaining steps are skipped and ``done`` is not called.
     """
     if call is not None and not call.open:
         return

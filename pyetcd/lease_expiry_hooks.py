@@ -1,7 +1,7 @@
-"""Tells in-process clients which leases have expired because a test advanced the server's clock.
+"""Lets a client notice lease expiry quickly when a test advances the server's clock.
 
-A client would normally notice the expiry only at its next renewal, which can be several seconds later. A client in the
-same process as the server polls this module to notice the expiry sooner.
+A client normally notices that a lease has expired only at the next renewal, which can be several seconds later. A
+client that runs in the same process as the server polls this module to notice the expiry sooner.
 """
 
 from __future__ import annotations
@@ -10,13 +10,12 @@ from math import inf
 
 
 class EndedLeases:
-    """The IDs of the leases that have expired because a test advanced the server's clock.
+    """Records the leases that expire when a test advances the server's clock.
 
-    Clients in this process poll the set ``ids`` while they keep a lease alive. A client can thus notice the expiration
-    before its next renewal is due.
-
-    ``look_seconds`` is the polling interval. The default is infinite, which disables polling. pyetcd.testing sets a
-    finite interval when it runs a server in this process.
+    Attributes:
+        ids: The IDs of the expired leases. Clients in this process poll this set while they keep a lease alive.
+        look_seconds: The polling interval for the clients. The default is infinite, which disables polling.
+            pyetcd.testing sets a finite interval when it runs a server in this process.
     """
 
     def __init__(self) -> None:
