@@ -100,10 +100,10 @@ def _revoke(writes: KVApplier, lease_id: int, work: SlicedWork) -> Iterator[Appl
 
 
 def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
-    """Run the iterator ``steps``, but no faster than the backend can write the resulting rows.
+    """Advance the iterator ``steps`` no faster than the backend can write.
 
-    ``draft`` is the pending revision to which the steps add rows. This generator yields to the event loop after each
-    step. It does not start the next step until the backend has accepted the rows.
+    Each step adds rows to the unfinished revision ``draft``. After each step, this generator yields at least once, and
+    keeps yielding until the backend has accepted those rows.
     """
     for _ in steps:
         yield
@@ -114,7 +114,7 @@ def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
 def detach(writes: KVApplier, keys: Sequence[bytes]) -> Iterator[None]:
     """Detach ``keys`` from their leases, yielding periodically.
 
-    Call this function just before the deletion of the keys becomes visible to readers. etcd uses the same order.
+    To match etcd, the caller must detach the keys just before their deletion becomes visible to readers.
     """
     for at in range(0, len(keys), DETACHED):
         writes.detach(keys[at : at + DETACHED])

@@ -1,10 +1,12 @@
-"""Executes a write transaction in short steps (time slices) if the transaction has very many keys or operations.
+"""Executes a very large write transaction in short steps (time slices), with the same result as txn.py.
 
-The result is the same as that of the single-step implementation in txn.py, and the tests run both implementations.
+The operations read and write an unfinished revision (a draft) that readers cannot see, so no reader sees a partial
+transaction.
 
-The transaction's compares and the validation of its operations read the store directly. That is safe because no other
-log entry is applied until the transaction has finished. Operations read and write a pending revision (a draft) that
-readers cannot see yet, so no reader sees a partial transaction.
+Before the operations run, this module evaluates the compares and validates the operations against the real store. The
+real store cannot change between the steps, because no other log entry is applied until the transaction has finished.
+
+The tests run both this implementation and txn.py.
 """
 
 from __future__ import annotations
@@ -51,7 +53,7 @@ class Body:
         self.pieces.append(pieces)
 
     def add_tagged(self, tag: bytes, body: Body) -> None:
-        """Append ``body`` to this body as a length-delimited protobuf field with the tag ``tag``."""
+        """Append another Body as a length-delimited protobuf field that starts with the encoded tag ``tag``."""
         head = tag + varint(body.size)
         self.add(len(head), iter((head,)))
         self.size += body.size
@@ -91,10 +93,10 @@ def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
 def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
     """Raise the error that the transaction ``r`` would fail with, if any, without changing the store.
 
-    This generator is the version of ``txn.check`` that yields periodically, so that other requests can run.
+    This generator does the same checks as ``txn.check``, but yields periodically so that other requests can run.
 
-    ``path`` yields one boolean for ``r``, and then one for each nested transaction that runs. True selects the success
-    branch, and False selects the failure branch.
+    The iterator ``path`` tells which branch to check: True for success, and False for failure. The first value is for
+    ``r``, and the following values are for its nested transactions.
     """
     store = writes.store
     for at, op in enumerate(txn.next_branch(r, path), start=1):
@@ -123,11 +125,12 @@ class LongExecution(txn.Execution):
         self.draft = draft
 
     def body_steps(self, r: Txn, path: Iterator[bool]) -> Generator[None, None, Body]:
-        """Execute the success or failure branch of the transaction ``r``, yielding periodically.
+        """Execute one branch of the transaction ``r``, yielding periodically.
 
-        ``path`` has the outcomes of the comparisons, first for ``r`` and then for each nested transaction that runs.
-        True selects the success branch. The generator's return value is the encoded TxnResponse without its header
-        field.
+        The iterator ``path`` tells which branch to execute: True for success, and False for failure. The first value is
+        for ``r``, and the following values are for its nested transactions.
+
+        The generator's return value is the encoded TxnResponse without its header field.
         """
         taken = next(path)
         body = Body(b"\x10\x01") if taken else Body()

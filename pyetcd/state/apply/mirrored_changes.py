@@ -36,13 +36,13 @@ class MirrorApplier:
         self.auth = auth
 
     def apply(self, r: MirrorRequest, now: float) -> ApplyResult | SlicedWork:
-        """Apply a MirrorRequest, which copies leases and one transaction from the cluster that this member mirrors.
+        """Apply a MirrorRequest, which carries changes from another cluster (the source).
 
-        ``r.revision`` is the transaction's revision in the mirrored cluster. The transaction is skipped if this store
-        has already reached that revision.
+        The request can contain leases, users, roles and one transaction. The transaction is skipped if this store has
+        already reached the transaction's revision, ``r.revision``.
 
-        The request includes the KeyValue that each change produced in the mirrored cluster. If a change has a different
-        outcome on this member, the body of the result lists the key, in hexadecimal, on its own line.
+        The ``body`` attribute of the result lists the keys for which the transaction had a different outcome than in
+        the source. Each key is on its own line, in hexadecimal.
         """
         for lease in r.leases:
             self.lessor.mirror(lease.ID, lease.TTL, now)

@@ -23,8 +23,9 @@ Size = Callable[[], int]
 class Quota:
     """The limit on the size of the database.
 
-    The flag ``near`` is True if the database is close enough to the limit that a request might not fit. The hot path
-    checks only that flag. Call ``refresh`` to update the flag whenever the size may have changed.
+    The attribute ``near`` is True if the database is so close to the limit that a request might not fit. While that
+    attribute is False, requests need no quota check. The caller must call ``refresh`` whenever the database size may
+    have changed.
     """
 
     __slots__ = ("_limit", "_margin", "_size", "near")
@@ -44,7 +45,7 @@ class Quota:
         self.refresh()
 
     def refresh(self) -> None:
-        """Check the current database size, and set the flag ``near`` if the next request might exceed the quota."""
+        """Update the attribute ``near``, which tells whether the next request might exceed the quota."""
         self.near = self._limit > 0 and self._size() + self._margin >= self._limit
 
     def fits(self, cost: int) -> bool:
@@ -95,9 +96,9 @@ def txn_cost(r: Txn) -> int:
 
 
 class _Transaction:
-    """A stack frame of ``txn_cost``, which holds the quota cost of one nested transaction so far.
+    """The quota cost that ``txn_cost`` has added up so far for one transaction, which may be nested.
 
-    ``branch`` is 0 if this transaction is in its parent's success branch, or 1 if it is in the failure branch.
+    The attribute ``branch`` is 0 if the transaction is in its parent's success branch, or 1 for the failure branch.
     """
 
     __slots__ = ("branch", "costs", "ops")

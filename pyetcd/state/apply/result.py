@@ -48,7 +48,11 @@ class MembershipResult(ApplyResult):
 class LongApplyResult(ApplyResult):
     """The result of an applied request whose response is too large to assemble in one step.
 
-    The response consists of ``body``, followed by ``size`` bytes from the iterator ``pieces``.
+    The attribute ``body`` holds only the start of the response.
+
+    Attributes:
+        pieces: An iterator over the rest of the response.
+        size: The total number of bytes that the iterator yields.
     """
 
     __slots__ = ("pieces", "size")
@@ -65,11 +69,11 @@ class SlicedWork:
     """The work of applying one large request in short steps (time slices), so that other requests are not blocked.
 
     Attributes:
-        steps: A generator that applies the request. It yields None after each step, and finally yields the result. If
-            it raises EtcdError, nothing has changed. Until the generator ends, reads see the previous state, and no
-            other entry may be applied.
-        rest: The cleanup work, as a list of iterators that free the request's memory step by step. Run these iterators
-            after handling the result.
+        steps: A generator that applies the request. It yields None after each step, and finally yields the result.
+            Until then, reads see the previous state, and the caller must not apply another log entry. If the generator
+            raises EtcdError, nothing has changed.
+        rest: Cleanup iterators that free the request's memory step by step. The caller must run them after it has
+            handled the result.
         fits: Whether the request fits in the storage quota. As in etcd, a request that does not fit is still applied,
             but the client receives an error.
     """
@@ -77,7 +81,10 @@ class SlicedWork:
     __slots__ = ("fits", "rest", "steps")
 
     def __init__(self, work: Callable[[SlicedWork], Iterator[ApplyResult | None]]) -> None:
-        """Set ``steps`` to the generator ``work(self)``, which can add cleanup work to ``rest`` as it runs."""
+        """Create the generator that applies the request by calling the function ``work``.
+
+        The function receives this object, so that the generator can append cleanup iterators to ``self.rest``.
+        """
         self.rest: list[Iterator[None]] = []
         self.fits = True
         self.steps = work(self)

@@ -80,12 +80,15 @@ class StateMachine:
     def apply(
         self, field: str, request: Any, now: float, caller: Caller | None = None, index: int = 0
     ) -> ApplyResult | EtcdError | SlicedWork:
-        """Apply one request.
+        """Apply one request, and return its result.
 
         If the request fails with an EtcdError, return the error instead of raising it. Any other exception indicates a
         bug.
 
-        ``caller`` comes from the entry's header, and ``index`` is the entry's index in the log.
+        Args:
+            field: The request type, given as the name of its field in InternalRaftRequest.
+            caller: The user who sent the request, according to the header of the log entry.
+            index: The index of the log entry.
         """
         handler = self._handlers.get(field)
         if handler is None:
@@ -105,10 +108,9 @@ class StateMachine:
             return error
 
     def _weighed(self, handler: Handler, field: str, request: Any, now: float) -> ApplyResult | SlicedWork:
-        """Apply a request while the database is close to its quota.
+        """Apply a request, and record in the result's ``fits`` attribute whether the request was within the quota.
 
-        etcd applies a request that exceeds the quota, but still responds with an error. To reproduce that behavior,
-        this method applies such a request and sets the attribute ``fits`` of the result to False.
+        As in etcd, a request that exceeds the quota is still applied, but the client receives an error.
         """
         fits = self.quota.fits(cost(field, request))
         applied = handler(request, now)

@@ -103,10 +103,10 @@ class TxnBudget:
 
 
 def choose_path(store: Store, r: Txn, weight: TxnBudget | None = None) -> list[bool]:
-    """Evaluate the compares, and return the branch that the transaction and each nested transaction take.
+    """Evaluate the compares to choose a branch for the transaction ``r`` and for each nested transaction that runs.
 
-    The result has one item per transaction, in execution order. An item is True for the success branch and False for
-    the failure branch. All compares see the state before the transaction.
+    Return one boolean per transaction, in execution order: True for the success branch, and False for the failure
+    branch. All compares see the state before the transaction.
     """
     taken = all(compare(store, c, weight) for c in r.compare)
     path = [taken]
@@ -178,8 +178,8 @@ def compare_all(c: rpc.Compare, found: Sequence[bytes]) -> bool:
 def operand(c: rpc.Compare) -> int | bytes:
     """Return the right-hand side of the compare ``c``, such as the 3 in ``version(key) > 3``.
 
-    ``c.target`` selects the field of ``c`` that is returned: a version, a revision, a value or a lease ID. If the
-    client has set a different field instead, the result is zero or empty.
+    If the request has no operand for its target, the result is zero or empty. For example, a compare that targets the
+    version but supplies a value has the operand 0.
     """
     name = _TARGET_FIELDS.get(c.target)
     if name is None:
@@ -194,10 +194,11 @@ def sign(a: Any, b: Any) -> int:
 
 
 def holds(result: int, order: int) -> bool:
-    """Return whether a comparison with the operator ``result`` (EQUAL, NOT_EQUAL, GREATER or LESS) is true.
+    """Return whether a comparison is true. A comparison with an unknown operator is always true.
 
-    ``order`` is -1, 0 or 1 if the left-hand side is less than, equal to or greater than the right-hand side. A
-    comparison with an unknown operator is always true.
+    Args:
+        result: The operator (EQUAL, NOT_EQUAL, GREATER or LESS), which etcd calls ``Compare.result``.
+        order: -1 if the left-hand side is less than the right-hand side, 0 if they are equal, and otherwise 1.
     """
     if result == EQUAL:
         return order == 0
@@ -269,12 +270,14 @@ Steps = Iterator[RangeResult | None]
 
 
 def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[RangeResult | None]] | EtcdError:
-    """Start all Range operations of the read-only transaction ``r``, so that they all read the same state.
+    """Start all Range operations in one branch of the read-only transaction ``r``, so that they read the same state.
 
-    ``taken`` is True to run the success branch, or False to run the failure branch.
+    If ``taken`` is true, the success branch runs. Otherwise, the failure branch runs.
 
-    Return ``(generators, results)``, with one item per Range in each list. If a result is None, the caller must keep
-    advancing that Range's generator. If a Range fails, return the EtcdError instead.
+    Return two lists with one item per Range: the generators that execute the Ranges, and the results so far. An
+    unfinished Range has the result None, and the caller must keep advancing its generator.
+
+    If a Range fails, return its EtcdError instead of the two lists.
     """
     try:
         asked = [op.request_range for op in (r.success if taken else r.failure)]
@@ -308,20 +311,19 @@ def write(writes: KVApplier, r: Txn) -> ApplyResult:
 
 
 def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
-    """Raise any error that the transaction ``r`` would fail with, before any of its writes is executed.
+    """Raise the error that the transaction ``r`` would fail with, if any, without changing the store.
 
-    The function checks the operations in the branches that ``path`` selects:
+    A Range must ask for an available revision. A Put's lease must exist. If a Put sets ignore_value or ignore_lease,
+    its key must also exist.
 
-    - For a Range, the requested revision must be available. A Range at an old revision is also executed once as a
-      trial, because such a read goes to the disk and fails if the data is corrupt.
-    - For a Put, the lease must exist. If the Put sets ignore_value or ignore_lease, the key must also exist.
+    Raises NeedsSlices if the transaction is too large to run in one step.
 
-    The function also adds the operations and the affected keys to the counter ``weight``. The counter raises
-    NeedsSlices if the transaction is too large to run in one step.
-
-    large_txn.py has a copy of this function that yields periodically. Using one generator for both small and large
-    transactions would make transactions 5% slower.
+    Args:
+        path: An iterator over the chosen branches, as computed by ``choose_path``. Only those branches are checked.
+        weight: The budget that is charged for the operations and for the keys that they affect.
     """
+    # large_txn.py has a copy of this function that yields periodically. Using one generator for both small and large
+    # transactions would make transactions 5% slower.
     store, operations = writes.store, next_branch(r, path)
     weight.add(len(operations))
     for op in operations:
@@ -332,6 +334,7 @@ def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
             if asked.range_end:
                 weight.add_range(store, asked)
             if 0 < asked.revision < store.revision:
+                # An old revision is read from disk. This trial read detects corrupt data before the first write.
                 store.range(query(asked))
         elif kind == "request_put":
             writes.put_operands(op.request_put)
@@ -430,9 +433,10 @@ class Execution:
         return self.txn.range(Query(key=key)).kvs.join() or None
 
     def header(self) -> bytes:
-        """Return the encoded header for the response of one operation. The header contains only the revision.
+        """Return the encoded response header for one operation, with only the revision field set.
 
-        That revision is the store's revision, plus one if the transaction has changed anything so far.
+        Once the transaction has changed a key, the header has the transaction's new revision. Until then, the header
+        has the revision at which the transaction began.
         """
         return encode_header(self.txn.revision)
 
