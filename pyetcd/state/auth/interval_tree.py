@@ -116,16 +116,16 @@ def as_end(end: bytes | None) -> _End:
 
 
 def _reach(node: _Node) -> _End:
-    """Return the greatest end of any key range in the subtree at ``node``.
+    """Set the attribute ``furthest`` of ``node`` and of all its descendants, and return ``node.furthest``.
 
-    As a side effect, compute the same value for every node of the subtree, and store it in ``node.furthest``.
+    A node's ``furthest`` is the highest range end in that node's subtree.
     """
     node.furthest = max([node.end, *(_reach(child) for child in (node.left, node.right) if child is not None)])
     return node.furthest
 
 
 def _walk(node: _Node | None, key: bytes, end: bytes) -> Iterator[_Node]:
-    """Yield the nodes that etcd's interval tree visits when it searches for the range [key, end)."""
+    """Yield the nodes whose ranges etcd's interval tree would report as overlapping [key, end)."""
     if node is None:
         return
     if key < node.start and end <= node.start:

@@ -38,15 +38,12 @@ class SignedTokens:
         self._known: dict[bytes, tuple[Caller, float, float]] = {}
 
     def enable(self) -> None:
-        """Handle AuthEnable. There is nothing to do, because this provider stores no tokens.
-
-        Instead, the auth revision inside each token determines whether the token is still valid.
-        """
+        """Do nothing. A JWT is validated from its own contents, so this provider has no state to set up."""
 
     def disable(self) -> None:
-        """Handle AuthDisable. There is nothing to do, because this provider stores no tokens to invalidate.
+        """Do nothing, because this provider stores no tokens to invalidate.
 
-        Instead, the auth revision inside each token determines whether the token is still valid.
+        A JWT becomes outdated when the auth revision advances past the revision that is stored in the token.
         """
 
     def prefix(self) -> str:

@@ -56,15 +56,14 @@ def is_password(password: bytes, stored: bytes) -> bool:
 
 
 def stored_password(r: Any) -> bytes:
-    """Return the bcrypt hash from the base64 ``hashedPassword`` of an add-user or change-password request.
+    """Return the bcrypt hash from the base64 field ``hashedPassword`` of an add-user or change-password request.
 
-    As in etcd, invalid base64 raises NoPasswordUser.
-
-    Raises LookupError if the request has only a plaintext password, which occurs only in Raft logs from etcd versions
-    before 3.5. The password cannot be hashed while the log entry is applied, because each member would choose a
-    different random salt and store a different hash.
+    Raises NoPasswordUser if the field is not valid base64, as in etcd. Raises LookupError if the request has only a
+    plaintext password. Only etcd versions before 3.5 wrote such requests to the Raft log.
     """
     if r.password and not r.hashedPassword:
+        # Hashing the password here is not possible. Each member would choose its own random salt, so the members would
+        # store different hashes.
         raise LookupError(
             "cannot apply a Raft log entry with an unhashed password. etcd wrote such entries before version 3.5"
         )

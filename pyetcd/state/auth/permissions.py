@@ -140,11 +140,10 @@ def check_grant(r: rpc.AuthRoleGrantPermissionRequest) -> None:
 
 
 def grant(role: authpb.Role, perm: authpb.Permission) -> None:
-    """Add a permission to a role, or change the type of the existing permission on that range.
+    """Add a permission to a role. If the role already has a permission on the same range, change its type instead.
 
-    As in etcd, the new permission is compared only with the first existing permission that has the same start key. If
-    that permission has a different range end, the new permission is added, even if the role already has an identical
-    permission later in its list.
+    As in etcd, a role can still end up with two permissions on the same range. If several permissions have the same
+    start key, only the first of them is checked for a match.
     """
     known = role.keyPermission
     at = bisect_left(known, perm.key, key=_key)

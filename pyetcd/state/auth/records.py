@@ -71,7 +71,7 @@ class AuthRecords:
         self._backend.put(Bucket.AUTH_ROLES, role.name, role.SerializeToString())
 
     def _commit(self) -> None:
-        """Finish a change by incrementing the auth revision."""
+        """Finish a change to a user or role: increment and store the auth revision, and clear the permission cache."""
         self.revision += 1
         self._permissions.clear()
         self._backend.put(Bucket.AUTH, REVISION_KEY, self.revision.to_bytes(8, "big"))

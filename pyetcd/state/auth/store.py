@@ -41,7 +41,7 @@ ROOT: Final = "root"
 class AuthStore(AuthRecords):
     """The auth state: users, roles and tokens.
 
-    Every request checks ``enabled``. The other attributes matter only while authentication is enabled.
+    The attribute ``enabled`` tells whether authentication is enabled.
     """
 
     __slots__ = ("enabled", "root_without_permissions", "tokens")
@@ -55,13 +55,13 @@ class AuthStore(AuthRecords):
     def load(self) -> None:
         """Load the auth state from the backend, at startup or after a snapshot has been installed.
 
-        If the load changes the auth revision, all simple tokens are invalidated. This matters after a snapshot, which
-        replaces log entries that this member never applied. The member cannot tell which tokens those entries
-        invalidated.
+        If the loaded auth revision differs from the previous auth revision, all simple tokens are invalidated.
         """
         before = self.revision
         super().load()
         if self.revision != before:
+            # A member that installs a snapshot skips log entries, which may have changed passwords or deleted users.
+            # The member cannot tell which tokens are affected.
             self.tokens.disable()
         self.enabled = self._backend.get(Bucket.AUTH, ENABLED_KEY) == b"\x01"
         if self.enabled:
@@ -70,13 +70,13 @@ class AuthStore(AuthRecords):
     # -- authorization ----------------------------------------------------------------------------------------------
 
     def check_root(self, caller: Caller | None) -> None:
-        """Check that the caller has the ``root`` role. Every caller passes while authentication is disabled.
+        """Raise an error if authentication is enabled and ``caller`` does not have the ``root`` role.
 
         Raises UserEmpty if the request has no user, UserNotFound if the user does not exist, and PermissionDenied if
         the user lacks the role.
 
-        Unlike the checks for key permissions, this check accepts a token that was issued before the latest change to
-        users or roles. It never raises AuthOldRevision.
+        Unlike ``check_read`` and ``check_write``, this method never raises AuthOldRevision. A token is accepted even if
+        users or roles have changed since the token was issued.
         """
         if not self.enabled:
             return
@@ -161,7 +161,10 @@ class AuthStore(AuthRecords):
         self.tokens.disable()
 
     def replace(self, r: mirror.MirroredAuth) -> None:
-        """Replace all users and roles with those of another cluster."""
+        """Replace the auth state with ``r``, the auth state of another cluster.
+
+        The state consists of the users, the roles, the auth revision, and whether authentication is enabled.
+        """
         for bucket, old in ((Bucket.AUTH_USERS, self.users), (Bucket.AUTH_ROLES, self.roles)):
             for name in old:
                 self._backend.delete(bucket, name.encode())

@@ -37,13 +37,12 @@ class Tokens(Protocol):
     def assign(self, username: str, revision: int, prefix: str, index: int) -> str:
         """Create and return a token for an authenticated user.
 
-        A simple token is the text ``PREFIX.INDEX``. A JWT ignores those two arguments, and stores ``username`` and
-        ``revision``.
+        A simple token has the form ``PREFIX.INDEX``. A JWT contains the user name and the auth revision instead.
 
         Args:
             revision: The current auth revision.
-            prefix: A random string from the method ``prefix``.
-            index: The index of the log entry just before the Authenticate request's entry.
+            prefix: The random part of a simple token, as returned by ``Tokens.prefix``.
+            index: The Raft log index for a simple token. This is the index just before the Authenticate request.
 
         Raises:
             VerifyOnly: If the provider has only a public key, and therefore cannot sign a JWT.
@@ -51,10 +50,10 @@ class Tokens(Protocol):
         """
 
     def find(self, token: bytes, revision: int) -> Caller | None:
-        """Return the caller that a token identifies, or None if the token is invalid or expired.
+        """Return the identity (a Caller) that a token belongs to, or None if the token is invalid or expired.
 
-        ``revision`` is the current auth revision, which counts the changes to users and roles. A simple token contains
-        no auth revision, so the returned Caller of a simple token gets ``revision``.
+        Pass the current auth revision as ``revision``. A simple token stores no auth revision, so its Caller reports
+        the current auth revision.
         """
 
     def forget_user(self, username: str) -> None:
