@@ -70,7 +70,7 @@ def member_key(member_id: int) -> bytes:
 def keep_members(backend: Backend, known: Container[int]) -> None:
     """Delete the stored record of every member whose ID is not in ``known``.
 
-    etcd 3.5 can leave removed members in the bucket.
+    Use this function to clean up a database from etcd 3.5, which can still have records of removed members.
     """
     for key, _ in list(backend.scan(Bucket.MEMBERS, b"", None)):
         if int(key, 16) not in known:

@@ -50,9 +50,13 @@ def is_promotion(change: ConfChange) -> bool:
 
 
 def check(membership: Membership, change: ConfChange) -> None:
-    """Raise StateConflict or SingleVoterOnly unless ``change`` is valid for the current membership.
+    """Raise an error if ``change`` is not valid for the current membership.
 
-    Raises LookupError for an unsupported change type.
+    Raises:
+        StateConflict: If the change conflicts with the membership. The subclass gives the reason, such as
+            MemberNotFound or PeerURLExists.
+        SingleVoterOnly: If the change would add a voter, but this server supports only one voter.
+        LookupError: If the type of the change is not supported.
     """
     known = membership.members.get(change.node_id)
     if change.node_id in membership.removed:

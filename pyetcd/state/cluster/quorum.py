@@ -27,10 +27,16 @@ def quorum(voters: int) -> int:
 
 
 def check_addition(membership: Membership, new: MemberInfo, active_for: ActiveFor) -> None:
-    """Raise NotEnoughStarted or UnhealthyCluster if adding the member ``new`` would put the quorum at risk.
+    """Raise an error if adding the member ``new`` would put the quorum at risk.
 
-    If the cluster has only one voter and that voter has started, the addition is always allowed. The function
-    ``active_for`` returns the seconds for which a member has been reachable.
+    If the cluster has only one voter and that voter has started, the addition is always allowed.
+
+    Args:
+        active_for: A function that returns the seconds for which a member has been reachable.
+
+    Raises:
+        NotEnoughStarted: If the new member is a voter, and too few voters have started for the new quorum.
+        UnhealthyCluster: If too few voters are connected for the quorum of a cluster with one more voter.
     """
     voters = _voters(membership)
     if len(voters) == 1 and voters[0].name:
