@@ -12,9 +12,9 @@ from heapq import heappop, heappush
 
 
 class DueQueue:
-    """A queue of IDs, ordered by the time in seconds at which to check them.
+    """A queue of IDs, ordered by the time in seconds at which each ID is due for a check.
 
-    Each ID has at most one due time. If an ID is rescheduled or removed, its old heap entry is ignored.
+    Each ID has at most one due time.
     """
 
     __slots__ = ("_due", "_heap")
@@ -42,6 +42,7 @@ class DueQueue:
         heap, live = self._heap, self._due
         while heap and heap[0][0] <= now:
             due, id = heappop(heap)
+            # The heap still has the old entries of IDs that were rescheduled or removed. Skip those entries.
             if live.get(id) == due:
                 del live[id]
                 return id

@@ -1,6 +1,6 @@
 """A lease, its stored record and its lifecycle.
 
-The lifecycle, as a client observes it:
+On each member, a lease moves through these states:
 
     State               Event              Next state
     PAUSED              promote            RUNNING
@@ -45,12 +45,11 @@ class Lease:
 
     Attributes:
         ttl: The granted TTL in seconds.
-        deadline: The expiry time in seconds on the monotonic clock. The value is ``inf`` while the lease is paused,
-            which means that this member is not the leader.
+        deadline: The expiry time in seconds on the monotonic clock, or ``inf`` if this member is not the leader.
         checkpointed: The remaining TTL in seconds that the leader last saved through the Raft log (a checkpoint), or 0
             if there is no checkpoint.
-        waiters: The callbacks of the renewal requests that arrived after the lease had expired. Each callback runs when
-            the lease is revoked or paused.
+        waiters: One callback for each renewal request that arrived after the lease had expired. The callbacks run when
+            the lease is revoked or when this member loses leadership.
     """
 
     __slots__ = ("checkpointed", "deadline", "id", "keys", "proposed_checkpoint", "ttl", "waiters")
@@ -70,9 +69,10 @@ class Lease:
 
     @property
     def full(self) -> int:
-        """The number of seconds that a new leader gives this lease, before any extension.
+        """The TTL in seconds from which a new leader restarts this lease's timer.
 
-        This is the remaining TTL from the lease's last checkpoint, or the granted TTL if there is no checkpoint.
+        If a leader has saved the lease's remaining TTL (a checkpoint), this is the saved TTL. Otherwise, this is the
+        granted TTL.
         """
         return self.checkpointed or self.ttl
 
@@ -87,8 +87,8 @@ class Lease:
     def remaining(self, now: float) -> int:
         """Return the whole seconds until the lease expires, rounded down.
 
-        The result is less than ``ttl`` even if no time has passed since the grant. This matches etcd, in which a little
-        time always passes between granting a lease and computing its remaining TTL.
+        An exact number of seconds is also reduced by one. For example, a 10-second lease reports 9 at the instant of
+        its grant. etcd reports the same, because a little time always passes before etcd computes the remaining TTL.
         """
         left = self.deadline - now
         return ceil(left) - 1 if left > 0 else int(left)
@@ -124,8 +124,8 @@ def spread_deadlines(leases: Collection[Lease], now: float, extend: float, rate:
     docs/protocol/lease.md#times-after-a-leader-change.
 
     Args:
-        extend: The seconds that the new leader has already added to every deadline. Delayed leases keep this time.
-        rate: The maximum number of revocations per second. If there are fewer leases than this, nothing changes.
+        extend: The extra seconds that the new leader has already given every lease. Any delay comes on top of them.
+        rate: The maximum number of revocations per second. If the number of leases is lower, no lease is delayed.
     """
     if len(leases) < rate:
         return

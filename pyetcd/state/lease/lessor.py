@@ -78,9 +78,10 @@ class Lessor:
     # -- applied from the log ---------------------------------------------------------------------------------
 
     def grant(self, id: int, ttl: int, now: float) -> int:
-        """Grant a lease and return its effective TTL.
+        """Grant a lease and return its TTL, which is at least ``min_ttl``.
 
-        Raises LeaseTTLTooLarge or LeaseExists, or LeaseNotFound if ``id`` is 0.
+        Raises LeaseNotFound if ``id`` is 0, LeaseTTLTooLarge if ``ttl`` exceeds MAX_TTL, and LeaseExists if the ID is
+        already in use.
         """
         if id == NO_LEASE:
             raise LeaseNotFound
@@ -137,10 +138,10 @@ class Lessor:
             del self._leases[id].keys[key]
 
     def checkpoint(self, id: int, remaining: int, now: float) -> None:
-        """Store ``remaining`` as the remaining TTL of a lease, in seconds.
+        """Save a checkpoint, which records that the lease ``id`` has ``remaining`` seconds left.
 
-        When this member next becomes the leader, the lease's timer restarts from the stored value instead of from the
-        granted TTL. A value of 0 makes the timer restart from the granted TTL again.
+        A new leader restarts the lease's timer from the checkpoint instead of from the granted TTL. Pass 0 to clear the
+        checkpoint.
         """
         lease = self._leases.get(id)
         if lease is None:
@@ -247,8 +248,11 @@ class Lessor:
     def renew_if_running(self, id: int, now: float) -> int:
         """Renew a lease and return its TTL in seconds. This method is a fast path for the common case of ``renew``.
 
-        Return 0 without renewing if the lease is unknown or expired, or if this member is not the leader. Also return 0
-        if the lease has a checkpoint, which is a remaining TTL that was saved or proposed through the Raft log.
+        In the following cases, return 0 and do not renew the lease:
+
+        - The lease is unknown or has expired.
+        - This member is not the leader.
+        - The lease has a checkpoint (a saved remaining TTL), or the leader has proposed a checkpoint for the lease.
         """
         lease = self._leases.get(id)
         if lease is None or lease.checkpointed or lease.proposed_checkpoint or not now < lease.deadline < inf:
@@ -269,14 +273,14 @@ class Lessor:
         return self.primary and lease is not None and (lease.checkpointed > 0 or lease.proposed_checkpoint > 0)
 
     def checkpoints_overwritten(self, id: int, serial: int) -> None:
-        """Record that the checkpoint of the lease ``id`` has been cleared on every member.
+        """Record that the checkpoint (the saved remaining TTL) of the lease ``id`` has been cleared.
 
-        A checkpoint is a saved remaining TTL, which would be too short after a renewal. Before the leader renews a
-        lease, it therefore proposes a log entry that clears the checkpoint. Call this method when that entry has been
-        applied.
+        Before the leader renews a lease that has a checkpoint, the leader proposes a log entry that clears the
+        checkpoint. Otherwise, a new leader would restart the lease from the outdated TTL. Call this method when that
+        log entry has been applied.
 
-        ``serial`` is the value of the counter ``checkpoint_serial`` at the time of that proposal. If the leader has
-        proposed a newer checkpoint for the lease since then, this method does nothing.
+        As ``serial``, pass the value that ``self.checkpoint_serial`` had when the entry was proposed. If the leader has
+        since proposed a new checkpoint for the lease, this method does nothing.
         """
         lease = self._leases.get(id)
         if lease is not None and lease.proposed_checkpoint <= serial:
@@ -285,7 +289,7 @@ class Lessor:
     def when_settled(self, id: int, wake: Callable[[], object]) -> None:
         """Register ``wake`` as a one-time callback for the lease ``id``, which has expired but is not yet revoked.
 
-        The callback runs when the lease is revoked or when this member stops being the primary lessor.
+        The callback runs when the lease is revoked or when this member loses leadership.
         """
         self._leases[id].waiters.append(wake)
 
@@ -323,8 +327,8 @@ class Lessor:
     def promote(self, now: float, extend: float) -> None:
         """Start tracking lease expiry, because this member has become the leader.
 
-        Every lease restarts its timer and gets ``extend`` extra seconds. If too many leases would then expire in the
-        same second, some of them get more time.
+        The timer of every lease restarts, with ``extend`` seconds added. If too many leases would then expire in the
+        same second, their deadlines are spread out.
         """
         self.primary = True
         self._expiries.clear()
@@ -339,7 +343,7 @@ class Lessor:
     def set_remaining(self, id: int, remaining: float, now: float) -> None:
         """Make a lease expire in ``remaining`` seconds.
 
-        Do nothing if the lease is unknown or if this member is not the primary lessor.
+        Do nothing if the lease is unknown or if this member is not the leader.
         """
         lease = self._leases.get(id)
         if lease is not None and self.primary:
