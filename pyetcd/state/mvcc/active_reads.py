@@ -30,8 +30,7 @@ class Readers:
 class Reader:
     """A context manager that represents one read in progress.
 
-    A read runs in a generator, which the caller may discard before it finishes. The read is then unregistered by
-    ``__del__``, because a generator that mypyc has compiled does not run its ``finally`` blocks when it is discarded.
+    The read is unregistered when the ``with`` block exits, or when this object is garbage collected.
     """
 
     __slots__ = ("_active", "_number")
@@ -47,4 +46,6 @@ class Reader:
         self._active.pop(self._number, None)
 
     def __del__(self) -> None:
+        # A read runs in a generator, which its caller may discard before it finishes. If mypyc has compiled the
+        # generator, discarding it runs no finally block and no __exit__.
         self._active.pop(self._number, None)

@@ -53,7 +53,7 @@ class EarlyBatch(Protocol):
         """Return the value of ``key`` from this batch or else from the backend, or None if the key is in neither."""
 
     def write(self) -> bool:
-        """Stage the rows that were added to this batch since the previous call to ``write``.
+        """Pass the batch's unwritten rows to the backend. Backend reads do not see the rows until ``join`` is called.
 
         Return False if the backend cannot accept more rows yet. The caller must then call this method again later.
         """
@@ -77,7 +77,10 @@ class Backend(Protocol):
         """Set each key to the corresponding value."""
 
     def delete(self, bucket: Bucket, key: bytes, value: bytes | None = None) -> None:
-        """Remove one entry. A missing key is ignored. Pass the entry's ``value`` if it is already known."""
+        """Remove one entry. A missing key is ignored.
+
+        If the caller knows the entry's current value, passing it as ``value`` can save the backend a read.
+        """
 
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
         """Return the value of a key, or None if there is none."""
@@ -89,21 +92,22 @@ class Backend(Protocol):
         """
 
     def batch(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int) -> Batch:
-        """Return the first entries of ``[start, end)``: at most ``limit`` entries, and about BATCH_BYTES at most.
+        """Read one batch of rows from the key range [start, end), and return ``(rows, next_key)``.
+
+        The batch ends after ``limit`` rows, or when its values add up to about BATCH_BYTES. To continue, pass
+        ``next_key`` as ``start``. ``next_key`` is None if the read reached the end of the range.
 
         Use this method instead of ``scan`` for the ``key`` bucket, whose values can be large.
         """
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
-        """Read an entire bucket in ascending order, in batches of keys and values.
+        """Read an entire bucket in ascending order, and return ``(prefix_length, batches)``.
 
-        The backend must not be written during the iteration.
+        ``batches`` is an iterator over ``(keys, values)`` pairs. A batch ends after ``size`` rows, or when its values
+        add up to about BATCH_BYTES. The caller must not write to the backend during the iteration.
 
-        Returns:
-            The pair ``(prefix_length, batches)``. ``batches`` is an iterator, and each batch has a list of keys and a
-            list of values. A batch ends after ``size`` rows, or when its values reach about BATCH_BYTES. The caller
-            must ignore the first ``prefix_length`` bytes of each key, which an implementation may use to identify the
-            bucket. The backend leaves the prefix in place, because removing the prefix would copy every key.
+        Each key may start with a prefix that identifies the bucket, because removing the prefix would copy every key.
+        The caller must ignore the first ``prefix_length`` bytes of each key.
         """
 
     def commit(self) -> None:
@@ -115,18 +119,18 @@ class Backend(Protocol):
     def early_batch(self, start: bytes) -> EarlyBatch:
         """Begin a batch of new revisions that is too large for one write.
 
-        ``start`` is the backend key of the batch's first row, and must not be in use yet.
+        The argument ``start`` is the backend key of the batch's first row. No row with that key may exist yet.
 
-        The batch's ``join`` method adds the rows to the backend's next commit. Until ``join`` is called, backend reads
-        do not see the rows, even after other commits, and a crash discards all of them.
+        The batch's ``join`` method adds the rows to the backend's next commit. Until then, backend reads do not see the
+        rows, and a crash discards them. Other commits in the meantime do not include the rows.
         """
 
 
 def take_batch(rows: Iterator[tuple[bytes, bytes]], limit: int) -> Batch:
-    """Take rows from an iterator until there are ``limit`` rows or the values add up to BATCH_BYTES bytes.
+    """Take one batch from the sorted iterator ``rows``, and return ``(batch, next_key)``.
 
-    Return ``(batch, next_key)``. To continue, start a new scan at ``next_key``. If the iterator ran out of rows first,
-    ``next_key`` is None.
+    The batch is full when it has ``limit`` rows, or when its values add up to BATCH_BYTES. If the batch is full,
+    ``next_key`` is the key at which the next scan must start. Otherwise, no rows remain and ``next_key`` is None.
     """
     taken: list[tuple[bytes, bytes]] = []
     size = 0
@@ -149,8 +153,7 @@ def in_batches(rows: Iterable[tuple[bytes, bytes]], limit: int) -> Iterator[list
 def scan_columns(backend: Backend, bucket: Bucket, size: int) -> Iterator[Rows]:
     """Yield all rows of a bucket in batches of at most ``size`` rows. Each batch is a ``(keys, values)`` pair.
 
-    A backend without a faster method can use this function to implement ``Backend.columns``. The keys have no bucket
-    prefix, so the prefix length is 0.
+    A backend can implement ``Backend.columns`` by returning ``(0, scan_columns(...))``.
     """
     start: bytes | None = b""
     while start is not None:

@@ -29,11 +29,13 @@ SORTED: Final = 3000
 
 
 class Deletions(Sequence[Change]):
-    """The changes of one delete operation.
+    """The changes of one delete operation, as a sequence that creates each Change object on demand.
 
-    Each Change object is created on demand, because watchers need these objects only for the keys that they watch.
+    Most Change objects are never created, because watchers need only the changes to the keys that they watch.
 
-    ``keys`` is sorted, and ``prevs`` has the previous KeyValue of each key as a length-delimited protobuf field.
+    Attributes:
+        keys: The deleted keys in ascending order.
+        prevs: The previous KeyValue of each key, as a length-delimited protobuf field.
     """
 
     __slots__ = ("keys", "main", "prevs")
@@ -72,7 +74,10 @@ def erase(index: Index, key: bytes, end: bytes, main: int, sub: int) -> Deletion
 
 
 def erase_steps(index: Index, key: bytes, end: bytes, sub: int, deleted: Deletions) -> Iterator[None]:
-    """Delete a key range as ``erase`` does, but yield periodically. The changes are appended to ``deleted``."""
+    """Delete the existing keys in a range, yielding periodically, and append the changes to ``deleted``.
+
+    The deletions belong to the revision ``deleted.main``, and their sub-revisions start at ``sub``.
+    """
     live = index.live
     start, stop = live.bounds(key, end or key + b"\0")
     mark = SLICE
@@ -135,7 +140,11 @@ def _erase_names(index: Index, names: list[bytes], deleted: Deletions) -> None:
 def _write_tombstones(
     index: Index, keys: list[bytes], revs: list[int], prevs: list[bytes], sub: int, deleted: Deletions
 ) -> None:
-    """Write the tombstones for ``keys``, which are all in one tree leaf. ``revs`` has the last revision of each key."""
+    """Write a tombstone for each key in ``keys``, and append the changes to ``deleted``.
+
+    The keys must all be in one tree leaf. The lists ``revs`` and ``prevs`` hold the revision and the encoded KeyValue
+    that each key had before the deletion.
+    """
     history, count, main = index.history, len(keys), deleted.main
     sub += len(deleted)
     first = main << MAIN_SHIFT | sub << 1 | TOMBSTONE

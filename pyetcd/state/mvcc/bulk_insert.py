@@ -25,11 +25,16 @@ PutRow = tuple[bytes, bytes, int]
 
 
 def put_new(index: Index, rows: Sequence[PutRow], main: int, sub: int) -> list[Change] | None:
-    """Insert adjacent new keys into one leaf of the key tree with a single operation, and return their changes.
+    """Insert several new keys with a single tree operation, and return their changes.
 
-    The keys become part of revision ``main``, with sub-revisions that start at ``sub``. The keys must be in ascending
-    order, must have no earlier revisions, and must belong to the same leaf. No existing key may lie between them. If
-    any of these conditions is not met, return None and change nothing.
+    Each item of ``rows`` is ``(key, value, lease)``. The keys become part of revision ``main``, with sub-revisions that
+    start at ``sub``.
+
+    Return None and change nothing unless all of these conditions hold:
+
+    - The keys are in ascending order.
+    - No key exists already or has earlier revisions.
+    - The keys belong in the same tree leaf, and no existing key lies between them.
     """
     keys = [row[0] for row in rows]
     position = index.live.gap(keys[0], keys[-1])

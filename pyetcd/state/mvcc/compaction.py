@@ -59,7 +59,7 @@ class Compaction:
 
     Attributes:
         hash: The HashKV checksum of the store at the compaction's revision, or None until the work has ended.
-        is_cached: Whether ``hash`` will be cached for later HashKV requests.
+        is_cached: Whether this compaction saves its checksum in the HashCache when the work ends.
         deleted: The number of backend entries removed so far.
     """
 
@@ -110,16 +110,16 @@ class Compaction:
         return self._previous is None and self._hasher is not None
 
     def step(self, batch_limit: int = BATCH_LIMIT) -> bool:
-        """Run one bounded step of the compaction, and return True when the compaction is complete.
+        """Run one short step of the compaction, and return True when the compaction is complete.
 
         If an earlier compaction is unfinished, this method runs a step of that compaction instead.
 
-        The method never blocks. In two cases, the method returns False without doing any work:
+        The method never blocks. It returns False without doing any work while either of these is in progress:
 
-        - A read that began before the compaction is still running.
-        - A large write is being applied in several steps (incremental_write.py). The history already contains changes
-          of that write, and must not be compacted until the write is complete.
+        - A read that began before the compaction.
+        - A large write that is applied in several steps (incremental_write.py).
         """
+        # An unfinished write has already added its changes to the history, so the history must not be compacted yet.
         if self._index.drafting:
             return False
         if self._previous is not None:
@@ -137,12 +137,9 @@ class Compaction:
         return self.done
 
     def _index_step(self) -> None:
-        """Remove the compacted revisions of the next batch of keys from the in-memory index.
-
-        The keys are taken from the history's list of changes, which has every change since the previous compaction. A
-        key can have revisions to remove only if the key changed between the previous compaction and this compaction, so
-        the list contains all such keys.
-        """
+        """Remove the compacted revisions of the next batch of keys from the in-memory index."""
+        # Only keys that have changed since the previous compaction can have revisions to remove. The history lists
+        # those changes, so there is no need to visit every key.
         history, live, revision = self._index.history, self._index.live, self.revision
         stop = history.position_after(revision)
         start = max(self._position, history.trimmed)
@@ -159,15 +156,14 @@ class Compaction:
             try:
                 next(self._search)
             except StopIteration as found:
+                # etcd's hash normally omits removed entries that are no newer than the previous compaction. However, if
+                # no entry survives this compaction, etcd's hash includes them.
                 self._hasher = Hasher(self.previous_revision, [self._drop] if found.value else [])
 
     def _keeps_anything(self) -> Generator[None, None, bool]:
         """Return whether any backend entry at or before the compaction's revision survives the compaction.
 
         This generator yields periodically, and the result is the generator's return value.
-
-        The result selects between two behaviors of etcd's compaction hash. Normally, the hash omits the removed entries
-        that are no newer than the previous compaction. If no entry survives, the hash includes those entries.
         """
         if (yield from live_at(self._index, self.revision)):
             return True

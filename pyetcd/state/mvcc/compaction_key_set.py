@@ -14,16 +14,17 @@ _SHARED_PREFIX_BYTES: Final = 7  # leading bytes that 256 revisions in a row hav
 
 
 class RevisionKeySet:
-    """A set of backend keys, each of which identifies one revision. The set is split into many small shards.
+    """A set of backend keys, each of which identifies one revision.
 
-    Resizing a single Python set at 600,000 keys would stall the server for 17 ms. Each shard is a dict instead of a
-    set, because the garbage collector skips a dict that holds only bytes and None. Half a million keys in a set would
-    add 8 ms to each garbage collection (`make micro`).
+    The set is split into many small shards, so that the server never stalls to resize one large table. Resizing a
+    built-in set of 600,000 keys takes 17 ms (`make micro`).
     """
 
     __slots__ = ("_parts",)
 
     def __init__(self) -> None:
+        # Each shard is a dict instead of a set, because the garbage collector skips a dict that holds only bytes and
+        # None. Half a million keys in sets would add 8 ms to each garbage collection (`make micro`).
         self._parts: defaultdict[bytes, dict[bytes, None]] = defaultdict(dict)
 
     def update(self, keys: Iterable[bytes]) -> None:
@@ -44,14 +45,13 @@ class RevisionKeySet:
             yield from part
 
     def forget(self, keys: Iterable[bytes], last: bytes) -> None:
-        """Remove keys from this set after a compaction has deleted them from the backend, to free memory.
+        """Free the memory of keys that a compaction has deleted from the backend.
 
         Some of the keys may stay in the set until a later call.
 
         Args:
             keys: The backend keys that the compaction has just deleted.
-            last: The highest backend key that the compaction has reached. The compaction must have deleted every key in
-                this set up to ``last``.
+            last: The backend key up to which the compaction has finished deleting.
         """
         # Keys with the same prefix form a shard, and only whole shards are freed. The shard that contains ``last`` is
         # kept, because it may contain keys that have not been deleted yet.

@@ -44,9 +44,9 @@ class HashResult(NamedTuple):
 
 
 class HashCache:
-    """An in-memory cache of the store checksums that the last ten compactions computed.
+    """An in-memory cache of the HashKV checksums that the last ten compactions computed.
 
-    HashKV checks this cache before it computes a hash.
+    A HashKV request looks in this cache before it computes a checksum.
     """
 
     __slots__ = ("results",)
@@ -71,12 +71,10 @@ class HashCache:
 class Hasher:
     """Computes the HashKV checksum of backend rows, which the caller passes to ``feed`` in ascending order.
 
-    Rows after ``compact_revision`` always count. An older row is left out if it is listed in ``skip``, or if it is a
-    tombstone at exactly ``compact_revision``.
-
     Args:
-        compact_revision: The revision of the previous compaction.
-        skip: Sets of backend keys. Each set identifies rows that a compaction removes.
+        compact_revision: The revision of the previous compaction. Tombstones at exactly this revision are left out of
+            the checksum. Rows after this revision are always included.
+        skip: Sets with the backend keys of further rows to leave out. These are rows that a compaction removes.
     """
 
     __slots__ = ("_compacted", "_lower", "_skip", "crc")
@@ -134,16 +132,15 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
-    """Return the rows to leave out of the HashKV checksum at ``revision``, as the ``skip`` argument for Hasher.
+    """Return the backend keys of the rows that the HashKV checksum at ``revision`` leaves out, as a list of sets.
 
-    ``compacted`` is the store's compact revision. Two kinds of rows are left out:
+    The argument ``compacted`` is the store's compact revision. A row is left out in two cases:
 
-    - Rows up to ``compacted`` that are obsolete, because their key was overwritten or deleted by ``revision``. The
-      function ``kept`` has the exact rule.
-    - Rows that a running compaction has removed from the index but not yet from the backend.
+    - The row is no newer than the compact revision, and is obsolete at ``revision``. A row is obsolete unless it holds
+      the value that its key had at that revision (see ``kept``).
+    - A running compaction has removed the row from the index but not yet from the backend.
 
-    As in etcd, nothing is left out if the store has never been compacted, or if every row up to ``revision`` is
-    obsolete.
+    As in etcd, the list is empty if the store has never been compacted, or if no key had a value at ``revision``.
     """
     skip = RevisionKeySet()
     if compacted < 0:
@@ -170,12 +167,13 @@ def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def kept(index: Index, key: bytes, revision: int) -> int:
-    """Return the packed revision of the row that held the value of ``key`` at ``revision``, or 0 if there was none.
+    """Return the packed revision of the put that gave ``key`` the value that it had at ``revision``.
 
-    HashKV treats the key's earlier rows as obsolete, as if the store were compacted at ``revision``.
+    Return 0 if the key did not exist at ``revision``. As in etcd's HashKV, also return 0 if the transaction at
+    ``revision`` deleted the key and then put it again.
 
-    As in etcd, the result is also 0 if the transaction at ``revision`` deleted the key, even if the same transaction
-    put the key again. A real compaction would keep that tombstone.
+    HashKV uses the result to decide which of the key's rows are obsolete. Unlike a real compaction, HashKV treats a
+    tombstone at exactly ``revision`` as obsolete.
     """
     rev = index.live.revision_of(key)
     if not 0 < rev < after(revision):
@@ -188,7 +186,9 @@ def kept(index: Index, key: bytes, revision: int) -> int:
 
 
 def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
-    """Return whether ``kept(index, key, revision)`` is nonzero for any key, including keys that are deleted now.
+    """Return whether any key existed at ``revision``, even if the key has been deleted since.
+
+    A key does not count if the transaction at ``revision`` deleted the key and then put it again.
 
     This generator yields periodically, and the result is the generator's return value.
     """
@@ -205,7 +205,7 @@ def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
 
 
 def live_at(index: Index, revision: int) -> Generator[None, None, bool]:
-    """Return whether any existing key was last modified at or before ``revision``."""
+    """Return whether any key that exists now has been unchanged since ``revision``, yielding periodically."""
     bound, live, first = after(revision), index.live, b""
     while True:
         i, _ = live.position(first)
@@ -218,10 +218,10 @@ def live_at(index: Index, revision: int) -> Generator[None, None, bool]:
 
 
 def hash_buckets(open_rows: Callable[[], Rows]) -> Iterator[int | None]:
-    """Compute the CRC-32C of all bucket names, keys and values, with the buckets in the order of their names.
+    """Compute the CRC-32C of all bucket names, keys and values. The buckets are hashed in the order of their names.
 
-    The iterator yields None between time slices, and yields the checksum last. ``open_rows`` is called in the first
-    time slice, and returns a snapshot of all buckets.
+    This generator yields None periodically, and finally yields the checksum. When the generator starts, it calls
+    ``open_rows()`` to get a snapshot of all buckets.
     """
     crc, rows_of = 0, open_rows()
     for bucket in sorted(Bucket, key=lambda b: b.value):

@@ -1,7 +1,8 @@
-"""The index of older data: superseded revisions, deleted keys and the list of changes since the last compaction.
+"""The index of older data: earlier revisions, deleted keys and an ordered list of changes since the last compaction.
 
-The key tree holds each key's current revision, so this index has a list of revisions only for keys that have an earlier
-revision or have been deleted. The keys of a bulk load or of a freshly compacted store need no such lists.
+The current revision of each key is in the key tree (key_tree.py) and is not repeated among the earlier revisions. A key
+with only one revision therefore needs no list of earlier revisions. That is the usual case after a bulk load or a
+compaction.
 """
 
 from __future__ import annotations
@@ -23,9 +24,10 @@ Revisions = Sequence[int]
 class Revs:
     """A mapping from each key to its earlier revisions.
 
-    The mapping is split into many dicts, because resizing a single large dict would stall the server. The stall would
-    last 23 ms at 700,000 keys, and twice as long at the next resize (`make micro`). A key is stored in the dict
-    ``parts[hash(key) & MASK]``. For speed, some callers access that dict directly.
+    The mapping is split into many small dicts, so that the server never stalls to resize one large dict. Such a resize
+    takes 23 ms at 700,000 keys, and the next resize takes twice as long (`make micro`).
+
+    The attribute ``parts`` is the list of dicts. For speed, some callers look up ``parts[hash(key) & MASK]`` directly.
     """
 
     __slots__ = ("parts",)
@@ -73,15 +75,13 @@ class Revs:
 class History:
     """An in-memory index of the superseded revisions and the deleted keys.
 
-    If a key has few revisions, they are stored in a tuple instead of a list, because the garbage collector stops
-    tracking a tuple of integers. Half a million lists would add 44 ms to each garbage collection (`make micro`).
-
     Attributes:
         revs: Maps each key to its earlier revisions in ascending order, as packed integers (revision.py). The key's
             current revision is not included. For a deleted key, the last revision is a tombstone.
-        changed_revs, changed_keys: The revision and the key of every change at or after the compact revision, in order.
-        trimmed: The number of changes that compactions have removed from the front of those two lists. The position of
-            a change is its list index plus ``trimmed``, so a position stays valid after a compaction.
+        changed_revs, changed_keys: Two parallel lists, together called the list of changes. They hold the revision and
+            the key of every change from the compact revision on, oldest first.
+        trimmed: The number of changes that compactions have removed from the front of the list of changes. The position
+            of a change is its list index plus this number, so a position stays valid after a compaction.
     """
 
     __slots__ = ("changed_keys", "changed_revs", "dead", "revs", "trimmed")
@@ -100,6 +100,8 @@ class History:
         part = self.revs.parts[hash(key) & MASK]
         revs = part.get(key)
         if revs is None:
+            # A few revisions are stored in a tuple, because the garbage collector stops tracking a tuple of integers.
+            # Half a million lists would add 44 ms to each garbage collection (`make micro`).
             part[key] = (rev,)
         elif isinstance(revs, list):
             revs.append(rev)
@@ -109,11 +111,12 @@ class History:
             part[key] = [*revs, rev]
 
     def add_tombstones(self, keys: Sequence[bytes], revs: Sequence[int], tombstones: Sequence[int]) -> None:
-        """For each deleted key, record its last revision before the deletion and the revision of its tombstone.
+        """Record the deletion of many keys.
 
-        In the microbenchmarks that `make micro` runs, this method is twice as fast as calling ``supersede`` for each
-        revision.
+        The three arguments are parallel. For each key, ``revs`` has the last revision before the deletion, and
+        ``tombstones`` has the revision of the deletion.
         """
+        # This loop is twice as fast as calling self.supersede for every revision (`make micro`).
         parts = self.revs.parts
         for key, pair in zip(keys, zip(revs, tombstones, strict=True), strict=True):
             part = parts[hash(key) & MASK]
@@ -126,8 +129,8 @@ class History:
     def draft(self) -> History:
         """Return a History for a large write that readers must not see yet (incremental_write.py).
 
-        The new History has its own copy-on-write set of deleted keys. It shares everything else with this History, so
-        revisions and changes that are added to it appear in both.
+        Only the set of deleted keys is copied (copy-on-write). The two History objects share the earlier revisions and
+        the list of changes, so additions to either of those are visible in both objects.
         """
         draft = History.__new__(History)
         draft.revs, draft.changed_revs, draft.changed_keys = self.revs, self.changed_revs, self.changed_keys
@@ -137,9 +140,9 @@ class History:
     # -- reading
 
     def at(self, key: bytes, revision: int) -> int:
-        """Return which revision of ``key`` was current at the store revision ``revision``, according to the history.
+        """Return the packed revision of the last change to ``key`` at or before ``revision``.
 
-        The result is a packed integer (revision.py), or 0 if the key did not exist at ``revision``.
+        Return 0 if the key did not exist at ``revision``.
 
         The history does not contain the latest change of an existing key. The caller must therefore look in the key
         tree first, and call this method only if the key is missing from the tree or has changed after ``revision``.
@@ -161,25 +164,24 @@ class History:
         return self.trimmed + bisect_left(self.changed_revs, after(revision))
 
     def changed_between(self, start: int, stop: int) -> list[bytes]:
-        """Return the keys of the changes from position ``start`` up to position ``stop`` in the list of changes.
+        """Return the key of each change whose position is in [start, stop), oldest first.
 
-        Changes that a compaction has trimmed are omitted.
+        Positions come from ``position_after``. Changes that a compaction has already removed are omitted.
         """
         return self.changed_keys[max(start - self.trimmed, 0) : max(stop - self.trimmed, 0)]
 
     # -- compaction
 
     def compact_key(self, key: bytes, live: int, revision: int, limit: int) -> list[bytes]:
-        """Remove from the history the revisions of ``key`` that a compaction at ``revision`` discards.
+        """Remove the revisions of ``key`` that a compaction at ``revision`` discards, and return their backend keys.
 
         The compaction keeps the key's last change at or before ``revision``, and discards all earlier changes. If that
-        last change is a deletion before ``revision``, the compaction discards the deletion too. For example, a
-        compaction at revision 7 of a key with puts at revisions 3, 5 and 9 discards only revision 3.
+        last change is a deletion before ``revision``, the compaction discards the deletion too. For example, if a key
+        has puts at revisions 3, 5 and 9, a compaction at revision 7 discards only revision 3.
 
-        ``live`` is the key's current revision as a packed integer (revision.py), or 0 if the key is deleted.
-
-        Return the backend keys of the removed revisions, so that the caller can delete them from the backend. At most
-        ``limit`` revisions are removed. If the limit is reached, call this method again.
+        Args:
+            live: The key's current revision as a packed integer (revision.py), or 0 if the key is deleted.
+            limit: The maximum number of revisions to remove. If the limit is reached, call this method again.
         """
         revs = self.revs.get(key)
         if revs is None:
@@ -201,7 +203,7 @@ class History:
         return dropped
 
     def trim_changes(self, revision: int, limit: int) -> bool:
-        """Remove up to ``limit`` changes older than ``revision`` from the list of changes.
+        """Remove up to ``limit`` changes older than ``revision`` from ``changed_revs`` and ``changed_keys``.
 
         Return True if no change older than ``revision`` remains.
         """

@@ -1,27 +1,16 @@
 """Applies a very large write in short steps (time slices), while readers still see the previous revision.
 
 The unfinished revision is called a draft. The write goes to the draft's own Store (``RevisionDraft.store``), while
-readers keep using the real store (``RevisionDraft.base``).
+readers keep using the real store (``RevisionDraft.base``). The two stores are related as follows:
 
-The draft copies two structures, so changes to these structures do not affect the real store:
+- The draft has its own copies of the key tree and of the set of deleted keys (``History.dead``). Both copies are
+  copy-on-write, so only the parts that the draft modifies are duplicated.
+- The stores share the rest of the History: the earlier revisions of each key, and the ordered list of all changes.
+  Sharing is safe, because no read can request the draft's revision yet, and compactions wait for the draft to finish.
+- The draft writes its backend rows to an EarlyBatch (backend.py), which backend reads do not see.
 
-- The key tree, which holds the current value of each key.
-- The set of deleted keys (``History.dead``).
-
-Both copies are copy-on-write. A leaf of the tree or a chunk of the set is duplicated only when the draft modifies it.
-
-The draft shares two structures, so changes to these structures reach the real store immediately:
-
-- The earlier revisions of each key (``History.revs``).
-- The list of changes (``History.changed_revs`` and ``History.changed_keys``).
-
-Sharing is safe for readers, because no read can request the draft's revision yet. Sharing is safe for compactions,
-because compactions wait until the draft is finished.
-
-The draft's backend rows are staged in an EarlyBatch (backend.py), which backend reads do not see.
-
-``RevisionDraft.accept`` finishes the draft. The two copies replace the real store's originals, the staged rows become
-part of the backend's next commit, and the draft's revision becomes the current revision.
+``RevisionDraft.accept`` finishes the draft. The draft's copies replace the originals, its rows join the backend's next
+commit, and its revision becomes the current revision.
 """
 
 from __future__ import annotations
@@ -71,7 +60,7 @@ class RevisionDraft:
 
 
 def free_tree(before: LiveTree) -> Iterator[None]:
-    """Free the key tree ``before``, which is no longer in use, and yield after every few leaves.
+    """Free a key tree that is no longer in use, and yield after every few leaves.
 
     Freeing a million entries in one step would block the event loop for 0.1 seconds.
     """

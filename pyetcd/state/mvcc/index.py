@@ -26,8 +26,8 @@ class Index:
     Attributes:
         revision: The store's current revision, which is the revision of the last change, or 1 for an empty store.
         compact_revision: The revision of the last compaction, or -1 if there was none.
-        dropping: One set of backend keys for each running compaction, oldest first. Each set identifies the rows that
-            the compaction has removed from the index but not yet from the backend.
+        dropping: The backend keys of the rows that running compactions have removed from the index but not yet from the
+            backend. The list has one set per compaction, oldest first.
         drafting: True while a large write is being applied over several event loop iterations (incremental_write.py).
             No other write is allowed during that time.
         generation: The number of times that a snapshot has replaced the contents.
@@ -64,8 +64,8 @@ class Index:
     def restart_if_replaced(self, begin: Callable[[], Iterator[T | None]]) -> Iterator[T | None]:
         """Run a multi-step read, and start the read over if a snapshot from the leader is installed between two steps.
 
-        ``begin()`` must return a new generator for the read. Like that generator, this method yields None between the
-        steps and finally yields the result.
+        The function ``begin`` is called once per attempt, and must return a new generator that performs the read. This
+        method passes on what that generator yields: None between the steps, and finally the result.
         """
         while True:
             generation = self.generation

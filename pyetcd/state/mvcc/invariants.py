@@ -44,7 +44,10 @@ def _check_history(index: Index) -> None:
 
 
 def _check_changes(index: Index) -> None:
-    """Assert that the list of changes has every revision from the compact revision on, in order."""
+    """Assert that the history's ``changed_revs`` and ``changed_keys`` are ordered and complete.
+
+    The two lists must contain every change from the compact revision on.
+    """
     history = index.history
     assert len(history.changed_keys) == len(history.changed_revs)
     assert all(a < b for a, b in zip(history.changed_revs, history.changed_revs[1:], strict=False))

@@ -1,12 +1,11 @@
 """The in-memory tree of all existing keys. Each leaf holds sorted keys and their current encoded KeyValues.
 
-To read a key range, the tree only has to slice a few Python lists. To count the keys in a range, the tree adds up the
-lengths of the leaves.
-
 The tree has only one level above the leaves, which consists of four parallel lists. The lists hold the leaves, the
-first key of each leaf, the number of keys in each leaf, and the size of each leaf in bytes. ``sum`` over plain integers
-runs in C, so adding up 2,000 leaves (a million keys) takes microseconds. The tree therefore does not cache any totals.
-Cached totals would have to be updated by every write.
+first key of each leaf, the number of keys in each leaf, and the size of each leaf in bytes.
+
+To read a key range, the tree slices a few Python lists. To count the keys in a range, the tree adds up the key counts
+of the leaves. That takes only microseconds for 2,000 leaves (a million keys), because ``sum`` runs in C. The tree
+therefore keeps no running totals across leaves, which every write would have to update.
 """
 
 from __future__ import annotations
@@ -165,10 +164,10 @@ class LiveTree:
         return draft
 
     def own(self, i: int) -> Leaf:
-        """Make leaf ``i`` writable by copying its shared data, and return the leaf.
+        """Return leaf ``i`` in a form that is safe to modify.
 
-        The leaf may be shared with a copy of this tree or with a query result (a Rope). That tree or Rope keeps the
-        original data.
+        A leaf can share its data with another tree or with a query result. This method gives the leaf its own copy of
+        that data, so that later changes do not affect the other tree or the query result.
         """
         leaf = self.leaves[i]
         if leaf.shared & BY_TREE:
@@ -203,7 +202,8 @@ class LiveTree:
     def insert_all(self, place: Position, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
         """Insert consecutive new keys, in ascending order, at the position ``place`` in one leaf.
 
-        ``keys`` may have at most ``FULL // 2`` items, because the leaf is split at most once.
+        The leaf is split at most once. The caller must therefore pass no more keys than fit in half a leaf (``FULL //
+        2``).
         """
         i, j = place
         leaf = self.leaves[i]
@@ -218,13 +218,10 @@ class LiveTree:
             self._split(i, j + len(keys) - 1)
 
     def _split(self, i: int, j: int) -> None:
-        """Split leaf ``i`` into two leaves after a key was inserted at its index ``j``.
-
-        The leaf is normally split in half. If the new key is the last key of the tree, the left leaf instead keeps 500
-        keys (the constant ``LOADED``), which is more than half. Without this rule, inserting keys in ascending order
-        would leave every leaf half empty.
-        """
+        """Split leaf ``i`` into two leaves. ``j`` is the index of the key that was just inserted into the leaf."""
         leaf, count = self.leaves[i], self.counts[i]
+        # Normally, split in half. If the new key is the last key of the tree, keep more than half in the left leaf.
+        # Otherwise, inserting keys in ascending order would leave every leaf half empty.
         at = LOADED if j == count - 1 and i == len(self.leaves) - 1 else count // 2
         right = Leaf(leaf.keys[at:], leaf.framed[at:], leaf.revs[at:])
         left = Leaf(leaf.keys[:at], leaf.framed[:at], leaf.revs[:at])

@@ -102,12 +102,10 @@ def encode_deleted(key: bytes, mod: int) -> bytes:
 def encode_next_version(framed: bytes, key_size: int, main: int, value: bytes, lease: int) -> bytes:
     """Encode the KeyValue for an update of an existing key. ``framed`` is the key's current KeyValue.
 
-    The key and the create revision stay the same.
-
-    The version is incremented, and ``main`` becomes the mod revision. This function is on the hot path, so the key and
-    the create revision are copied as bytes. That takes 0.9 µs, compared with 4.2 µs to decode and encode them (`make
-    micro`).
+    The key and the create revision stay the same. The version is incremented, and the mod revision is set to ``main``.
     """
+    # This is the hot path, so the key and the create revision are copied as bytes. That takes 0.9 µs, compared with
+    # 4.2 µs to decode and encode them (`make micro`).
     start = 2 if framed[1] < 0x80 else _body_start(framed)
     at = start + 1
     while framed[at] > 0x7F:

@@ -11,11 +11,9 @@ Undo = list[tuple[Bucket, bytes, bytes | None]]
 
 
 class _Table:
-    """One bucket, stored as a dict and a sorted list of its keys.
+    """One bucket, stored as a dict (``values``) and a sorted list of keys (``order``).
 
-    Deleted keys stay in the sorted list ``order`` until they make up a third of the list. Removing each key from the
-    list immediately would be too slow. A compaction may delete a million keys one at a time, and each removal would
-    shift megabytes of memory.
+    The sorted list can also contain deleted keys.
     """
 
     __slots__ = ("order", "values")
@@ -39,6 +37,8 @@ class _Table:
             order.insert(at, key)
 
     def delete(self, key: bytes) -> None:
+        # Deleted keys stay in the sorted list until they make up a third of it. Removing each key immediately would
+        # shift megabytes of memory, and a compaction may delete a million keys one at a time.
         if self.values.pop(key, None) is not None and len(self.order) > 16 + len(self.values) * 3 // 2:
             self.order = [k for k in self.order if k in self.values]
 
@@ -161,7 +161,7 @@ class MemoryBackend:
         return other
 
     def take_over(self, other: MemoryBackend) -> None:
-        """Replace all rows of this backend with the rows of ``other``. The new rows count as already flushed."""
+        """Replace all rows of this backend with the rows of ``other``. A simulated crash does not undo this."""
         self._tables = other._tables
         self._open = []
         self._unflushed = []

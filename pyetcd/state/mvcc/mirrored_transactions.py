@@ -1,8 +1,8 @@
 """Applies the transactions of another store (the source) to the local store, with the same revision numbers.
 
-The local store computes the create revision and the version of each key itself. If the local store has missed a change,
-those two fields differ from the source's fields. The functions in this module therefore compare each written KeyValue
-with the source's KeyValue, and report every key that differs.
+The functions in this module also report every key whose new KeyValue differs from the source's KeyValue. A difference
+means that the stores have diverged. For example, the local store computes each key's create revision and version
+itself, so a missed change shows up as a different create revision or version.
 """
 
 from __future__ import annotations
@@ -42,16 +42,17 @@ def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[l
 def replay_steps(
     store: Store, main: int, events: Iterable[Event], changes: list[Change], different: list[bytes]
 ) -> Iterator[None]:
-    """Apply the events of one revision of another store, and yield periodically so that other requests can run.
+    """Apply one revision of another store (the source), and yield periodically so that other requests can run.
 
     Args:
         store: The store to change. Pass a working copy (``RevisionDraft.store``), so that readers do not see a partial
             revision.
-        main: The revision number of the events.
-        events: The events to apply.
-        changes: An output list for the applied changes. ``Change.prev`` is the key's state before the transaction, even
-            if the transaction changes the key twice.
-        different: An output list for the keys on which the two stores disagree (see ``replay_revision``).
+        main: The number of the revision.
+        events: The revision's events in the source.
+        changes: A list to which this function appends each applied Change. If a key changes twice, the ``prev``
+            attribute of both changes holds the key's state before the revision.
+        different: A list to which this function appends each key whose event has a different outcome than in the
+            source.
     """
     if main <= store.revision:
         raise ValueError(f"cannot replay revision {main}: it is not after the current revision {store.revision}")

@@ -3,11 +3,12 @@
 A simple query (``Query.plain``) of the current revision runs in one step. Any other query runs in short steps (time
 slices), so that other requests can run between the steps.
 
-A query at an older revision reads the key range in batches, and writes can occur between the batches. Each batch
-therefore looks up its starting position by key. A concurrent deletion cannot hide a key from the query, because the
-query searches both the tree of existing keys and the set of deleted keys. Only a compaction could remove the revision
-that is being read. To prevent that, the read registers itself in ``Index.readers``, and compactions wait for registered
-reads.
+A query of an older revision reads the key range in batches. The store can change between two batches without affecting
+the result:
+
+- Inserted keys do not shift the query's position, because each batch looks up its start by key.
+- Deleted keys are still found, because the query also searches the set of deleted keys.
+- A compaction waits for the query, because the query registers itself in ``Index.readers``.
 """
 
 from __future__ import annotations
@@ -99,12 +100,10 @@ def _count(index: Index, q: Query, revision: int, current: int) -> Generator[Non
 
 
 def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[None, None, RangeResult]:
-    """Execute any range query: read, filter, sort and limit the entries, and then strip values for keys_only.
-
-    This function reproduces a quirk of etcd for a query that sets a sort target but has no sort order and no filter.
-    Only the first limit + 1 entries in key order are read, and only those entries are sorted.
-    """
+    """Execute any range query: read, filter, sort and limit the entries, and then strip values for keys_only."""
     key, end = q.key, exclusive_end(q.key, q.end)
+    # This reproduces a quirk of etcd. If a query has a sort target but no sort order and no filter, etcd reads only the
+    # first limit + 1 keys, and then sorts only those keys.
     wanted = 0 if q.explicit_order or q.filtered or q.limit <= 0 else q.limit + 1
     if revision == current:
         count = index.live.count_between(key, end)
@@ -120,6 +119,8 @@ def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[N
     if q.explicit_order or q.target != TARGET_KEY:
         entries = yield from sort_steps(q, entries)
     returned = min(q.limit, len(entries)) if q.limit > 0 else len(entries)
+    # etcd 3.7 serves a keys_only query from its index, which has no lease IDs. The response has lease IDs only if the
+    # query is sorted by value, or if the emulated etcd version is older than 3.7.
     kvs = yield from _rope(q, entries, returned, keep_lease=q.target == TARGET_VALUE or index.keys_only_shows_lease)
     return RangeResult(kvs, returned, returned < len(entries), count, current)
 
@@ -135,12 +136,12 @@ def _gather(
 ) -> Generator[None, None, tuple[list[bytes], int]]:
     """Collect the entries from ``source`` that pass the query's filters, yielding periodically.
 
+    Return the collected entries and the number of entries that were read before filtering.
+
     Args:
         wanted: The number of entries after which to stop reading, or 0 to read all entries.
-        is_fetched: True if ``source`` reads from the backend. Large entries then make the generator yield more often.
-
-    Returns:
-        The pair ``(entries, count)``, where ``count`` includes the entries that the filters rejected.
+        is_fetched: Whether the entries come from the backend. If so, the generator yields more often for large entries,
+            because they take longer to read.
     """
     entries: list[bytes] = []
     seen = work = 0
@@ -159,12 +160,7 @@ def _gather(
 def _rope(q: Query, entries: list[bytes], n: int, *, keep_lease: bool) -> Generator[None, None, Rope]:
     """Return the first ``n`` entries as a Rope (a chunked byte sequence).
 
-    For a keys_only query, the values are omitted. The lease IDs are normally omitted too, because etcd 3.7 serves such
-    a query from its index, which has no lease IDs.
-
-    Args:
-        keep_lease: Whether a keys_only query keeps the lease IDs. Pass True in the two cases in which etcd returns the
-            lease IDs: the query is sorted by value, or the emulated etcd version is older than 3.7.
+    For a keys_only query, the values are omitted. The lease IDs are omitted too, unless ``keep_lease`` is true.
     """
     chunks: list[Chunk] = []
     size = 0
@@ -187,10 +183,12 @@ def exclusive_end(key: bytes, end: bytes) -> bytes | None:
 
 
 def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int = PIECE) -> Iterator[list[Entry]]:
-    """Yield the entries of [key, end) at ``revision`` in ascending order, in batches that may be empty.
+    """Yield the keys that existed in [key, end) at ``revision``, in ascending order and in batches that may be empty.
 
-    The argument ``piece`` sets how many keys the first batch examines. Pass a small number for a query with a small
-    limit.
+    Each key is represented by its encoded KeyValue, or by the packed revision under which the backend stores that
+    KeyValue.
+
+    The argument ``piece`` is the size of the first batch. Pass a small number for a query with a small limit.
     """
     while end is None or key < end:
         live, dead = index.live, index.history.dead
@@ -214,8 +212,8 @@ def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int 
 def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revision: int) -> list[Entry]:
     """Look up a small group of keys at ``revision``, and return their entries in key order.
 
-    The group consists of the existing keys ``index.live.leaves[i].keys[a:b]`` and the deleted keys ``dead_keys``. A key
-    that did not exist at ``revision`` has no entry in the result.
+    The group consists of the existing keys at the indexes [a, b) of tree leaf ``i``, plus the deleted keys in
+    ``dead_keys``. Keys that did not exist at ``revision`` are omitted.
     """
     leaf, bound, at = index.live.leaves[i], after(revision), index.history.at
     keys = leaf.keys[a:b]
@@ -234,9 +232,9 @@ def _fetched(index: Index, batches: Iterator[list[Entry]], wanted: int) -> Itera
     """Yield lists of encoded KeyValues for the entries in ``batches``, reading from the backend where necessary.
 
     An entry of type bytes is already an encoded KeyValue. An entry of type int is the revision under which the backend
-    stores the KeyValue. A list ends once about BATCH_BYTES bytes have been read from the backend.
+    stores the KeyValue. Each yielded list contains at most about BATCH_BYTES of data from the backend.
 
-    ``wanted`` is the maximum total number of KeyValues, or 0 for no limit.
+    The generator stops after ``wanted`` KeyValues. Pass 0 for no limit.
     """
     count = 0
     for entries in batches:
@@ -261,13 +259,13 @@ def _fetched(index: Index, batches: Iterator[list[Entry]], wanted: int) -> Itera
 def count_steps(index: Index, key: bytes, end: bytes | None, revision: int, current: int) -> Generator[None, None, int]:
     """Return the number of keys that existed in [key, end) at ``revision``, yielding periodically.
 
-    ``current`` is the current revision. The function chooses the cheaper of two methods. The first method examines
-    every key in the range. The second method starts with the current number of keys, and corrects that number for the
-    keys that were created or deleted after ``revision``.
+    Pass the store's current revision as ``current``.
     """
     history = index.history
     total = index.live.count_between(key, end)
     start, stop = history.position_after(revision), history.position_after(current)
+    # There are two ways to count. Either examine every key in the range, or take the current count and correct it for
+    # the keys that were created or deleted after the requested revision. Choose the way that visits fewer items.
     if stop - start > total + len(history.dead):
         return (yield from _count_by_walk(index, key, end, revision))
     seen: set[bytes] = set()
@@ -315,8 +313,11 @@ def _lived(index: Index, key: bytes, revision: int) -> bool:
 class RangeStreamCursor:
     """A cursor that reads one key range in chunks at a fixed revision, for the RangeStream RPC.
 
-    ``revision`` is the revision that is read, and ``header_revision`` is the store's revision when the stream began.
     The cursor does not delay compactions. If the cursor's revision is compacted, the next read raises Compacted.
+
+    Attributes:
+        revision: The revision that the cursor reads.
+        header_revision: The store's current revision at the time when the cursor was created.
     """
 
     __slots__ = ("_end", "_index", "_keys_only", "_next", "header_revision", "revision")

@@ -78,10 +78,14 @@ def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[byt
 
 
 def _first_index(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -> Generator[None, None, int | None]:
-    """Return the index of the entry that sorts first, without sorting. Return None if several entries tie for first.
+    """Return the index of the entry that would sort first, without sorting the entries.
 
-    ``of(entry)`` is the sort key of an entry, and ``down`` selects descending order. After None, the caller must sort
-    all entries to break the tie as etcd does.
+    If several entries tie for first place, return None. The caller must then sort all entries to break the tie as etcd
+    does.
+
+    Args:
+        of: A function that returns the sort key of an entry.
+        down: True for descending order.
     """
     # This shortcut serves sorted queries for one entry, such as a lock client's query for the oldest key. For 2,000
     # keys, it takes 0.7 ms, whereas sorting takes 0.9 ms (`make micro`). The gain is larger if some sort keys are
@@ -116,9 +120,9 @@ def _with_ties(keys: list[Any], entries: list[bytes], down: bool) -> Generator[N
 
 
 def _draining(run: list[tuple[Any, bytes]]) -> Iterator[tuple[Any, bytes]]:
-    """Yield each ``(sort key, entry)`` pair in the sorted list ``run``, and remove the pair from the list.
+    """Yield the items of a list in order, and remove each item from the list.
 
-    The pairs are thereby freed gradually, which avoids a long pause at the end of a large sort.
+    Freeing the items one at a time avoids a long pause at the end of a large sort.
     """
     run.reverse()
     while run:

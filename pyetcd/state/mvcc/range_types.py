@@ -80,9 +80,9 @@ class Query:
 
     @property
     def explicit_order(self) -> bool:
-        """True if the query requests an order other than ascending keys.
+        """True if the query sets a sort order, unless that order is ascending by key.
 
-        All entries must then be read before the order is known, and the limit applies to the sorted result.
+        Such a query must read and sort all entries before it applies its limit.
         """
         return self.order != ORDER_NONE and not (self.target == TARGET_KEY and self.order == ORDER_ASCEND)
 
@@ -114,11 +114,11 @@ class Change:
     Attributes:
         kv: The KeyValue as a length-delimited protobuf field. For a delete, the KeyValue has only the key and
             mod_revision.
-        prev: The key's KeyValue before the transaction, in the same encoding, or None if the key did not exist or its
-            previous version has been compacted.
-        created: True for a put that created the key in this revision (create_revision equals mod_revision). If a
-            transaction deletes a key and then puts the key again, ``created`` is True and ``prev`` is also set. As in
-            etcd, the watch event for a created key never has a prev_kv.
+        prev: The key's KeyValue before the transaction, in the same encoding. The value is None if the key did not
+            exist, or if its previous version has been compacted.
+        created: True for a put whose create_revision equals its mod_revision. A created key can still have a ``prev``
+            value, if one transaction deleted the key and put it again. As in etcd, the watch event for a created key
+            omits prev_kv even in that case.
     """
 
     __slots__ = ("created", "deleted", "key", "kv", "prev")

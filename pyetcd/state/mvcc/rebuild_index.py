@@ -85,11 +85,10 @@ class _Loader:
             self._place(self._newest, start, keys, revs)
 
     def _feed_without_blanks(self, raws: Sequence[bytes], bodies: Sequence[bytes]) -> None:
-        """Add a batch of rows, but skip the empty record that a restore with --bump-revision writes.
+        """Add a batch of rows, skipping any row with an empty value.
 
-        No request can read that record.
-
-        See docs/protocol/files.md#restore-and-etcdutl.
+        Restoring a snapshot with --bump-revision writes such a row, which no request can read
+        (docs/protocol/files.md#restore-and-etcdutl).
         """
         rows = [(raw, body) for raw, body in zip(raws, bodies, strict=True) if body]
         if len(rows) == len(raws):
@@ -98,7 +97,10 @@ class _Loader:
             self.feed([raw for raw, _ in rows], [body for _, body in rows])
 
     def _all_new(self, keys: list[bytes], raws: Sequence[bytes]) -> bool:
-        """Return True if none of these rows deletes a key, and no key appears twice in all rows loaded so far."""
+        """Return whether every row in a batch puts a key that no earlier row has used.
+
+        For each row, ``keys`` has the client's key, and ``raws`` has the backend key.
+        """
         if len(b"".join(raws)) > len(raws) * (self._skip + 17):
             return False
         seen = self._seen
@@ -113,10 +115,15 @@ class _Loader:
                 self._add_repeated(newest, key, at, rev)
 
     def _add_repeated(self, newest: dict[bytes, int], key: bytes, at: int, rev: int) -> None:
-        """Process row number ``at``, which puts or deletes ``key`` at the packed revision ``rev``.
+        """Load one row, whose key may already have appeared in an earlier row.
 
-        If an earlier row has the same key, move that row's revision to the history. This method also updates
-        ``newest``, which maps each existing key to the number of its newest row.
+        If the key has an earlier row, the revision of that earlier row moves to the history.
+
+        Args:
+            newest: Maps each existing key to the number of its newest row. This method updates the dict.
+            key: The key that the row puts or deletes.
+            at: The number of the row.
+            rev: The packed revision of the row.
         """
         # The earlier row can be in the same batch as this row.
         old = newest.get(key, at)
@@ -133,8 +140,7 @@ class _Loader:
     def fill(self, index: Index) -> None:
         """Move the loaded keys and revisions into ``index``.
 
-        The loader's list of keys and list of revisions are not copied. They become ``changed_keys`` and
-        ``changed_revs`` of ``index.history``.
+        The index takes over the loader's lists without copying them, so the loader must not be used afterward.
         """
         history, newest = self._history, self._newest
         positions = range(len(self.keys)) if newest is None else newest.values()
@@ -171,10 +177,9 @@ def _framed(bodies: Sequence[bytes]) -> list[bytes]:
 def revisions(raws: Sequence[bytes], skip: int = 0) -> list[int]:
     """Convert sorted backend keys to packed revisions (one integer each).
 
-    The first ``skip`` bytes of each key are ignored. Raises ValueError for an invalid key.
+    The argument ``skip`` is the number of prefix bytes to ignore in each key. Raises ValueError for an invalid key.
 
-    Converting 2,000 keys takes 90 µs, compared with 840 µs for calling ``revision.from_key`` on each key. The figures
-    are from the microbenchmarks (`make micro`).
+    Converting 2,000 keys takes 90 µs, compared with 840 µs for one ``revision.from_key`` call per key (`make micro`).
     """
     count, row = len(raws), skip + 17
     joined = b"".join(raws)
@@ -188,7 +193,10 @@ def revisions(raws: Sequence[bytes], skip: int = 0) -> list[int]:
 
 
 def _from_columns(count: int, column: list[bytes]) -> list[int]:
-    """Convert ``count`` backend keys to packed revisions (one integer each). ``column[i]`` has byte i of every key."""
+    """Convert ``count`` backend keys to packed revisions (one integer each).
+
+    The keys are passed in transposed form: ``column[i]`` consists of byte ``i`` of every key.
+    """
     # Avoid a Python loop over the keys. Each buffer has an eight-byte slot per key. The low four bytes of the main
     # revision go into the upper half of the slot in ``mains``. The low four bytes of the sub-revision go into the lower
     # half of the slot in ``subs``. Each buffer is then read as one large integer, so that one shift and one OR pack all

@@ -62,7 +62,7 @@ def _chunk_pieces(chunk: Chunk) -> Iterator[bytes]:
 
 
 def _run_pieces(run: Chunk) -> Iterator[bytes]:
-    """Join the encoded entries in the list ``run``, and yield the result in byte strings of at most 64 KiB."""
+    """Concatenate a list of encoded entries, and yield the result in byte strings of at most 64 KiB."""
     if sum(map(len, run)) <= PIECE:
         yield b"".join(run)
     elif len(run) == 1:

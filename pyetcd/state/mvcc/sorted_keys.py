@@ -17,8 +17,8 @@ class SortedKeys:
     Attributes:
         chunks: Sorted lists of keys. The constant FULL limits their length.
         firsts: The lower bound of the keys in each chunk. The first bound is b"".
-        borrowed: For a copy-on-write copy, the ``id()`` of each chunk that still belongs to the original set. Such a
-            chunk must be copied before it is modified. For any other set, the value is None.
+        borrowed: None, unless this set is a copy-on-write copy of another set. In a copy, this attribute holds the
+            ``id()`` of each chunk that the two sets still share. A shared chunk must be copied before it is modified.
     """
 
     __slots__ = ("borrowed", "chunks", "firsts")

@@ -101,18 +101,18 @@ class Store(Index):
     ) -> tuple[list[tuple[int, list[Change]]], int]:
         """Return past changes from the revision range [start, end), stopping inside a revision if necessary.
 
-        Use this method instead of ``changes`` if one revision may be too large to read in one step.
+        Use this method instead of ``Store.changes`` if one revision may be too large to read in one step.
+
+        The result is ``(revisions, next_sub)``, where ``revisions`` is a list of ``(revision, changes)`` pairs. If
+        ``next_sub`` is not 0, the last revision may be incomplete. To read the rest, pass that revision as ``start``
+        and ``next_sub`` as ``sub``. Do not compute ``sub`` by counting changes, because compaction leaves gaps between
+        sub-revisions.
 
         Args:
-            limit_revisions, with_prev: The same as for ``changes``.
-            sub: The sub-revision of the revision ``start`` at which reading begins.
-            most: The maximum number of changes. Fewer changes are returned if the values are large.
-
-        Returns:
-            The pair ``(revisions, next_sub)``. ``revisions`` is a list of ``(revision, changes)`` pairs. If the read
-                stopped inside a revision, pass that revision as ``start`` and ``next_sub`` as ``sub`` to continue.
-                Otherwise, ``next_sub`` is 0. The caller cannot compute ``next_sub`` by counting changes, because
-                compaction leaves gaps between sub-revisions.
+            limit_revisions: The maximum number of revisions to return.
+            with_prev: Whether to read each key's previous value into ``Change.prev``.
+            sub: The first sub-revision to read in the revision ``start``.
+            most: The maximum number of changes to return. The read stops earlier if the values are large.
         """
         return watch_history.changes(self, start, end, limit_revisions, with_prev, sub, most)
 
@@ -189,8 +189,9 @@ class Store(Index):
     def compact(self, revision: int) -> Compaction:
         """Compact the store at ``revision``. Readers see the effect immediately.
 
-        Return a Compaction, whose ``step`` method removes the old revisions in batches. This method writes ``revision``
-        to the backend, so that a restart can resume the removal. Commit the backend before you call ``step``.
+        Return a Compaction object. To remove the old revisions, the caller must commit the backend and then call
+        ``Compaction.step`` repeatedly. The commit saves the compaction's revision, so that a restart can resume the
+        removal.
 
         Raises Compacted if the store is already compacted at or after ``revision``, and FutureRevision if that revision
         does not exist yet.
@@ -202,7 +203,7 @@ class Store(Index):
     def compaction(self) -> Compaction | None:
         """The newest compaction if it is still removing old revisions, or else None.
 
-        This includes a compaction that ``load`` has resumed.
+        After ``Store.load``, this can be a compaction that the previous process left unfinished.
         """
         newest = self._compaction
         return None if newest is None or newest.done else newest
@@ -245,9 +246,11 @@ class Store(Index):
 class WriteTxn:
     """A write transaction, whose changes share one main revision (docs/protocol/kv.md#revisions).
 
-    ``changes`` is in execution order, and each change's index is its sub-revision. Call ``end`` once to finish. Changes
-    are written directly and are never rolled back. As in etcd, the caller (the ``apply`` package) checks everything
-    that can fail before the first change.
+    Each operation writes directly to the store and cannot be rolled back. As in etcd, the caller must therefore check
+    for all possible errors before the first write. Call ``end`` once to finish the transaction.
+
+    Attributes:
+        changes: The changes so far, in execution order. A change's index in the list is its sub-revision.
     """
 
     __slots__ = ("_before", "_begin", "_store", "changes")
@@ -305,7 +308,7 @@ class WriteTxn:
         self.changes.append(change)
 
     def add_all(self, changes: Iterable[Change]) -> None:
-        """Record changes that the caller has written directly to the store, so that ``end`` returns them too."""
+        """Append to this transaction's list of changes. The caller must already have applied them to the store."""
         for change in changes:
             self._add(change)
 
