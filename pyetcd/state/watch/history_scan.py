@@ -60,7 +60,7 @@ class _Batch:
 class HistoryPass:
     """One scan of the revision history, which sends a group of lagging watchers the events that they have missed.
 
-    ``near`` is true if those watchers were at most ``catch_up.NEAR`` revisions behind when the scan started.
+    The attribute ``near`` is True if the watchers were nearly caught up when the scan started (see ``catch_up.NEAR``).
     """
 
     __slots__ = (
@@ -97,7 +97,7 @@ class HistoryPass:
     def step(self) -> bool:
         """Read the next batch of revisions for the watchers in this scan.
 
-        Return True if the scan is over, because every watcher has caught up or has left the scan.
+        Return True if the scan is over. A scan is over when each of its watchers has caught up or has been removed.
         """
         store = self._registry.store
         if self._cursor < store.compact_revision:
@@ -151,14 +151,14 @@ class HistoryPass:
     # -- a revision in parts ------------------------------------------------------------------------------------
 
     def _read_on(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
-        """Collect the next events of a revision that is too large to read in one step.
+        """Continue with a revision that is too large to read in one step, and that an earlier step began to read.
 
-        After the revision's last event, send each watcher one response for the whole revision.
+        Once the revision is complete, send each watcher one response with the revision's events.
 
         Args:
-            history: The ``(revision, changes)`` pairs that were just read. This method removes the large revision's
-                pair from the list, and leaves any later revisions to the caller.
-            sub: The sub-revision at which the next read must resume, or 0 if ``history`` ends with a complete revision.
+            history: The ``(revision, changes)`` pairs that were just read from the store. This method removes the pair
+                of the large revision from the list. The caller must handle the remaining pairs.
+            sub: The sub-revision at which the next read must resume, or 0 if the last pair is a complete revision.
         """
         # The scan's cursor stays at the large revision until that revision is complete.
         if history and history[0][0] == self._cursor:
@@ -185,7 +185,7 @@ class HistoryPass:
             self._large.setdefault(watcher, LargeResponse()).add(watcher, events)
 
     def _forget_part(self) -> None:
-        """Discard the events collected so far from a partly read revision, so that the revision is read again."""
+        """Discard a partly read revision, so that the next read starts again at the beginning of that revision."""
         self._sub = 0
         self._large.clear()
 
@@ -197,10 +197,7 @@ class HistoryPass:
     # -- gathering --------------------------------------------------------------------------------------------
 
     def _gather(self, revision: int, changes: Sequence[Change]) -> int:
-        """Add the events of one revision to the pending response of each matching watcher.
-
-        Return the number of matching watchers.
-        """
+        """Buffer one revision's events for the watchers of the changed keys. Return the number of those watchers."""
         wanted = self._wanted(revision, changes)
         for watcher, events in wanted.items():
             self._add(watcher, revision, watcher.wanted(events))

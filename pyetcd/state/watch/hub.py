@@ -27,9 +27,10 @@ Above this limit, notify() sends them without waiting for flush().
 
 
 class ChangeListener(Protocol):
-    """The interface of a listener that receives all changes of every revision. Traffic recordings use such a listener.
+    """The interface of an object that receives all changes of every revision from the hub.
 
-    A listener is cheaper than a watcher on all keys, because no keys are matched and no responses are built.
+    The server uses a listener to record changes during a traffic capture. A listener is cheaper than a watcher on all
+    keys, because the hub matches no keys and builds no responses for it.
     """
 
     def changed(self, revision: int, changes: Sequence[Change]) -> None: ...
@@ -44,8 +45,9 @@ class ChangeListener(Protocol):
 class WatchHub(Registry):
     """Tracks all watchers of a member and delivers the store's changes to them.
 
-    ``notifying`` is true while a revision with very many changes is being delivered over several event loop iterations.
-    No watcher counts as up to date during that time.
+    Attributes:
+        notifying: True while the hub is delivering a very large revision over several event loop iterations. During
+            that time, no progress notifications are sent.
     """
 
     __slots__ = ("_gathered", "_touched", "catch_up", "listener", "notifying", "stream_count")
@@ -106,12 +108,7 @@ class WatchHub(Registry):
         return responses
 
     def _deliver(self, revision: int, change: Change, sets: Sequence[Members]) -> None:
-        """Queue a watch response that contains only ``change`` for each watcher in the watcher sets ``sets``.
-
-        A watcher without filters or fragmentation takes a fast path, which builds the response with a single
-        concatenation. This method takes 0.11 ms for 1,000 watchers, compared with 0.66 ms without the fast path
-        (`make micro`).
-        """
+        """Queue a response with a single event for each watcher. ``sets`` holds the watchers, grouped into sets."""
         head = self.header(revision)
         shared = SharedEvent(change)
         tail = shared.encoded(False)
@@ -127,6 +124,8 @@ class WatchHub(Registry):
         others: list[Watcher] = []
         for members in sets:
             for watcher in members:
+                # Without filters or fragmentation, a response is a single concatenation. With this fast path, 1,000
+                # watchers take 0.11 ms instead of 0.66 ms (`make micro`).
                 if watcher.fast_path:
                     stream = watcher.stream
                     if not stream.full:
@@ -205,10 +204,11 @@ class WatchHub(Registry):
     def replaced(self, known: int) -> None:
         """Make the watchers catch up after a snapshot from the leader has replaced the store.
 
-        The snapshot must contain a later state of the same cluster. The argument ``known`` is the store's revision
-        before the snapshot. The watchers read the revisions after that one from the snapshot's history.
+        Pass the store's last revision before the snapshot as ``known``. The watchers read all later revisions from the
+        snapshot's history, so the snapshot must contain a later state of the same cluster.
 
-        If a ``notify_steps`` generator was still running, the caller must not resume it.
+        If the hub was in the middle of delivering a large revision (``notify_steps``), the caller must not resume that
+        delivery.
         """
         self.flush()
         first = self._first_undelivered(known)
@@ -220,10 +220,9 @@ class WatchHub(Registry):
             self.catch_up.add(watcher)
 
     def _first_undelivered(self, known: int) -> int:
-        """Return the oldest revision that some up-to-date watcher has not received yet.
+        """Return the first revision that the hub has not completely delivered to the up-to-date watchers.
 
-        The argument ``known`` is the newest revision that the store has reported to the hub. If the hub is still in the
-        middle of delivering that revision, the result is that revision. Otherwise, the result is the next revision.
+        The argument ``known`` is the newest revision that the store has reported to the hub.
         """
         return known if self.notifying else known + 1
 
@@ -243,10 +242,8 @@ class WatchHub(Registry):
     def sync_step(self, now: float) -> float | None:
         """Run one short step of catch-up, in which lagging watchers receive the events that they missed.
 
-        Returns:
-            The seconds until this method must be called again, or None if no watcher can catch up at present. The
-            result can be None while a lagging watcher is paused because its client has too many unread responses. When
-            that watcher can continue, the hub calls the ``wake`` callback to request another step.
+        Return the seconds until the next step is due, or None if there is no work at present. A watcher that is waiting
+        for a slow client does not count as work. When there is work again, the hub calls the ``wake`` callback.
         """
         return self.catch_up.step(now)
 

@@ -1,8 +1,10 @@
 """Delivers a revision with very many changes over several event loop iterations.
 
-The events are collected in steps, and then sent to each watcher as one response. During the delivery, clients may send
-requests on the same streams, and watchers may be added or canceled. The delivery skips any watcher that is created or
-finishes catching up in the meantime.
+The events are collected in steps, and then sent to each watcher as one response. Between the steps, clients may send
+requests on the same streams, and watchers may be added or canceled.
+
+If a watcher is created or finishes catching up between the steps, this module sends it nothing. Such a watcher either
+starts at a later revision, or reads this revision from the history.
 """
 
 from __future__ import annotations
@@ -21,9 +23,9 @@ SLICE_WORK: Final = 1000
 
 
 def notify_in_slices(registry: Registry, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-    """Deliver a revision with very many changes to the synced watchers, yielding periodically.
+    """Deliver a very large revision to the up-to-date watchers, and yield periodically so that other requests can run.
 
-    See WatchHub.notify_steps.
+    The store must not change until the delivery is complete.
     """
     large: dict[Watcher, LargeResponse] = {}
     for wanted in _wanted(registry, changes):
@@ -46,7 +48,8 @@ def notify_in_slices(registry: Registry, revision: int, changes: Sequence[Change
 def _send_response(registry: Registry, watcher: Watcher, revision: int, head: bytes, response: LargeResponse) -> None:
     """Send one watcher the response for a revision with very many changes.
 
-    As in WatchHub._offer, a watcher whose stream is full is paused instead, and catches up from the history later.
+    If the client has too many unread responses, pause the watcher instead. The watcher later reads the revision from
+    the history.
     """
     watcher.fast_path = not watcher.has_options
     watcher.next_revision = revision + 1  # so that WatchHub.replaced does not repeat the revision
@@ -65,9 +68,9 @@ def _send_response(registry: Registry, watcher: Watcher, revision: int, head: by
 
 
 def _wanted(registry: Registry, changes: Sequence[Change]) -> Iterator[dict[Watcher, list[SharedEvent]]]:
-    """Yield dicts that map each watcher to the events in ``changes`` that it matches.
+    """Find the watchers of each change, and yield dicts that map those watchers to their events.
 
-    Each dict covers the next part of ``changes``, which is small enough to process without blocking the event loop.
+    Each dict covers the next part of ``changes``. A part is small enough to process without blocking the event loop.
     """
     wanted: dict[Watcher, list[SharedEvent]] = {}
     watching, work = registry.synced.watching, 0

@@ -1,6 +1,6 @@
-"""The state that all watchers of a member share: the store, the synced watchers and the service's callbacks.
+"""The state that all watchers of a member share: the store, the up-to-date watchers and callbacks into the server.
 
-hub.py uses this state for live events, catch_up.py for unsynced watchers, and large_revision_delivery.py for very large
+hub.py uses this state for live events, catch_up.py for lagging watchers, and large_revision_delivery.py for very large
 revisions.
 """
 
@@ -31,20 +31,21 @@ class WatchedStore(Protocol):
     ) -> tuple[list[tuple[int, list[Change]]], int]:
         """Return the changes in the revision range [start, end), stopping inside a revision if necessary.
 
-        ``start`` must not be before the compact revision. The read stops after ``limit_revisions`` revisions or
-        ``most`` changes.
-
         The result is ``(revisions, next_sub)``, where ``revisions`` is an ascending list of ``(revision, changes)``
         pairs. If ``next_sub`` is not 0, the last revision may be incomplete. To read the rest, pass that revision as
         ``start`` and ``next_sub`` as ``sub``.
+
+        Args:
+            start: The first revision to read, which must not be before the compact revision.
+            limit_revisions: The maximum number of revisions to return.
+            most: The maximum number of changes to return.
         """
 
 
 def revision_header(revision: int) -> bytes:
     """Encode a response header that contains only the revision.
 
-    This function is the watch hub's default header encoder. The server always replaces it, through
-    ``Registry.connect``, with a function that encodes the complete header.
+    This is the default header encoder. The server passes its own encoder for complete headers to ``Registry.connect``.
     """
     body = b"\x18" + varint(revision) if revision else b""
     return b"\x0a" + varint(len(body)) + body
@@ -61,8 +62,9 @@ def _ignore() -> None:
 class Registry:
     """All watchers of a member and their progress.
 
-    ``synced`` has the watchers that have received all events so far. ``event_count`` is the number of events passed to
-    streams since startup.
+    Attributes:
+        synced: The watchers that are up to date, which means that they have received all events so far.
+        event_count: The number of events that were passed to streams since startup.
     """
 
     __slots__ = (
@@ -93,14 +95,14 @@ class Registry:
         wake: Callable[[], object] = _ignore,
         failed: Failed = _raise,
     ) -> None:
-        """Set the callbacks of the Watch service. Call this before the first stream is created.
+        """Set the functions that the watch code uses to call the server. Call this before the first stream is created.
 
         Args:
-            header: Returns the encoded ``header`` field of a response for a revision.
-            error_text: Returns the message to send to a client if the store's history cannot be read.
-            wake: Called when sync_step() has new work.
-            failed: Receives the streams whose events could not be delivered, and the error. The callback must close
-                those streams and no others.
+            header: Takes a revision, and returns the encoded ``header`` field of a response.
+            error_text: Takes an error from reading the store's history, and returns the message for the client.
+            wake: Called when lagging watchers need ``WatchHub.sync_step`` to run.
+            failed: Called as ``failed(streams, error)`` if events could not be delivered to some streams. This function
+                must close those streams and no others.
         """
         self.header = header
         self.error_text = error_text
@@ -124,8 +126,8 @@ class Registry:
     def cancel_with_reason(self, watcher: Watcher, reason: str) -> None:
         """Cancel a watcher, and send ``reason`` to its client.
 
-        The caller must first stop the delivery of events to the watcher. Remove an up-to-date watcher from the
-        attribute ``synced``, and remove a lagging watcher from its history scan.
+        This method does not stop the delivery of events. The caller must already have removed the watcher from
+        ``self.synced``, or from its history scan if the watcher was catching up.
         """
         del watcher.stream.watchers[watcher.id]
         watcher.state = WatcherState.CANCELED

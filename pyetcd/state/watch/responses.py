@@ -38,10 +38,8 @@ def id_field(watch_id: int) -> bytes:
 
 
 def event(change: Change) -> bytes:
-    """Encode a change as an item of WatchResponse.events (field 11), without prev_kv.
-
-    ``change.kv`` is already encoded as field 2 of an Event.
-    """
+    """Encode a change as an item of WatchResponse.events (field 11), without prev_kv."""
+    # The KeyValue already has the tag and length of Event.kv (field 2), so it is used as it is.
     kv = change.kv
     size = len(kv)
     if change.deleted:

@@ -42,7 +42,8 @@ class WatchStream(ResponseStream):
 
         Return the new watcher, or None if the request is rejected.
 
-        ``refusal`` is the error message if the caller is not authorized to watch this range.
+        If the user is not authorized to watch the range, pass the error message as ``refusal``. The request is then
+        rejected.
         """
         key = key or b"\0"
         end = None if not range_end else b"" if range_end == b"\0" else range_end

@@ -1,4 +1,6 @@
-"""A watcher with its key range and progress, and the response stream that it shares with other watchers.
+"""Defines Watcher, which is one subscription, and ResponseStream, which sends the responses of several watchers.
+
+A watcher moves through these states:
 
     State               Event                                   Next state
     UNSYNCED            the watcher catches up                  SYNCED
@@ -80,14 +82,14 @@ class ResponseStream:
     event (docs/protocol/watch.md#progress).
 
     Args:
-        failed: Called if queued responses cannot be sent.
+        failed: A function that is called if queued responses cannot be sent.
 
     Attributes:
         full: True while the client has too many unread responses. No events are queued until the client has read those
             responses.
         victims: The watchers that are paused because the stream is full.
-        unread_replies: The number of responses without events, such as create and cancel responses, that were queued
-            while the stream was full. The number keeps growing only if a client sends requests without reading.
+        unread_replies: The number of responses without events, such as create and cancel responses, since the stream
+            became full. The server uses this count to detect a client that keeps sending requests without reading.
     """
 
     __slots__ = ("_failed", "full", "outbox", "sink", "unread_replies", "victims", "watchers")
@@ -112,7 +114,10 @@ class ResponseStream:
             self.unread_replies += 1
 
     def queue_events(self, watcher: Watcher, head: bytes, events: Sequence[bytes]) -> int:
-        """Queue a response with events, or its fragments, for the next flush(). Return its size in bytes."""
+        """Queue a response with ``events`` for the next flush(), and return the number of bytes queued.
+
+        If the watcher has requested fragmentation, a large response is split into fragments.
+        """
         watcher.progress_due = False
         head += watcher.id_field
         if watcher.fragment:
@@ -163,8 +168,8 @@ class Watcher:
         end: None for a single key, b"" for all keys from ``key`` on, or else the exclusive end of the range.
         fragment: The size in bytes at which a response is split into fragments, or 0 to never split responses.
         has_options: Whether the watcher uses event filters or fragmentation.
-        fast_path: If True, every new event in the key range can be sent to the watcher without further checks. The
-            value is False for a watcher with options, or with a start revision in the future.
+        fast_path: Whether the hub may send this watcher every new event in its key range without further checks. Event
+            filters, fragmentation and a start revision in the future each rule that out.
         progress_due: Whether the watcher gets the next periodic progress notification. An event clears this flag.
     """
 

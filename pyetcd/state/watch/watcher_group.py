@@ -113,7 +113,7 @@ class Intervals:
             del table[bound]
 
     def _cut(self, bound: bytes) -> None:
-        """Insert the key ``bound`` into the sorted list ``bounds``, unless it is already in the list."""
+        """Add a segment boundary at the key ``bound``, unless that boundary already exists."""
         bounds = self.bounds
         at = bisect_left(bounds, bound)
         if at < len(bounds) and bounds[at] == bound:
@@ -143,7 +143,7 @@ class Intervals:
     # -- lookup -----------------------------------------------------------------------------------------------
 
     def _answer(self, at: int) -> tuple[_Interval, ...]:
-        """Return the watched ranges that cover the keys in [bounds[at], bounds[at + 1]), and cache the result."""
+        """Return the watched ranges that cover segment number ``at``, and cache the result."""
         # Start from the nearest cached result to the left, and move right. At each bound, remove the ranges that end
         # there and add the ranges that start there.
         known = at
