@@ -53,7 +53,7 @@ SHARES: Final = tuple(share(size) for size in range(SMALL))
 
 
 def shares(keys: Sequence[bytes], values: Sequence[bytes]) -> int:
-    """Estimate how many bytes these key-value pairs occupy in bbolt's leaf pages (the sum of ``share``)."""
+    """Estimate the total number of bytes that the given key-value pairs occupy in bbolt's leaf pages."""
     sizes = Counter(map(add, map(len, keys), map(len, values)))
     return sum(share(size) * count for size, count in sizes.items())
 
@@ -80,7 +80,7 @@ class PageAccount:
         return PAGE * (_FIXED + leaves + (-(-leaves // _LEAVES) if leaves > 1 else 0))
 
     def grow(self) -> None:
-        """Raise ``high_water``, the estimated bbolt file size, so that it covers the pages in use and one spare page.
+        """If necessary, increase the estimated file size (``high_water``) to the pages in use plus one spare page.
 
         bbolt needs the spare page for copy-on-write. For example, a new etcd database uses 4 of its 5 pages.
         """

@@ -47,9 +47,10 @@ class Checkpointer:
     """Flushes the database at intervals (checkpoints), so that old WAL segments can be removed.
 
     Args:
-        background: The worker thread that flushes the database. A flush takes about 0.1 seconds, so this must not be
-            the thread that writes the WAL.
-        failed: A function that is called with the error if a checkpoint fails. The WAL still has all entries.
+        background: The worker thread that flushes the database. Do not pass the thread that writes the WAL, because a
+            flush would block that thread for about 0.1 seconds.
+        failed: A function that is called with the error if a checkpoint fails. A failed checkpoint loses no data,
+            because the WAL still has all entries.
         saved: A function that is called with the log index of each checkpoint once the checkpoint is on disk.
     """
 
@@ -93,10 +94,11 @@ class Checkpointer:
             self.start(SnapshotRecord(index, term, members()))
 
     def restart(self, index: int) -> None:
-        """Treat a snapshot that has just replaced the database as the latest checkpoint.
+        """Record a checkpoint at the Raft log index ``index``.
 
-        ``index`` is the snapshot's position in the Raft log. The caller must already have recorded the snapshot in the
-        WAL, because this method can remove the older WAL segments.
+        Call this method after a snapshot at that index has replaced the database.
+
+        This method can remove older WAL segments, so the caller must already have recorded the snapshot in the WAL.
         """
         self.last_index = index
         self._bytes_at_last = self._wal.bytes_written

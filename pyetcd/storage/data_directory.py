@@ -226,13 +226,11 @@ def lock_holder(path: str) -> int:
 
 
 def _holder(fd: int) -> int:
-    """Return the ID of the process that has locked this file, or 0 if the kernel does not list one.
-
-    The kernel produces /proc/locks one page at a time.  If other locks are released between two pages, the later lines
-    move up and some of them are skipped.  A lock that seems to be missing is therefore looked up again.
-    """
+    """Return the ID of the process that has locked the file ``fd``, or 0 if the kernel does not list such a process."""
     found = os.fstat(fd)
     file_id = f"{os.major(found.st_dev):02x}:{os.minor(found.st_dev):02x}:{found.st_ino}"
+    # Try several times, because a read of /proc/locks can miss a lock. The kernel produces the file in chunks. If other
+    # locks are released between two chunks, the later lines move up and some of them are skipped.
     for _ in range(LOCK_LOOKUPS):
         for fields in map(str.split, _listed_locks()):
             if fields[-3] == file_id:

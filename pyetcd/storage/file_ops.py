@@ -16,11 +16,13 @@ _UNKNOWN_HERE = frozenset((EINVAL, ENOSYS, ENOTTY, EOPNOTSUPP, EPERM))
 
 
 class Files:
-    """File operations on a real disk. ``durable=False`` (--unsafe-no-fsync) skips every sync.
+    """File operations on a real disk.
 
-    ``may_change`` is a check that runs before a file is created, renamed or removed. The check returns nothing, but
-    raises OSError if the data directory has been removed or replaced (see ``DataDirectory.check_in_place``). Another
-    server may then be using a directory at the same path.
+    Args:
+        durable: False to skip every sync (--unsafe-no-fsync).
+        may_change: A function that is called before a file is created, renamed or removed. The function must raise
+            OSError if the data directory has been removed or replaced, so that this server never changes another
+            server's files. See ``DataDirectory.check_in_place``.
     """
 
     def __init__(self, *, durable: bool = True, may_change: Callable[[], None] = lambda: None) -> None:

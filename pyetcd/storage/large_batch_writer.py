@@ -4,7 +4,7 @@ The parts must not take effect until the whole batch is committed. The first wri
 which holds the RocksDB key at which the batch begins. The commit writes the last part and deletes the marker.
 
 If the marker exists at startup, the server stopped before the commit. The server then deletes all revisions from the
-marked key on, and applies the Raft log entry that produced the batch again.
+marked key on. No data is lost, because replaying the Raft log writes the batch again.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pyetcd.storage.bbolt_size_estimate import share, shares
 
 
 class RocksEarlyBatch:
-    """A large batch of revisions that is written to RocksDB in parts before its commit.
+    """A large batch of revisions that is written to RocksDB in parts before the batch is committed.
 
     This class implements ``mvcc.backend.EarlyBatch``. If writing a part fails, no error is raised, and the remaining
     rows stay in memory. The commit tries to write those rows again, and raises an error if that attempt also fails.
@@ -25,8 +25,8 @@ class RocksEarlyBatch:
         prefix: The prefix of the RocksDB keys under which revisions are stored.
         get: A function that reads a value from the database.
         write: A function that writes rows to RocksDB. It returns False if the write must be retried later.
-        join: A function ``join(rows, size)`` that adds the unwritten rows to the commit. ``size`` is the number of
-            bytes that the whole batch adds to the estimated database size.
+        join: A function that adds the batch to the backend's next commit. It receives the rows that are not written
+            yet, and the number of bytes that the whole batch adds to the estimated database size.
     """
 
     def __init__(

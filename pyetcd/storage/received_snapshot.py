@@ -99,7 +99,10 @@ class ReceivedSnapshot:
         self._submit(partial(self._write, block), partial(self._wrote, len(block)))
 
     def ready(self, resume: Callable[[], object]) -> bool:
-        """Return whether more blocks may be written. If not, ``resume`` is called when writing may resume."""
+        """Return True if the caller may write more blocks now.
+
+        If too much data is waiting for the disk, return False, and call the function ``resume`` once there is room.
+        """
         if self._pending <= _MAX_PENDING_BYTES:
             return True
         self._resume = resume

@@ -33,13 +33,15 @@ from pyetcd.storage.wal_segment_writer import repair
 def recover(
     directory: str, applied: int, files: Files, repaired: Callable[[TornTail], object] = lambda torn: None
 ) -> WalContents:
-    """Read the WAL for a database whose last applied entry is ``applied``.
+    """Read and return the contents of the WAL. ``applied`` is the index of the last entry that the database contains.
 
-    An incomplete last record (a torn tail) is removed. The callback ``repaired`` is then called, and the WAL is read
-    again. If the second read also finds an incomplete record, the WAL counts as corrupt.
+    If a crash left the last record incomplete (a torn tail), remove that record and report the repair to the callback
+    ``repaired``.
 
-    Raises CorruptWal if the WAL has a corrupt record or does not continue from the entry ``applied``. Raises WalLocked
-    if another process is writing the WAL.
+    Raises:
+        CorruptWal: If the WAL has a corrupt record, does not continue from the database's last entry, or still ends
+            with an incomplete record after the repair.
+        WalLocked: If another process is writing the WAL.
     """
     try:
         contents = read_wal(directory, applied)
@@ -59,9 +61,9 @@ def recover(
 
 
 def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
-    """Raise CorruptWal if the database lacks a snapshot that this member received from a leader.
+    """Raise CorruptWal if the WAL continues from a leader's snapshot that is newer than the database.
 
-    The snapshot replaced part of the log, so the WAL does not have the entries that would bring the database up to
+    The WAL does not have the entries that the snapshot covers, so replaying the WAL cannot bring the database up to
     date.
     """
     for snapshot in contents.snapshots:
@@ -77,8 +79,8 @@ def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
 def check_nothing_committed_after(path: str, offset: int, last_index: int) -> None:
     """Raise CorruptWal if truncating a WAL segment at ``offset`` would discard a committed entry.
 
-    Recovery truncates the WAL at a record that a crash left incomplete. However, a lost disk sector in the middle of
-    the WAL can look like such a record. Truncating the WAL at that sector could discard acknowledged writes.
+    Recovery calls this function before it removes a record that a crash seems to have left incomplete. A lost disk
+    sector in the middle of the WAL can look the same, and truncating there could discard acknowledged writes.
 
     Args:
         path: The WAL segment.

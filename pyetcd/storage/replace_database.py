@@ -27,10 +27,9 @@ REPLACED: Final = "rocks.replaced"
 
 
 def settle(directory: str, files: Files) -> None:
-    """If a crash interrupted the installation of a snapshot from another member, finish the installation.
+    """Clean up after an interrupted snapshot transfer or installation. Call this before opening the database.
 
-    The temporary directories of installations and snapshot transfers are removed. Call this before opening the
-    database.
+    If a snapshot was completely received and accepted, finish installing it. Then remove all temporary directories.
     """
     if os.path.isdir(os.path.join(directory, RECEIVED)):
         _replace(directory, files)

@@ -54,12 +54,6 @@ class RocksBackend:
     commit() writes a batch atomically, but not durably. flush() makes all earlier commits durable, and may run on
     another thread. If RocksDB cannot write, both methods raise DiskFailure, and no later commit reaches the disk. A
     read raises DamagedState if the database files are corrupt.
-
-    Args:
-        path: The database directory, which is created if it is missing. RocksDB keeps opening files under this path
-            while the database is open. A server therefore passes a path that stays valid if the directory is renamed or
-            replaced (see directory_handle.py).
-        damaged: A function that receives each DamagedState error for logging.
     """
 
     def __init__(
@@ -72,9 +66,15 @@ class RocksBackend:
     ) -> None:
         """Open the database.
 
-        If ``read_only`` is true, nothing in ``path`` is modified. In that mode, call abandon() instead of commit() or
-        close(). ``may_change`` is called before each flush, and raises OSError if the directory no longer belongs to
-        this server.
+        Args:
+            path: The database directory, which is created if it is missing. RocksDB opens files under this path for as
+                long as the database is open. A server must therefore pass a path that stays valid if the directory is
+                renamed or replaced (see directory_handle.py).
+            damaged: A function that receives each DamagedState error for logging.
+            read_only: True to leave the directory unmodified. The caller must then call abandon() instead of commit()
+                or close().
+            may_change: A function that is called before each flush. It must raise OSError if the directory no longer
+                belongs to this server.
         """
         self.path = path
         self.commit_timings = Histogram()
@@ -176,7 +176,10 @@ class RocksBackend:
         return [(key[1:], value) for key, value in rows], None if following is None else following[1:]
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
-        """Return a bucket as batches of keys and values for bulk loading. The keys include the bucket's prefix byte."""
+        """Read an entire bucket in batches, and return ``(prefix_length, batches)``.
+
+        Each batch is a ``(keys, values)`` pair. The caller must ignore the first ``prefix_length`` bytes of each key.
+        """
         if self._pending:
             return 0, scan_columns(self, bucket, size)
         return 1, self._tables.columns(_PREFIX[bucket], self._end(bucket), size)
@@ -220,11 +223,13 @@ class RocksBackend:
         return RocksSnapshot(self._tables, self._end, self._in_use)
 
     def checkpoint(self, directory: str) -> None:
-        """Flush all commits, and hard-link the RocksDB table files into a new directory on the same file system.
+        """Flush all commits, and copy the database to ``directory`` by hard-linking the RocksDB table files.
 
-        This blocks, and may run on any thread.  RocksDB's own checkpoint is not used, because rocksdict holds the GIL
-        while that checkpoint syncs its files.  The result is not synced and is only meant to be read.
+        The new directory must be on the same file system as the database. The copy is not synced to disk, and is meant
+        only for reading. This method blocks, and may run on any thread.
         """
+        # RocksDB's own checkpoint feature is not used, because the Python binding (rocksdict) holds the GIL while
+        # RocksDB syncs the checkpoint's files.
         path = self.path
         self.flush()
         try:
@@ -268,15 +273,15 @@ class RocksBackend:
         return True
 
     def _join_early(self, rows: dict[bytes, bytes], size: int) -> None:
-        """Add ``rows``, the last rows of a large batch, to the next commit.
+        """Make the next commit complete a large batch whose earlier parts are already in RocksDB.
 
-        The other rows of the batch are already in RocksDB, together with a marker that makes crash recovery discard
-        them (large_batch_writer.py). This method also makes the next commit delete the marker, so the whole batch
-        becomes valid at once.
-
-        ``size`` is the number of bytes that the entire batch adds to the estimated database size.
+        Args:
+            rows: The rows of the batch that are not written yet.
+            size: The number of bytes that the entire batch adds to the estimated database size.
         """
         self._pending.update(rows)
+        # Delete the marker that makes crash recovery discard the earlier parts (large_batch_writer.py). The whole batch
+        # thus becomes valid in one commit.
         self._pending[_UNFINISHED] = None
         self._account.bytes += size
         self._unfinished = None
@@ -284,14 +289,15 @@ class RocksBackend:
     def _end(self, bucket: Bucket) -> bytes:
         """Return the RocksDB key at which reads of ``bucket`` must stop (an exclusive upper bound).
 
-        If part of a large batch has been written but not committed yet, the bound keeps reads from seeing those rows.
+        While a large batch is being written in parts, the bound is the start of that batch, so reads do not see the
+        uncommitted parts.
         """
         return self._unfinished if bucket is Bucket.KEY and self._unfinished else _AFTER[bucket]
 
     def _forget_unfinished(self, start: bytes) -> None:
         """Remove the rows of a large batch that a previous process wrote but never committed.
 
-        The WAL still has the entry that produces these rows.
+        No data is lost, because replaying the WAL writes the rows again.
         """
         batch = WriteBatch(raw_mode=True)
         batch.delete_range(start, _AFTER[Bucket.KEY])
@@ -352,10 +358,10 @@ class RocksBackend:
         self._close_files()
 
     def retire(self, unused: Callable[[], object]) -> None:
-        """Close a database that has been replaced.
+        """Close a replaced database, and call the function ``unused`` once the database files are no longer needed.
 
-        Readers may still hold a RocksSnapshot (a read-only view) of the old database, which needs the database's files.
-        The callback ``unused`` is called, on any thread, once the last such view is gone.
+        The files are needed for as long as a reader holds a RocksSnapshot of this database. The function may be called
+        on any thread.
         """
         self.abandon()
         finalizer: Any = weakref.finalize(self._in_use, unused)
@@ -393,7 +399,10 @@ def _open(path: str, read_only: bool) -> Rdict:
 
 
 class RocksSnapshot:
-    """A snapshot of all buckets. RocksDB cannot close until the snapshot and its iterators are released."""
+    """A snapshot of all buckets.
+
+    The caller must release the snapshot and its iterators after use, because they keep the RocksDB database open.
+    """
 
     def __init__(self, tables: RocksReader, end: Callable[[Bucket], bytes], in_use: object) -> None:
         self._in_use = in_use

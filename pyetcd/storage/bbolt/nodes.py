@@ -12,8 +12,8 @@ class BadNode(Exception):
 def leaf_rows(data: bytes, count: int, flags: int) -> list[Row]:
     """Decode the ``count`` rows of a leaf page. ``data`` is the page without its header.
 
-    Each row has a header (an element) with a bbolt flags field, and ``flags`` is the expected value of that field.
-    Raises BadNode if an element is invalid or has different flags.
+    Raises BadNode if a row's header (a bbolt element) is invalid, or if its flags field does not equal the argument
+    ``flags``.
     """
     _check_count(data, count)
     rows = []

@@ -1,7 +1,7 @@
-"""The layout of bbolt pages. A data page has a header, the elements, and then the keys and values.
+"""The layout of bbolt pages. A data page has a header, one fixed-size element per key, and then the keys and values.
 
-docs/protocol/files.md#bbolt-pages describes data pages and the two meta pages. All numbers are little-endian. A page
-that is larger than PAGE_SIZE continues in the following overflow pages.
+docs/protocol/files.md#bbolt-pages describes data pages and the two meta pages. All numbers are little-endian. If a
+node's data does not fit in one page, the data continues in the following pages (overflow pages).
 """
 
 from __future__ import annotations

@@ -109,8 +109,9 @@ class BboltReader:
     def _row_lists(self, name: bytes, backwards: bool = False, since: bytes = b"") -> Iterator[list[Row]]:
         """Yield the rows of a bucket, one leaf at a time.
 
-        If ``backwards`` is true, the rows come in descending order. Leaves that lie entirely before the key ``since``
-        are skipped.
+        Args:
+            backwards: True to yield the rows in descending order.
+            since: A lower bound for the keys. A leaf is skipped if all of its keys are below the bound.
         """
         bucket = self._buckets.get(name)
         if bucket is None:
@@ -138,7 +139,7 @@ class BboltReader:
     ) -> Iterator[list[Row]]:
         """Yield the rows of each leaf in the subtree at ``page``, and check that all keys lie in [low, high).
 
-        ``since`` is the first key of interest. Leaves that lie entirely before that key are skipped.
+        The argument ``since`` is a key. A leaf is skipped if all of its keys are less than that key.
         """
         if depth > _MAX_DEPTH:
             raise ValueError(f"page {page}: the tree has more than {_MAX_DEPTH} levels")
@@ -197,7 +198,10 @@ class BboltReader:
     # -- free pages -------------------------------------------------------------------------------------------------
 
     def _check_free_pages(self) -> None:
-        """Check that every page is either in use or free, if the file has a freelist. etcd's files have no freelist."""
+        """If the file has a freelist, check that every page is either in use or on the freelist.
+
+        The check does nothing for files that etcd wrote, because they have no freelist.
+        """
         if self.meta.freelist == NO_FREELIST:
             return
         try:

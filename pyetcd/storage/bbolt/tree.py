@@ -95,9 +95,8 @@ class Tree:
 class _Level:
     """Groups child nodes into the branch nodes of one level of the tree.
 
-    ``add`` returns each finished branch node to the caller, but holds back a full node until the next node is also
-    full. The reason is that every branch node needs at least two children, so the last node of the level may have to
-    take a child from the preceding node.
+    Call ``add`` for each child, and then call ``rest`` once. Both methods return finished branch nodes, each as a list
+    of children.
     """
 
     __slots__ = ("_children", "_full", "_used")
@@ -108,14 +107,12 @@ class _Level:
         self._used = HEADER.size
 
     def add(self, child: Child) -> list[Child] | None:
-        """Add a child to this level. If a branch node is now ready to be written, return its children.
-
-        A full node is held back until the next node is also full, because the last two nodes of a level may have to be
-        rebalanced.
-        """
+        """Add a child to this level. If a branch node is now ready to be written, return its children."""
         need = ELEMENT_BYTES + len(child[0])
         finished = None
         if self._used + need > FILL_BYTES and len(self._children) >= MIN_KEYS:
+            # Keep the node that has just filled up, and release the previous full node. Every branch node needs at
+            # least two children, so the last node of the level may have to take a child from the node before it.
             finished, self._full = self._full, self._children
             self._children, self._used = [], HEADER.size
         self._children.append(child)
@@ -123,10 +120,10 @@ class _Level:
         return finished
 
     def rest(self) -> list[list[Child]]:
-        """Return the one or two branch nodes that ``add`` has not returned, each as a list of children.
+        """Return the last one or two branch nodes of this level, each as a list of children.
 
-        Call this method after the last child has been added. If there are two nodes and the last node has too few
-        children, the nodes are rebalanced or merged.
+        Call this method after the last child has been added. If the last node would have too few children, it takes a
+        child from the preceding node or is merged with that node.
         """
         if self._full is None:
             return [self._children]

@@ -39,9 +39,13 @@ Rows = Callable[[str], Iterable[Row]]
 
 
 class Image:
-    """A bbolt file that is generated on demand from ``buckets``. The function ``rows`` returns each bucket's rows.
+    """A bbolt file whose pages are generated on demand.
 
-    Run the generator measure() to its end before you call pages().
+    The caller must exhaust the generator ``measure()`` before it calls ``pages()``.
+
+    Args:
+        buckets: The names of the buckets.
+        rows: A function that takes a bucket name and returns the bucket's rows in key order.
     """
 
     def __init__(self, buckets: Iterable[str], rows: Rows) -> None:
@@ -83,9 +87,9 @@ class Image:
 
 
 class _Walk:
-    """An iterable over the B+tree nodes of all buckets in a bbolt file, with the nodes of the root bucket last.
+    """An iterable over the B+tree nodes of all buckets in a bbolt file. The nodes of the root bucket come last.
 
-    Each item is a pair of a node and the bbolt flags for the elements of that node.
+    Each item is ``(node, flags)``, where ``flags`` is the bbolt flags value for every row of a leaf node.
     """
 
     def __init__(self, names: list[bytes], rows: Rows) -> None:
