@@ -27,14 +27,14 @@ _ERRORS_NAME_THEIR_CAUSE: Final = _errors_name_their_cause()
 
 
 def is_invalid_string(error: Exception, body: bytes, kind: Any) -> bool:
-    """Return whether parsing ``body`` as a message of class ``kind`` raised ``error`` because of invalid UTF-8.
+    """Return whether the protobuf parsing error ``error`` was caused by invalid UTF-8 in a string field.
 
-    Early protobuf versions use the same error text for all decoding errors. With those versions, this function checks
-    the top-level string fields of ``body`` itself. That is sufficient, because etcd's requests have no nested string
-    fields.
+    ``body`` is the data that could not be parsed, and ``kind`` is its message class.
     """
     if _ERRORS_NAME_THEIR_CAUSE:
         return _names_invalid_strings(error)
+    # Early protobuf versions use the same text for all decoding errors, so decode the string fields here. Top-level
+    # fields are enough, because etcd's requests have no nested string fields.
     numbers = [field.number for field in kind.DESCRIPTOR.fields if field.type == FieldDescriptor.TYPE_STRING]
     try:
         for text in submessages(memoryview(body), *numbers) if numbers else ():
