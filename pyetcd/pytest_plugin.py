@@ -1,8 +1,7 @@
 """The pytest fixtures (docs/guides/testing/pytest.md). The server is not imported until a test uses a fixture.
 
-pytest loads this plugin into every project that has pyetcd installed. A project that defines a fixture overrides any
-plugin fixture with the same name, even by accident. The plugin's helpers are therefore plain functions instead of
-fixtures, so that a name clash cannot break the public fixtures.
+The helpers in this module must be plain functions, not fixtures. pytest loads this plugin into every project that has
+pyetcd installed, and a project's own fixture with the same name would silently replace the helper.
 """
 
 from __future__ import annotations
@@ -95,14 +94,15 @@ class PluginOptions:
             self._parser.optparser._option_string_actions.pop(flag, None)
 
     def pytest_plugin_registered(self) -> None:
-        """Give up an ``--etcd-NAME`` option if a conftest.py file loaded during collection defines the same name.
+        """Stop using an ``--etcd-NAME`` option if the project under test defines an option with the same name.
 
-        The option then belongs to the project under test, and this plugin reads only ``--pyetcd-NAME``. If the user did
-        not pass ``--etcd-NAME``, this hook sets the option to the default that the conftest.py file declares.
+        This hook handles the conftest.py files that pytest loads during collection. After such a conflict, this plugin
+        reads only ``--pyetcd-NAME``.
         """
         for name in list(self._short_names):
             if self._config is not None and (option := self._option_of_project(name)) is not None:
                 self._short_names.remove(name)
+                # If the user did not pass the option, use the default that the project declares.
                 if self._config.getoption(option.dest, None) is None:
                     setattr(self._config.option, option.dest, option.attrs().get("default"))
 
