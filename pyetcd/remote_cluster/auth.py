@@ -1,13 +1,13 @@
 """Query a cluster's authentication status: whether authentication is enabled, and the auth revision.
 
-etcd's AuthStatus RPC returns this status, but has two drawbacks:
+The auth revision is available in two places, and each has drawbacks:
 
-- Like every RPC of the Auth service, it adds an entry to the Raft log, even though it only reads.
-- That entry crashes members that run etcd 3.4.0 to 3.4.30. A cluster can still have such members during a rolling
-  upgrade. This module therefore never calls AuthStatus if a member is older than 3.5.
+- A member's metrics can be outdated.
+- The AuthStatus RPC adds an entry to the Raft log, even though the RPC only reads. That entry crashes etcd 3.4.0 to
+  3.4.30, so this module never calls AuthStatus if any member is older than 3.5. A cluster can still have such members
+  during a rolling upgrade.
 
-``read_auth_status`` and ``AuthPoller`` read the auth revision from the member's metrics, and call AuthStatus only if
-the metrics are unavailable. ``auth_status`` prefers AuthStatus, because the metrics can be outdated.
+``read_auth_status`` and ``AuthPoller`` try the metrics first. ``auth_status`` tries the RPC first.
 """
 
 from __future__ import annotations
@@ -77,10 +77,10 @@ class AuthPoller:
 
 
 def read_auth_status(source: ClusterClient) -> AuthStatus | None:
-    """Return whether authentication is enabled, together with the auth revision, or None if they are unknown.
+    """Return ``(auth enabled, auth revision)`` for the cluster, or None if the status is unknown.
 
-    The function reads the auth revision from the member's metrics. Only if those are unavailable does it use the
-    AuthStatus RPC, which adds an entry to the Raft log.
+    This function normally does not write to the cluster. If the member's metrics are unavailable, the function calls
+    the AuthStatus RPC, which adds an entry to the Raft log.
     """
     return None if source.is_kine else _read(source, None)[0]
 
@@ -123,10 +123,10 @@ def has_root_role(source: ClusterClient) -> bool:
 
 
 def _read(source: ClusterClient, known: AuthStatus | None) -> tuple[AuthStatus | None, int]:
-    """Return the cluster's authentication status, and the number of Raft log entries that this call added.
+    """Read the cluster's authentication status, and return ``(status, entries)``.
 
-    Reading the status from the metrics adds no entry. The fallback, the AuthStatus RPC, goes through Raft and adds one
-    entry.
+    ``entries`` is the number of Raft log entries that this call added: 1 if the status came from the AuthStatus RPC,
+    and otherwise 0. The argument ``known`` is the status from the previous read, or None.
     """
     if status := _from_metrics(source, known):
         return status, 0
@@ -146,10 +146,8 @@ def _from_metrics(source: ClusterClient, known: AuthStatus | None) -> AuthStatus
 
 
 def _requires_login(anonymous: ClusterClient) -> bool:
-    """Return whether the member rejects a read from the client ``anonymous``, which is not logged in.
-
-    The result is up to date, because the member applies all committed entries before it checks the permission.
-    """
+    """Return whether the member rejects reads without a login. ``anonymous`` is a client that is not logged in."""
+    # The result is up to date, because the member applies all committed entries before it checks permissions.
     try:
         anonymous.revision()
     except grpc.RpcError as error:

@@ -36,24 +36,25 @@ class ChangeSink(Protocol):
     last: int
 
     def add(self, timestamp: int, last: int, body: bytes) -> None:
-        """Append ``body``, an encoded WatchResponse, to the buffer. ``last`` is its newest revision."""
+        """Append ``body``, an encoded WatchResponse, to the buffer. ``last`` is the newest revision in ``body``."""
 
     def ends_with(self, events: Iterable[Any]) -> bool:
-        """Return whether ``events`` agree with the buffered events of the newest revision, ``self.last``.
+        """Return whether ``events`` match the events that the buffer already has for its newest revision.
 
-        A new watch delivers that revision a second time. If the events disagree, the watched cluster's history has
-        changed.
+        A reopened watch delivers that revision again, so a mismatch means that the cluster's history has changed.
         """
 
     def close(self) -> None:
-        """Unblock ``add``, and discard further changes."""
+        """Close the buffer. A blocked call to ``add`` returns, and later calls discard their changes."""
 
 
 class RestoreGuard(Protocol):
     """The interface for detecting that a cluster was restored from an older backup.
 
-    ChangeStream calls the method ``check`` before it opens each watch. If the check passes, ChangeStream sets the event
-    ``is_confirmed``. ChangeStream clears the event when the watch ends.
+    ChangeStream calls ``check()`` before it opens each watch.
+
+    Attributes:
+        is_confirmed: A flag that ChangeStream sets when ``check()`` passes, and clears when the watch ends.
     """
 
     is_confirmed: threading.Event
@@ -176,12 +177,12 @@ class ChangeStream:
         return [event for event in events if event.kv.mod_revision < end]
 
     def _check_not_compacted(self, endpoint: str) -> None:
-        """Raise SourceLost if the newest revision in ``self.buffer`` has been compacted at ``endpoint``.
+        """Raise SourceLost if the member at ``endpoint`` has compacted the newest revision that this stream received.
 
-        If a member compacts up to the next revision that a lagging watch needs, the watch can lose events without an
-        error. This check detects that case.
+        The check is needed because a compaction can make a lagging watch lose events without any error.
         """
-        # After SourceLost, the stream opens a new watch at that revision, and the new watch fails as compacted.
+        # Events can be lost if the member compacts exactly at the next revision that the watch needs.
+        # After SourceLost, the stream opens a new watch at ``self.buffer.last``, and that watch fails as compacted.
         request = rpc.RangeRequest(key=b"\0", revision=self.buffer.last, count_only=True, serializable=True)
         try:
             self.source.call(RANGE, request, rpc.RangeResponse.FromString, endpoint=endpoint)
@@ -191,11 +192,11 @@ class ChangeStream:
             raise
 
     def _buffer_revisions(self, timestamp: int, events: Sequence[Any]) -> None:
-        """Add the events of new revisions to ``self.buffer``.
+        """Append watch events to ``self.buffer``, except for the events of revisions that were already added.
 
         Raises:
-            TimelineChanged: If the watch repeats a buffered revision with different events.
-            WatchCompacted: If the watch skips a revision, which indicates that a compaction has removed the revision.
+            TimelineChanged: If a revision that was already added arrives again with different events.
+            WatchCompacted: If a revision is missing, which means that a compaction has removed it.
         """
         known, last, fresh = [], self.buffer.last, []
         for event in events:

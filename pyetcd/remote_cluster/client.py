@@ -85,7 +85,7 @@ class ClusterClient:
     def only(self, endpoint: str, patience: float = IDENTITY_TIMEOUT_SECONDS) -> ClusterClient:
         """Return a client that uses only ``endpoint`` and does not verify the cluster's identity.
 
-        The identity check uses such a client for its own requests.
+        The new client retries a failed request for at most ``patience`` seconds.
         """
         one = copy(self)
         one.endpoints, one._current, one._explains_silence = [endpoint], 0, False
@@ -262,11 +262,8 @@ class ClusterClient:
             self._channels.reload(endpoint)
 
     def unauthenticated_header(self) -> rpc.ResponseHeader | None:
-        """Return a response header from the current endpoint without authenticating, or None if the request fails.
-
-        The method opens a watch to get the header. etcd sends the header even when it rejects a watch, and a watch adds
-        no entry to the Raft log.
-        """
+        """Return a response header from the current endpoint without authenticating, or None if the request fails."""
+        # Use a watch, because etcd sends a header even when it rejects the watch, and adds no entry to the Raft log.
         create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"\0")).SerializeToString()
         method = self._channels[self.endpoint].stream_stream(WATCH)
         call = method(iter([create]), metadata=ANONYMOUS, timeout=IDENTITY_TIMEOUT_SECONDS)
@@ -329,7 +326,7 @@ class ClusterClient:
         return BatchedStream(address, path, request.SerializeToString(), metadata, context)
 
     def download(self, path: str, request: Any, endpoint: str) -> Any:
-        """Open a server-streaming RPC, which yields bytes."""
+        """Call the server-streaming RPC ``path`` at ``endpoint``, and return an iterator of serialized responses."""
         method = self._channels[endpoint].unary_stream(path)
         return method(request.SerializeToString(), metadata=self._checked_metadata(endpoint, path))
 

@@ -1,4 +1,4 @@
-"""Identify a cluster by a few of its changes, each of which is a key and the revision that modified the key.
+"""Identify a cluster by a few facts from its history, such as "the key /a was modified at revision 12".
 
 An unrelated cluster is very unlikely to have modified the same keys at the same revisions.
 """
@@ -22,9 +22,9 @@ class KnownChanges:
     """A fingerprint that identifies a cluster by a few facts such as "the key /a was modified at revision 12".
 
     Attributes:
-        standing: Maps keys to their current mod revisions, as far as this process knows.
-        past: Maps keys to earlier mod revisions. These keys may have been modified or deleted since, but the earlier
-            changes remain part of the cluster's history.
+        standing: The mod revisions that this process believes are still current, by key.
+        past: The mod revisions that may no longer be current, by key. An outdated mod revision still identifies the
+            cluster, because it remains in the cluster's history.
     """
 
     def __init__(self, standing: LastChanges) -> None:
@@ -48,7 +48,10 @@ class KnownChanges:
         return {**self.past, **self.standing}
 
     def add(self, key: bytes, revision: int, lease: int) -> None:
-        """Record that ``key`` was modified at ``revision``. For a deletion, pass a ``revision`` of 0."""
+        """Record that ``key`` was modified at ``revision``. For a deletion, pass 0 as the revision.
+
+        ``lease`` is the key's lease ID, or 0 if the key has no lease.
+        """
         self.retire(key)
         # A key with a lease disappears when the lease expires, so use such a key only if there is no other key.
         if revision and not (lease and self.standing):
@@ -57,7 +60,7 @@ class KnownChanges:
             del self.standing[list(self.standing)[MAX_CHANGES // 2]]
 
     def retire(self, key: bytes) -> None:
-        """Move ``key`` from ``self.standing`` to ``self.past``, because its recorded mod revision may be outdated."""
+        """Treat the recorded mod revision of ``key`` as history, and no longer as the key's current mod revision."""
         if key in self.standing:
             self.past.pop(key, None)
             self.past[key] = self.standing.pop(key)
@@ -65,9 +68,9 @@ class KnownChanges:
                 del self.past[next(iter(self.past))]
 
     def replace(self, standing: LastChanges) -> None:
-        """Replace the current mod revisions with values that were just read from the cluster.
+        """Replace the current mod revisions with ``standing``, which the caller has just read from the cluster.
 
-        Any previous entry that is not among the new values moves to ``self.past``.
+        The mod revisions that are no longer current are kept as history in ``self.past``.
         """
         for key in [key for key, revision in self.standing.items() if standing.get(key) != revision]:
             self.retire(key)

@@ -135,9 +135,9 @@ class ClusterIdentity:
         return change
 
     def refused(self) -> None:
-        """Handle a transaction that the cluster rejected because the identity comparison was false.
+        """Mark all endpoints as unverified, and stop using the key that ``condition()`` currently compares.
 
-        The comparison, which ``condition`` builds, checks the mod revision of one key.
+        Call this method when the comparison from ``condition()`` was false in a transaction.
         """
         # Another client may have modified the key and may keep doing so. Use a different key from now on.
         with self._lock:
@@ -179,13 +179,14 @@ class ClusterIdentity:
     # -- startup -----------------------------------------------------------------------------------------------------
 
     def settle(self) -> None:
-        """Check that all responding endpoints belong to the known cluster.
+        """Check that all responding endpoints belong to the expected cluster.
 
-        If no cluster is known yet, the first cluster that responds becomes the known cluster.
+        If no identity has been saved yet, the cluster at the current endpoint becomes the expected cluster.
 
-        Raises WrongCluster if an endpoint belongs to a different cluster. If no cluster was known before the call, an
-        endpoint whose identity cannot be verified also raises WrongCluster. Raises SourceLost or grpc.RpcError if no
-        cluster is known and no endpoint responds.
+        Raises:
+            WrongCluster: If an endpoint belongs to a different cluster. If no identity was saved yet, also raised for
+                an endpoint that cannot be verified.
+            SourceLost, grpc.RpcError: If no identity was saved yet and the current endpoint cannot be queried.
         """
         if self.cluster_id is not None:
             self.check_endpoints()
@@ -248,9 +249,10 @@ class ClusterIdentity:
         return False
 
     def prove(self, endpoint: str) -> None:
-        """Verify the cluster's ID, revision and history.
+        """Check that ``endpoint`` belongs to the expected cluster, by comparing the cluster ID, revision and history.
 
-        Raises WrongCluster for a different cluster, and UnverifiedCluster if there is no evidence either way.
+        Raises WrongCluster if the endpoint belongs to a different cluster. Raises UnverifiedCluster if there is too
+        little history to decide.
         """
         self.doubt(endpoint)
         cluster, before = self.source.only(endpoint), self.revision
@@ -321,10 +323,9 @@ class ClusterIdentity:
         return recognized
 
     def _is_empty(self, cluster: ClusterClient) -> bool:
-        """Return whether ``cluster`` has no keys, and no keys of the expected cluster are known either.
+        """Return True if ``cluster`` has no keys and the fingerprint of the expected cluster is also empty.
 
-        An empty cluster cannot be recognized by its keys. The identity check accepts such a cluster anyway, because the
-        cluster has no data that a write could damage.
+        The identity check accepts such a cluster, because the cluster has no data that a write could damage.
         """
         everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True)
         return not (self.known or cluster.range(everything).kvs)
@@ -372,8 +373,8 @@ class ClusterIdentity:
     def refresh(self) -> None:
         """Read the current mod revisions of the keys that identify the cluster, and save them on disk.
 
-        Call this method periodically. A saved mod revision can no longer be checked once its key has been overwritten
-        and the revision has been compacted.
+        The caller must call this method periodically, because later writes and compactions remove the saved revisions
+        from the cluster's history.
         """
         self.remember(self.source.only(self.source.endpoint))
         self.journal.note(**self.record())

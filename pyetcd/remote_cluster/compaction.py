@@ -22,11 +22,8 @@ def compact(cluster: ClusterClient, revision: int) -> None:
 
 
 def compact_revision(source: ClusterClient, known: int) -> int:
-    """Return the cluster's compact revision. The caller must already know that the revision ``known`` is compacted.
-
-    The function opens a watch at revision ``known``. The cluster cancels that watch, and reports its compact revision
-    in the cancellation.
-    """
+    """Return the cluster's compact revision. ``known`` must be a revision that has already been compacted."""
+    # The cluster cancels a watch that starts at a compacted revision, and the cancellation has the compact revision.
     create = rpc.WatchCreateRequest(key=b"\0", start_revision=max(known, 1))
     request = rpc.WatchRequest(create_request=create).SerializeToString()
     call = source.stream(WATCH, iter([request]), timeout=WATCH_SECONDS)

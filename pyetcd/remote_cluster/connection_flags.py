@@ -42,13 +42,14 @@ def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> 
 
 
 def access_from_args(given: argparse.Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> Access:
-    """Return the credentials and TLS settings from the options of ``access_flags``.
+    """Return the credentials and TLS settings from the parsed command-line arguments ``given``.
 
     ``prefix`` is the prefix of the option names, such as ``to-`` in ``--to-user``. Environment variables apply only if
     ``prefix`` is empty.
 
-    Raises SourceError if the password options conflict, if the password file is invalid, or if the prompt for a missing
-    password fails. Raises OSError if the password file cannot be read.
+    Raises:
+        SourceError: If the password options conflict, the password file is invalid, or the password prompt fails.
+        OSError: If the password file cannot be read.
     """
     from pyetcd.remote_cluster.connection_settings import Access
     from pyetcd.remote_cluster.errors import SourceError
@@ -88,10 +89,10 @@ def split_endpoints(text: str) -> list[str]:
 
 
 def with_credentials(words: Sequence[str], access: Access) -> list[str]:
-    """Return the arguments ``words`` with the credentials appended, so that a restarted process does not prompt again.
+    """Return a copy of the command line ``words`` with the user and password appended.
 
-    If the password came from a file that still exists, the arguments are returned unchanged. The restarted process then
-    reads that file again, and so picks up any change of the password.
+    A process that restarts with this command line does not prompt for the password again. If the password came from a
+    file that still exists, nothing is appended, so that the process reads the current password from the file.
     """
     if not access.password or os.path.isfile(access.password_file):
         return list(words)

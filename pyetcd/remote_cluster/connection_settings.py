@@ -96,9 +96,9 @@ class Access:
 
 
 def read_endpoints(given: Sequence[str], certificates: bool = False) -> list[Endpoint]:
-    """Parse endpoints with ``parse_endpoints``.
+    """Parse a list of endpoint addresses or URLs. Raises SourceError if the list is empty or an endpoint is invalid.
 
-    Raises SourceError if ``given`` is empty or contains an invalid endpoint.
+    An endpoint without a scheme uses TLS if ``certificates`` is true or if another endpoint in the list uses TLS.
     """
     try:
         return parse_endpoints(given, certificates)

@@ -24,7 +24,7 @@ class IdentityCheck(Protocol):
     """The interface for verifying that an endpoint belongs to the intended cluster. See cluster_identity.py."""
 
     def is_verified(self, endpoint: str) -> bool:
-        """Return whether this endpoint is already verified. If it is, ``admit`` returns quickly."""
+        """Return whether ``endpoint`` has already been verified, in which case ``admit()`` returns quickly."""
 
     def admit(self, endpoint: str, path: str) -> None:
         """Check that the RPC ``path`` may be sent to ``endpoint``.
@@ -34,19 +34,20 @@ class IdentityCheck(Protocol):
         """
 
     def check_still_same(self, endpoint: str = "") -> None:
-        """Check that ``endpoint`` still leads to the cluster that was verified earlier.
+        """Check that ``endpoint`` (by default, the endpoint in use) still belongs to the cluster verified earlier.
 
-        ``endpoint`` defaults to the endpoint in use. Raises the same errors as ``admit``.
+        Raises WrongCluster if the endpoint belongs to a different cluster or its identity cannot be verified. Raises
+        grpc.RpcError or SourceLost if the cluster cannot be queried.
         """
 
     def doubt(self, endpoint: str = "") -> None:
         """Mark this endpoint, or all endpoints, as unverified, because a different cluster may now use the address."""
 
     def condition(self) -> rpc.Compare | None:
-        """Return a comparison to add to each transaction, so that only the intended cluster applies the transaction."""
+        """Return a comparison that makes a transaction fail in the wrong cluster, or None if any cluster will do."""
 
     def refused(self) -> None:
-        """Handle a rejected transaction. Call this method if the comparison returned by ``condition()`` was false."""
+        """Record that the comparison from ``condition()`` was false, so the cluster must be verified again."""
 
     def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
         """Record a transaction that this process has committed."""
@@ -67,13 +68,13 @@ class IdentityCheck(Protocol):
         """Remember the key and mod revision of a watch event (mvccpb.Event), to recognize the cluster later."""
 
     def learn(self, changes: dict[bytes, int]) -> None:
-        """Add keys and their mod revisions to the fingerprint by which the intended cluster is recognized.
+        """Remember some keys and their mod revisions, to recognize the cluster later.
 
-        ``changes`` maps keys to their mod revisions, and was read from a copy of the cluster's data.
+        ``changes`` maps keys to mod revisions. The caller takes these values from a copy of the cluster's data.
         """
 
     def record(self) -> dict[str, Any]:
-        """Return the fields to save in the state file."""
+        """Return the cluster's identity as a JSON-compatible dictionary, for the caller to save across restarts."""
 
 
 class AnyCluster:

@@ -23,12 +23,14 @@ Probe: TypeAlias = rpc.StatusResponse | grpc.RpcError
 
 
 def connect(source: ClusterClient, seconds: float = 15.0, *, without_quorum: bool = False) -> None:
-    """Switch ``source`` to the first endpoint that is a voting member with a leader. Retry for ``seconds``.
+    """Make the client ``source`` use the first of its endpoints that is a voting member and has a leader.
 
-    If ``without_quorum`` is true, a cluster that has no leader is also accepted. The function then chooses the voting
-    member with the highest applied index.
+    If ``without_quorum`` is true and no leader appears after a short wait, use the voting member with the highest
+    applied index instead.
 
-    Raises SourceLost with the likely cause, or grpc.RpcError if the login is rejected.
+    Raises:
+        SourceLost: If no endpoint is usable after ``seconds`` seconds of retries. The message gives the likely cause.
+        grpc.RpcError: If the cluster rejects the login.
     """
     began = time.monotonic()
     while True:
@@ -42,12 +44,12 @@ def connect(source: ClusterClient, seconds: float = 15.0, *, without_quorum: boo
 
 
 def probe_endpoints(source: ClusterClient) -> dict[str, Probe]:
-    """Ask all endpoints for their status at the same time. Raises grpc.RpcError if the login is rejected.
+    """Send a Status request to all endpoints concurrently, and return the response or error of each endpoint.
 
-    The status requests are first sent without logging in, because a login at an endpoint that is down would delay all
-    of the requests. If an endpoint rejects the request and a user is configured, the function logs in and asks that
-    endpoint again.
+    If an endpoint rejects the request and a user is configured, log in and repeat the request. Raises grpc.RpcError if
+    the cluster rejects the login.
     """
+    # Do not log in yet, because a login at an endpoint that is down would delay all of the requests.
     with ThreadPoolExecutor(len(source.endpoints)) as pool:
         found = pool.map(partial(_probe, source.without_login()), source.endpoints)
         probes = dict(zip(source.endpoints, found, strict=True))
@@ -60,10 +62,10 @@ def probe_endpoints(source: ClusterClient) -> dict[str, Probe]:
 
 
 def _log_in(source: ClusterClient, endpoints: list[str]) -> grpc.RpcError | None:
-    """Authenticate at the first of ``endpoints`` that accepts the login request.
+    """Try to log in at each of ``endpoints`` in turn, until a login succeeds or times out.
 
-    Return None on success, or the last error if the failure may be temporary. Raises grpc.RpcError for any other
-    failure.
+    Return None if a login succeeded, and otherwise the last error. Raises grpc.RpcError for an error that a retry
+    cannot fix, such as a wrong password.
     """
     problem = None
     for endpoint in endpoints:
@@ -115,12 +117,10 @@ def explain(source: ClusterClient, probes: dict[str, Probe]) -> dict[str, str]:
 
 
 def _is_silent(probe: Probe) -> bool:
-    """Return True if no gRPC server responded to the probe.
-
-    The result is also True if an ordinary web server responded. grpcio reports that response as a gRPC error.
-    """
+    """Return True if the probed endpoint did not respond, or is an ordinary web server instead of a gRPC server."""
     if isinstance(probe, rpc.StatusResponse) or details(probe).startswith("etcdserver: "):
         return False
+    # grpcio reports the response of a web server as a gRPC error with the following text.
     return is_retryable(probe) or "http2 header with status" in details(probe)
 
 

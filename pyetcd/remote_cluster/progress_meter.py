@@ -31,8 +31,8 @@ class Progress:
 
         Args:
             count: The number of units (bytes or keys) in the batch.
-            left_before: The number of units that remained when the batch started. If this number shows that there is
-                more work than expected, the method increases ``self.total``.
+            left_before: The number of units that remained before the batch. It corrects ``self.total`` if that estimate
+                was too low.
         """
         with self._lock:
             self.done += count

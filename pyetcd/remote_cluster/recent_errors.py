@@ -59,14 +59,11 @@ class ErrorTracker:
             self.log.warn(f"{self._work}: {what}", problem=text)
 
     def _remember(self, text: str) -> bool:
-        """Record an error, and return whether it should be logged.
-
-        Errors with the same text share one entry in the list of recent errors. The list has a limited size, so the
-        repeated errors from an unreachable cluster would otherwise displace all other errors.
-        """
+        """Record an error. Return True if the caller should log it, or False if the same text was logged recently."""
         now = time.time()
         with self._lock:
             self.count += 1
+            # Errors with the same text share one entry, so that a repeated error does not push out all other errors.
             last = self._recent.pop(text, {"times": 0, "logged": 0.0})
             should_log = not 0 <= now - last["logged"] < LOG_INTERVAL_SECONDS
             logged = now if should_log else last["logged"]
@@ -88,16 +85,20 @@ class ErrorTracker:
             return next((each["at"] for each in reversed(self._recent.values())), None)
 
     def recent(self) -> list[dict[str, Any]]:
-        """Return the recent errors, newest first, each with its ``text``, last Unix time ``at`` and count ``times``."""
+        """Return the recent errors, newest first.
+
+        Each entry has the keys "text" (the message), "at" (the Unix time of the latest occurrence) and "times" (the
+        number of occurrences).
+        """
         with self._lock:
             return [{name: each[name] for name in ("text", "at", "times")} for each in reversed(self._recent.values())]
 
     # -- stalled components -------------------------------------------------------------------------------------------
 
     def stands_still(self, what: str, problem: Exception) -> None:
-        """Mark the component ``what`` as stalled until ``mark_recovered`` is called.
+        """Mark the component named ``what`` as stalled by the error ``problem``, until ``mark_recovered`` is called.
 
-        If the component is already stalled, the reason is updated and the start time of the stall is kept.
+        If the component is already stalled, the stall keeps its original start time.
         """
         why = describe_error(problem)
         stall = {"what": self._identifiers.get(what, what), "name": what, "since": time.time()}

@@ -21,10 +21,17 @@ def default_retry_delay(_: Exception) -> float:
 
 
 class Supervised:
-    """A background thread that calls ``step`` repeatedly, even after errors, until ``stop`` is called.
+    """A background thread that runs a task repeatedly, even after errors, until ``stop`` is called.
 
-    ``every`` is the interval in seconds. ``on_failure`` receives the exception from a failed step and returns the retry
-    delay in seconds. A long step should call ``mark_recovered`` whenever it makes progress.
+    When the task fails, the thread is reported as stalled until the task next succeeds. A long-running task should call
+    ``mark_recovered`` whenever it makes progress, to clear that report.
+
+    Args:
+        name: The name of the thread in error reports.
+        step: The function that runs the task once.
+        troubles: The tracker to which the thread reports errors.
+        every: The seconds to wait after a successful run.
+        on_failure: A function that takes the exception of a failed run, and returns the seconds to wait.
     """
 
     def __init__(
@@ -48,7 +55,7 @@ class Supervised:
         self._thread.start()
 
     def stop(self) -> None:
-        """Stop the thread after the current step."""
+        """Ask the thread to exit. A task that is already running is not interrupted."""
         self.stopped.set()
 
     def has_ended(self, seconds: float = 0.0) -> bool:
@@ -66,13 +73,13 @@ class Supervised:
         return self._errors.why(self.name)
 
     def run(self) -> None:
-        """Call ``step`` repeatedly on the current thread until ``stop`` is called."""
+        """Run the task repeatedly on the current thread until ``stop`` is called."""
         while not self.stopped.is_set():
             self.stopped.wait(self.turn())
         self.mark_recovered()  # a stopped component is not stalled
 
     def turn(self) -> float:
-        """Call ``step`` once, and return the seconds until the next call."""
+        """Run the task once, and return the seconds to wait before the next run."""
         try:
             self._step()
         except Exception as problem:

@@ -33,7 +33,7 @@ class Transactions:
     def take(self, response: rpc.WatchResponse) -> Iterator[Transaction]:
         """Process a watch response, and yield the new transactions that are now complete.
 
-        Raises Diverged if ``gapless`` is true and the watch has skipped a revision.
+        If this object requires consecutive revisions (``self.gapless``), a skipped revision raises Diverged.
         """
         events = [*self._fragments, *response.events]
         if response.fragment:  # a fragment may end in the middle of a revision

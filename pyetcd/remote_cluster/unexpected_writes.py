@@ -1,8 +1,9 @@
-"""Detect writes by other clients to the target cluster of a replication, so that replication keeps their keys.
+"""Find the keys that other clients write to the target cluster of a replication.
 
-If no other client writes to the target cluster, the replicated transactions get consecutive revisions there. A gap
-between those revisions therefore means that another client has written. This module finds that client's keys by
-replaying the revisions of the gap with a watch, so that replication does not delete the keys.
+Replication needs to know these keys so that it does not delete them.
+
+If no other client writes, the replicated transactions get consecutive revisions in the target cluster. A gap therefore
+means that another client has written. This module finds the keys by watching the revisions in the gap.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ class ForeignWrites:
     def wrote(self, cluster: ClusterClient, operations: Iterable[rpc.RequestOp], revision: int) -> set[bytes]:
         """Record that this process has committed a transaction with ``operations`` at ``revision``.
 
-        If the transaction overwrote or deleted keys that other clients had written, return those keys.
+        Return the keys of other clients that the transaction overwrote or deleted.
         """
         if revision > self.written + 1:
             self.keys |= written_between(cluster, self.written + 1, revision)
@@ -52,10 +53,10 @@ class ForeignWrites:
 
 
 def written_between(cluster: ClusterClient, first: int, end: int) -> set[bytes]:
-    """Return the keys that were put in the revision range ``[first, end)``, except those that ended up deleted.
+    """Return the keys that were put in the revision range ``[first, end)`` and still existed at the end of that range.
 
-    The cluster must already have reached revision ``end``, because the function watches until that revision arrives.
-    The result is empty if the revisions are compacted, and is incomplete if the watch fails.
+    The cluster must already have reached revision ``end``. The result is empty if the revisions are compacted, and is
+    incomplete if the connection fails.
     """
     keys: set[bytes] = set()
     finished = threading.Event()
