@@ -29,10 +29,12 @@ def open_auth(token: str, simple_ttl: float, backend: Backend, now: Callable[[],
 
 
 def token_provider(text: str, simple_ttl: float, now: Callable[[], float]) -> Tokens:
-    """Return the token provider for ``simple``, ``jwt,sign-method=…,…`` or an empty string.
+    """Return the token provider that ``text``, the value of --auth-token, describes.
 
-    ``simple_ttl`` is --auth-token-ttl in seconds. JWTs use their own ``ttl`` option. Raises BadTokenOptions if the
-    token type is unknown, an option is invalid, or a JWT key is missing or cannot be used.
+    ``simple_ttl`` is the value of --auth-token-ttl in seconds. It applies only to simple tokens, because JWTs have
+    their own ``ttl`` option.
+
+    Raises BadTokenOptions if the token type is unknown, an option is invalid, or a JWT key is missing or unusable.
     """
     kind, options = split(text)
     if kind == "simple":

@@ -1,8 +1,7 @@
 """Opens, checks and loads the data directory of a new or restarting member.
 
-This module does not propose log entries or serve requests. The WAL may contain entries that the database has not
-applied yet. This module passes those entries to the Raft engine, which later passes them to the state machine
-(docs/protocol/files.md#what-a-start-reads).
+This module does not apply any log entries. If the WAL has entries that are not in the database yet, the Raft engine
+delivers them to the state machine after startup (docs/protocol/files.md#what-a-start-reads).
 """
 
 from __future__ import annotations
@@ -170,8 +169,8 @@ def _open_wal(
 def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState:
     """Return the state of a new member that keeps all data in memory.
 
-    Raises ConfigError if --initial-cluster is invalid (see ``first_members``). Also raises ConfigError if the cluster
-    has several members and the Raft extension is missing or stale.
+    Raises ConfigError if --initial-cluster is invalid, or if it lists several members and the native Raft extension is
+    missing or out of date.
     """
     own_id, cluster_id, members = first_members(config)
     storage = MemoryStorage(loop.soon)
@@ -254,11 +253,8 @@ CHECKPOINT_SECONDS = 300.0
 
 
 def initialize(backend: Backend) -> None:
-    """Write the rows that a new etcd database contains before the first log entry is applied.
-
-    A database counts as new if its consistent index is 0. An imported database can have that index and still contain
-    data, so this function does not overwrite an existing row.
-    """
+    """Set the auth revision to 1, as in a new etcd database, unless the database already has an auth revision."""
+    # An imported database can already contain data even though it has not applied any log entry.
     if backend.get(Bucket.AUTH, REVISION_KEY) is None:
         backend.put(Bucket.AUTH, REVISION_KEY, (1).to_bytes(8, "big"))
         backend.commit()

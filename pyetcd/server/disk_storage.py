@@ -31,7 +31,7 @@ class Snapshot(Protocol):
 
     @property
     def rows(self) -> Callable[[str], Iterator[tuple[bytes, bytes]]]:
-        """This property is a function that takes a bucket name and returns the bucket's rows in ascending order."""
+        """A function that takes a bucket name and returns the bucket's rows in ascending order."""
 
 
 class StateBackend(Backend, Protocol):
@@ -171,8 +171,7 @@ class DiskStorage:
 def _entries(snapshot_count: int) -> int:
     """Return the number of log entries between database checkpoints, given the value of --snapshot-count.
 
-    If the flag is 0 or has etcd's default value, the result is pyetcd's own default from storage/checkpoint.py.
-    Otherwise, the result is the flag's value plus one, because etcd takes a snapshot only when the number of new
-    entries exceeds the flag's value.
+    If the flag is 0 or has etcd's default value, return pyetcd's own default.
     """
+    # Add one, because etcd takes a snapshot only when the number of new entries exceeds the flag's value.
     return ENTRIES if snapshot_count in (0, DEFAULT_SNAPSHOT_COUNT) else snapshot_count + 1

@@ -58,12 +58,18 @@ class Services(NamedTuple):
     json_reader: ThreadWorker  # parses large request bodies
 
     def end_streams(self, text: str) -> None:
-        """End all streams and requests that could otherwise stay open indefinitely."""
+        """End all watches, lease keep-alives, and waiting lock and election requests.
+
+        The clients receive the status Unavailable with the message ``text``.
+        """
         self.watches.end_all(Code.UNAVAILABLE, text)
         self.end_writing_streams(text)
 
     def end_writing_streams(self, text: str) -> None:
-        """End only the long-lived requests that modify state: locks, elections and lease keep-alives."""
+        """End all lease keep-alives, and all waiting lock and election requests. Watches stay open.
+
+        The clients receive the status Unavailable with the message ``text``.
+        """
         self.sessions.end_all(Code.UNAVAILABLE, text)
         self.leases.end_all(Code.UNAVAILABLE, text)
 
@@ -127,7 +133,7 @@ def build_services(
 def _router(services: Iterable[Service], absent: Iterable[bytes], has_leader: Callable[[], bool]) -> ServiceRouter:
     """Return the router for the gRPC methods of ``services``.
 
-    The method paths in ``absent`` are omitted, because the emulated etcd release does not have those methods.
+    ``absent`` lists the paths of the methods to leave out because the emulated etcd release does not have them.
     """
     methods = [method for service in services for method in service.methods() if method.path not in absent]
     if http2_header_log.is_enabled(os.environ):

@@ -8,8 +8,8 @@ from enum import IntEnum, auto
 class Layer(IntEnum):
     """The order in which gRPC interceptors see a request, from first to last.
 
-    A module passes one of these positions to ``ServiceRouter.intercept``, and the comment on each position names that
-    module. Most interceptors are optional. A single node normally has only the one that times and logs requests.
+    Each interceptor is installed by passing its Layer to ``ServiceRouter.intercept``. The comments below name the
+    module that installs each interceptor. A single node normally uses only OBSERVERS.
     """
 
     LEARNER = auto()  # a learner rejects nearly all requests (server.py)

@@ -98,10 +98,10 @@ def _load(backend: RocksBackend, contents: WalContents) -> StateMachine:
 
 
 def _replay(machine: StateMachine, backend: RocksBackend, contents: WalContents, committed_only: bool) -> int:
-    """Apply the WAL entries that are not in the database yet, and return how many of them are unconfirmed.
+    """Apply the WAL entries that are not in the database yet.
 
-    An entry is unconfirmed if the member's files do not show that a quorum has committed the entry. If
-    ``committed_only`` is true, unconfirmed entries are counted but not applied.
+    Return the number of entries at the end of the WAL that are not known to be committed. If ``committed_only`` is
+    true, those entries are not applied.
     """
     alone, unconfirmed = (identity(contents)[0],), 0
     for entry in contents.entries:
@@ -120,8 +120,7 @@ def _replay(machine: StateMachine, backend: RocksBackend, contents: WalContents,
 def _apply(machine: StateMachine, backend: RocksBackend, entry: Entry) -> None:
     """Apply one log entry to the state machine.
 
-    For a compaction, only the request is recorded. The server that later starts on the snapshot removes the old
-    revisions.
+    A compaction is only marked as scheduled. The server that later starts on the snapshot removes the old revisions.
     """
     if entry.type == EntryType.CONF_CHANGE:
         if not isinstance(machine.apply_conf_change(decode_conf_change(entry.data)), EtcdError):

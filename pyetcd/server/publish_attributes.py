@@ -1,8 +1,7 @@
 """Publishes a member's attributes (its name and client URLs) through Raft before the member serves clients.
 
-A single node also proposes the cluster version, if that version is not set yet or is out of date. On a new single node,
-the two proposals become the Raft log entries 3 and 4, as in etcd. After a restart, the member proposes only its
-attributes.
+If the member is the only member of its cluster, it also proposes the cluster version when that version is missing or
+out of date. In a new single-node cluster, these two proposals get the log indexes 3 and 4, as in etcd.
 """
 
 from __future__ import annotations

@@ -23,11 +23,12 @@ from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
 
 
 def in_memory(state: PastState) -> MemoryState:
-    """Return an in-memory backend with the keys and leases of the restored ``state``. The leases do not expire.
+    """Return an in-memory backend with the keys and leases of ``state``. The leases never expire.
 
-    The members of the backed-up cluster are omitted, because their names could conflict with the name of the member
-    that serves the data. The users are omitted, so that clients do not need the passwords of that cluster. Exceptions
-    from ``state.rows`` are propagated.
+    The backend has no users, so clients do not need the passwords of the backed-up cluster. It also has none of that
+    cluster's members, whose names could conflict with the name of the member that serves the data.
+
+    Any exception from reading ``state`` is propagated.
     """
     backend = MemoryState()
     for key, value in state.rows(Bucket.META):
@@ -54,7 +55,7 @@ def load_from(backend: MemoryState) -> Load:
 
 
 class PastServer:
-    """A server for restored data. The callback ``serving`` is called when the server begins to accept clients."""
+    """Wraps a Server that serves restored data, and runs a callback when the server begins to accept clients."""
 
     def __init__(self, server: Server, serving: Callable[[], object]) -> None:
         self.server = server

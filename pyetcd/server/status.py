@@ -129,8 +129,7 @@ class MemberStatus:
     def check_read(self, linearizable: bool, done: Callable[[str | None], object]) -> None:
         """Check the member's health by reading one key, as etcd's health checks do.
 
-        After a disk failure, a linearizable check always fails. Unlike etcd, which exits, pyetcd keeps serving reads
-        after a disk failure, so a successful read would hide the failure.
+        After a disk failure, a linearizable check always fails.
 
         Args:
             linearizable: Whether the read is linearizable instead of serializable.
@@ -145,6 +144,7 @@ class MemberStatus:
             self.member.durations.read("Range", HEALTH, error, self.member.now() - start_time)
             done(None if error is None else status(error)[1])
 
+        # etcd exits after a disk failure, but pyetcd keeps serving reads. A successful read would hide the failure.
         if linearizable and self.member.availability.failure is not None:
             read(self.member.availability.failure)
         elif linearizable:

@@ -20,11 +20,10 @@ MAX_HEADER_BYTES: Final = 256
 
 
 class CaptureInterceptor:
-    """An interceptor that reports every request to the CaptureSink ``sink`` until ``remove`` is called.
+    """An interceptor that reports every request to a CaptureSink, from construction until ``remove`` is called.
 
-    The constructor installs the interceptor. The interceptor caches the identity of each sender (an Origin object), and
-    uses the request's headers as the cache key. Call ``forget_origins`` regularly to clear the cache. Otherwise, the
-    cache would keep entries for closed connections, and would not notice that an auth token has become invalid.
+    The interceptor caches the identity of each request's sender. The caller must call ``forget_origins`` regularly to
+    clear that cache, so that closed connections and invalid auth tokens do not stay cached.
     """
 
     def __init__(self, parts: MemberParts, layer: Layer, sink: CaptureSink) -> None:

@@ -97,9 +97,9 @@ class CapturedCall:
             self._report(NO_STATUS if code == Code.CANCELLED else int(code), _SERVER_ERRORS.get(code, ""))
 
     def _detach(self, code: int, size: int = -1) -> bool:
-        """Stop listening for the end of the request. Return True if its outcome has not been reported yet.
+        """Stop listening for the end of the request, and return whether the caller must report the outcome.
 
-        The caller reports the outcome only if the result is True, so that no request is reported twice.
+        The result is False if the outcome has already been reported.
         """
         was_waiting = self._call.observed is self
         self._call.observed = None

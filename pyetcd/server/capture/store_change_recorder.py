@@ -38,7 +38,7 @@ class ChangeFeed:
 
     @property
     def has_gap(self) -> bool:
-        """True if this feed has missed revisions, because the member received a snapshot instead of the log entries."""
+        """True if some revisions were not recorded, because the member received them in a snapshot from the leader."""
         return self._revision != self._member.store.revision and not self._member.applier.busy
 
     def changed(self, revision: int, changes: Sequence[Change]) -> None:
@@ -90,7 +90,10 @@ class ChangeFeed:
         self.poll()
 
     def _take_lease_changes(self) -> tuple[dict[int, int], list[int]]:
-        """Return the TTLs of the leases that were granted since the last poll, and the IDs of the leases that ended."""
+        """Return the lease changes since the previous call, as ``(granted, ended)``.
+
+        ``granted`` maps the ID of each new lease to its TTL. ``ended`` lists the IDs of the leases that have ended.
+        """
         known, changed = self._leases, self._changed_leases
         current = self._member.lessor.granted_ttls(changed)
         granted = {id: ttl for id, ttl in current.items() if known.get(id) != ttl}

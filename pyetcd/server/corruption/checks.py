@@ -36,8 +36,9 @@ from pyetcd.state.mvcc.hashes import HashResult
 class CorruptionChecks:
     """Runs the corruption checks of a member.
 
-    Call initial() before the member serves, and start() when it begins to serve. The function ``ask_hashes`` requests
-    the hashes of the peers. The default function reports no hashes, because a single node has no peers.
+    The caller must call initial() before the member serves clients, and start() when the member begins to serve.
+
+    The constructor's ``ask_hashes`` argument is a function that requests the peers' hashes. A single node omits it.
     """
 
     def __init__(self, member: Member, config: Config, log: Logger, ask_hashes: AskHashes = no_peers) -> None:
@@ -116,9 +117,9 @@ class CorruptionChecks:
         self._member.linearizable(confirmed)
 
     def _hash(self, then: Callable[[HashResult], object], done: Callable[[], None]) -> None:
-        """Hash the store in short steps, and pass the result to the callback ``then``.
+        """Hash the store without blocking the event loop, and call ``then(result)``.
 
-        If the store cannot be read, the corruption check ends, and ``done`` is called instead.
+        If the store cannot be read, log a warning and call ``done()`` instead.
         """
 
         def hashed(result: HashResult | EtcdError) -> None:
@@ -163,7 +164,9 @@ class CorruptionChecks:
         self._check_compaction(unchecked, len(unchecked), done)
 
     def _check_compaction(self, unchecked: list[HashResult], count: int, done: Callable[[], None]) -> None:
-        """Compare this member's compaction hashes with the peers' hashes, until one comparison is conclusive.
+        """Compare this member's compaction hashes with the peers' hashes, newest compaction first.
+
+        Stop at the first compaction for which a hash differs or all members report the same hash.
 
         Args:
             unchecked: The hashes that remain to be compared, oldest first. This method removes them from the end.

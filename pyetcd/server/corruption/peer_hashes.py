@@ -94,8 +94,8 @@ def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes,
 class CompactionComparison(NamedTuple):
     """The result of comparing the hashes that the members computed for one compaction.
 
-    The check compares the newest compaction first, and continues with older compactions until a result is conclusive.
-    ``is_final`` is true for a conclusive result: either a hash differed, or all members reported the same hash.
+    ``is_final`` is true if a hash differed or if all members reported the same hash. It is false if the comparison was
+    inconclusive because some member had no hash for this compaction.
     """
 
     is_final: bool
@@ -106,7 +106,7 @@ NOT_COMPARED = CompactionComparison(is_final=False)
 
 
 def compare_compaction_hashes(leader: int, own: HashResult, peers: PeerHashes, log: Logger) -> CompactionComparison:
-    """Identify the members whose compaction hash differs from that of the majority."""
+    """Compare the members' hashes for one compaction. A member that disagrees with the majority counts as corrupt."""
     by_hash: dict[int, list[int]] = {own.hash: [leader]}
     compared = 0
     for member, peer in peers.items():

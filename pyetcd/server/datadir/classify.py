@@ -155,7 +155,7 @@ def missing_wal_message(wal: str, state: str, applied: int) -> str:
 def _has_unknown_files(directory: str, left: re.Pattern[str]) -> bool:
     """Return whether the directory contains files other than those that a failed startup leaves behind.
 
-    The pattern ``left`` matches the names of those leftover files, such as the lock file.
+    ``left`` is a pattern that matches the names of the leftover files, such as the lock file.
     """
     return any(
         not left.fullmatch(name)

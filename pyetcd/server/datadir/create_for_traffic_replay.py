@@ -4,9 +4,8 @@ The directory has etcd's layout, so that etcd and pyetcd can both start on it. T
 single-node cluster that has applied its first log entry. The keys, leases, users and roles come from a snapshot. The
 database records no cluster version or storage version, so an older release of etcd also accepts it.
 
-The code of ``pyetcd compat replay`` does not import the server package, so the command runs this module as a separate
-program. The program reads a ``ReplayDirectory`` as JSON from its standard input, and prints the result of ``create`` as
-JSON.
+``pyetcd compat replay`` runs this module as a subprocess, to avoid importing the server package. The subprocess reads
+its settings (a ReplayDirectory) as JSON from standard input, and prints the result of create() as JSON.
 """
 
 from __future__ import annotations

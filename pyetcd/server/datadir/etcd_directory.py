@@ -103,10 +103,10 @@ class EtcdDirectory:
         return found
 
     def _forget_removed(self, found: ImportedMemberInfo) -> None:
-        """Remove from the imported member list ``found.members`` the members that have left the Raft configuration.
+        """Drop the members that have been removed from the cluster from ``found.members``.
 
-        The configuration comes from the newest Raft snapshot and the WAL entries after it. If those entries cannot be
-        read, the configuration is unknown, and the list is left unchanged.
+        The actual membership comes from the newest Raft snapshot and the WAL entries after it. If those entries are
+        corrupt, ``found.members`` is left unchanged.
         """
         snapshot = newest_snapshot(self.snap, found.applied)
         try:
@@ -164,12 +164,13 @@ def _locked(database: str) -> int:
 class ImportedMemberInfo:
     """The state of the member in an etcd data directory.
 
-    - ``database`` is the path of the current database file.
-    - ``applied`` is the consistent index of that database.
-    - ``contents`` is the WAL. It contains only the entries after ``applied``.
-    - ``torn`` is the position of an incomplete last record that a crash left in the WAL, or None.
-    - ``members`` maps member IDs to the members that the database lists.
-    - ``agreed`` is the set of member IDs in the Raft configuration that is stored in the database.
+    Attributes:
+        database: The path of the current database file.
+        applied: The consistent index of that database.
+        contents: The contents of the WAL, with only the entries after the consistent index.
+        torn: The position of an incomplete last record that a crash left in the WAL, or None.
+        members: The members that the database lists, by ID.
+        agreed: The IDs of the voters and learners, according to the Raft ConfState in the database.
     """
 
     def __init__(self, database: str, applied: int, contents: WalContents, torn: TornTail | None) -> None:
@@ -258,8 +259,11 @@ def check_revisions(path: str, raws: Sequence[bytes], bodies: Sequence[bytes], s
 def _are_puts(raws: Sequence[bytes], bodies: Sequence[bytes], skip: int) -> bool:
     """Return True if every row in a batch from the ``key`` bucket is a valid put of a key shorter than 128 bytes.
 
-    This check is a shortcut for ``check_revisions``, and takes the same ``raws``, ``bodies`` and ``skip``. Nearly every
-    batch passes. If a batch does not pass, its rows may still be valid, and the caller must check each row.
+    This is a fast check that nearly every batch passes. If the result is False, the rows may still be valid, and the
+    caller must check each row.
+
+    ``raws`` are the keys of the rows, and ``bodies`` are their values. The first ``skip`` bytes of each row key are
+    ignored.
     """
     # The length of such a key is a single byte at a fixed offset. Checking all rows together is therefore five times as
     # fast as validating each row.

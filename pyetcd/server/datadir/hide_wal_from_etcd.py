@@ -1,8 +1,8 @@
 """Hides the original WAL from etcd after a member of a multi-node cluster has been imported.
 
-After the import, pyetcd votes and acknowledges writes as this member. If etcd started on the old WAL, it would not know
-about those votes and writes, and the cluster could lose data. If etcd finds no WAL, it starts as a new member instead.
-The other members reject that new member, so no data is lost.
+After the import, pyetcd votes and acknowledges writes as this member. If etcd started on the old WAL, etcd would not
+know about those votes and writes, and the cluster could lose data. With the WAL hidden, etcd can start only as a new
+member, which the cluster rejects.
 """
 
 from __future__ import annotations

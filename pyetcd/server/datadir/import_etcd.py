@@ -73,7 +73,7 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
         InUse: If a running etcd has the directory open.
         DirectoryInUse: If another process holds pyetcd's lock.
         UnusableDirectory: If the directory has incomplete or conflicting data, or etcd has run on it since the import.
-            Also raised if the import needs the Raft extension, and the extension is missing or stale.
+            Also raised if the member has peers and the native Raft extension is missing or out of date.
         BrokenFile: If etcd's database is corrupt.
         CorruptWal: If etcd's WAL is corrupt.
         DiskFailure: If the imported database or WAL cannot be written.
@@ -100,13 +100,14 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
 
 
 def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
-    """Raise UnusableDirectory if etcd has modified its database since pyetcd imported it into ``import_dir``.
+    """Check that etcd has not modified its database since pyetcd imported the database into ``import_dir``.
 
-    The same error is raised if the record of the import cannot be read.
+    Returns:
+        True if the check was skipped because the member belongs to a multi-node cluster, and False if the check passed.
+            For a multi-node cluster, the caller must make sure that the WAL is hidden from etcd.
 
-    Return True if the member was imported from a multi-node cluster. Such an import hides the WAL from etcd, so etcd
-    cannot have applied more entries, and no check is needed. The caller must then call ``retire_wal`` to hide the WAL
-    again, in case the import was interrupted before that step.
+    Raises:
+        UnusableDirectory: If the database has changed, or imported.json cannot be read.
     """
     database = etcd_directory.database
     try:
@@ -118,6 +119,7 @@ def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
             f"cannot read {RECORD} in {import_dir} ({error}). To import etcd's data again, remove {import_dir}. "
             "Removing that directory discards all writes that pyetcd accepted since the previous import"
         ) from None
+    # The import of a member with peers hides the WAL from etcd.
     if record.get("has-others"):  # etcd cannot have applied more entries, but even a failed start changes the file
         return True
     with BboltReader(database) as reader:

@@ -1,6 +1,6 @@
-"""Creates the data directory of a mirror, the member that replicates the source cluster during a migration.
+"""Creates the data directory of a mirror. A mirror is a member that replicates the source cluster of a migration.
 
-The data comes from a snapshot of the source cluster, or from keys that were read from that cluster.
+The initial data is either a snapshot of the source cluster, or keys that were read from that cluster.
 """
 
 from __future__ import annotations
@@ -92,11 +92,16 @@ class MirrorBuilder:
         leases: Mapping[int, int],
         data_dir: Path,
     ) -> dict[bytes, int]:
-        """Create a data directory with the given keys, compacted at ``revision``.
+        """Create a data directory from keys and leases that were read from the source cluster.
 
-        ``rows`` is a function that returns a new iterator of (main revision, sub-revision, KeyValue) in ascending
-        order. ``leases`` maps lease IDs to granted TTLs in seconds. This method returns the same result and raises the
-        same exceptions as ``from_snapshot``.
+        The return value and the exceptions are the same as for ``from_snapshot``.
+
+        Args:
+            rows: A function that returns a new iterator over the keys. Each item is ``(main revision, sub-revision,
+                encoded KeyValue)``, and the items are in ascending order.
+            revision: The compact revision of the new database.
+            leases: The granted TTL of each lease in seconds, by lease ID.
+            data_dir: The directory to create.
         """
         snapshot = data_dir.with_suffix(".db")
         try:
@@ -128,11 +133,12 @@ def latest_changes(snapshot: Path) -> dict[bytes, int]:
 def _buckets(
     rows: Callable[[], Iterator[tuple[int, int, bytes]]], revision: int, leases: Mapping[int, int], bucket: str
 ) -> Iterator[Row]:
-    """Yield the rows of one bucket of a database that holds only the given keys and leases.
+    """Yield the rows of one bucket for a new database that contains only keys and leases.
 
     Args:
-        rows: A function that returns (main revision, sub-revision, encoded KeyValue) tuples in ascending order.
-        revision: The revision at which the database is marked as compacted.
+        rows: A function that returns the keys as ``(main revision, sub-revision, encoded KeyValue)`` tuples, in
+            ascending order.
+        revision: The compact revision of the new database.
         leases: The granted TTL of each lease in seconds, by lease ID.
         bucket: The name of the bucket.
     """

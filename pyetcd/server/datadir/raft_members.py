@@ -18,9 +18,9 @@ from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord
 
 
 def newest_snapshot(directory: str, applied: int) -> SnapshotRecord:
-    """Return the record of the newest readable .snap file at or before index ``applied``.
+    """Return the index, term and membership of the newest readable .snap file whose index is at most ``applied``.
 
-    If there is no such file, return a record with index 0.
+    If there is no such file, the result has index 0.
     """
     found = SnapshotRecord(0, 0, ConfState())
     for name in os.listdir(directory):

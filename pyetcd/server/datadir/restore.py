@@ -129,12 +129,8 @@ def _write(plan: Restore, member_id: int, cluster_id: int, members: list[MemberI
 
 
 def _mark_unfinished(backend: RocksBackend) -> None:
-    """Mark the restored database as incomplete, so that no server starts on it before the WAL exists.
-
-    The restore writes the WAL last.
-
-    Without the marker, a server could start with only some of the keys after an interrupted restore.
-    """
+    """Make sure that no server can start on the partial database if the restore is interrupted."""
+    # A server refuses to start if its database has applied an entry but has no WAL. The restore writes the WAL last.
     backend.put(Bucket.META, CONSISTENT_INDEX, FIRST_INDEX.to_bytes(8, "big"))
     backend.commit()
     backend.flush()
@@ -171,18 +167,22 @@ def _bump(backend: RocksBackend, revision: int) -> None:
 
 
 def _join(backend: RocksBackend, cluster_id: int, members: list[MemberInfo]) -> Membership:
-    """Record the members of the new cluster in the database, as if the WAL's membership changes had been applied."""
+    """Store the members of the new cluster in the database, and return the membership."""
     membership = Membership(backend, cluster_id)
     for member in members:
         membership.add(member)
     backend.put(Bucket.META, CONF_STATE, membership.conf_state_json())
+    # The new WAL has one entry to add each member. Mark those entries as applied.
     backend.put(Bucket.META, CONSISTENT_INDEX, len(members).to_bytes(8, "big"))
     backend.put(Bucket.META, TERM, FIRST_TERM.to_bytes(8, "big"))
     return membership
 
 
 def _write_wal(directory: DataDirectory, files: Files, member_id: int, membership: Membership) -> None:
-    """Write one committed membership change per member, and a snapshot record that marks the changes as applied."""
+    """Create the WAL of the restored member, with one log entry to add each member of the new cluster.
+
+    The entries are marked as committed, and a Raft snapshot record marks them as applied.
+    """
     members = membership.sorted()
     record = metadata.Metadata(NodeID=member_id, ClusterID=membership.cluster_id)
     create_wal(directory.wal, record.SerializeToString(), files)

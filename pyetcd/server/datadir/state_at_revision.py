@@ -1,11 +1,10 @@
 """Reconstructs the database at a past revision from a snapshot and the changes after it.
 
-The result is a sequence of rows for each bucket of etcd's bbolt database.
+The result is a sequence of rows for each bucket of etcd's bbolt database. The ``key`` bucket is ordered by revision, so
+this module appends the later changes to the snapshot's rows.
 
-Rows are ordered by revision, so the rows for the later changes can be appended to the rows of the snapshot.
-
-The cluster may have compacted its history after the snapshot. The reconstructed database only marks that compaction as
-scheduled. When pyetcd or etcd starts on the database, that server performs the compaction.
+If the cluster compacted its history after the snapshot, this module by default only marks that compaction as scheduled.
+The first server that starts on the database then removes the old revisions.
 """
 
 from __future__ import annotations
@@ -103,7 +102,8 @@ def _decode_row(key: bytes, body: bytes) -> tuple[bool, KeyValue]:
 
 
 def _key_of(body: bytes) -> bytes:
-    """Return the key in an encoded KeyValue, or b"" for the empty row that a restore with --bump-revision writes."""
+    """Return the key in an encoded KeyValue, or b"" if ``body`` is empty."""
+    # A restore with --bump-revision writes a row with an empty value.
     return key_of_body(body) if body else b""
 
 
@@ -123,9 +123,9 @@ def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
 
 @dataclass
 class PastState:
-    """A recipe for rebuilding a cluster's database at a past revision, from a snapshot and the later changes.
+    """A cluster's database at a past revision, defined by a snapshot and the later changes.
 
-    The method ``rows`` yields the rebuilt database.
+    Call ``rows()`` to read the database.
 
     Attributes:
         snapshot: The snapshot file to start from. The snapshot may be newer than ``revision``, provided that
@@ -135,10 +135,10 @@ class PastState:
         revision: The revision to rebuild.
         compacted: The compact revision of the rebuilt database.
         seconds: Lease TTLs in seconds, by lease ID. These TTLs override the TTLs in the snapshot.
-        living: A function that selects the leases to include. It takes the snapshot's lease IDs, and returns the IDs of
-            the leases that existed at ``revision``.
-        is_dense: If True, the database omits the rows that the compaction removes. If False, the first server that
-            starts on the database removes those rows.
+        living: A function that takes the snapshot's lease IDs, and returns the IDs of the leases that existed at
+            ``revision``.
+        is_dense: Whether to omit the compacted rows. If false, the first server that starts on the database removes
+            those rows.
         bump: The value of --bump-revision, which is added to ``revision``. If the value is nonzero, all earlier
             revisions are marked as compacted, as etcdutl does.
     """
@@ -157,10 +157,11 @@ class PastState:
     def rows(self, bucket: str) -> Iterator[Row]:
         """Return the rows of one bucket of the rebuilt database, in ascending order.
 
-        Read the ``key`` bucket before the ``lease`` bucket, because the keys determine which leases are needed.
+        The caller must read the ``key`` bucket before the ``lease`` bucket, because the keys determine which leases are
+        included.
 
-        Raises BrokenFile if the snapshot file is corrupt, and OSError if the file cannot be read. Exceptions from the
-        ``changes`` function also reach the caller.
+        Raises BrokenFile if the snapshot file is corrupt, and OSError if the file cannot be read. Any exception from
+        reading the changes after the snapshot (``self.changes``) is propagated.
         """
         if bucket == Bucket.KEY:
             marker = [(main_key(self.revision + self.bump), b"")] if self.bump else []
@@ -176,10 +177,13 @@ class PastState:
         return sorted({**dict(rows), SCHEDULED: main_key(compacted)}.items()) if compacted else rows
 
     def _dense_keys(self) -> Iterator[Row]:
-        """Yield the rows of the ``key`` bucket, without the rows that the compaction removes.
+        """Yield the rows of the ``key`` bucket that remain after a compaction at the compact revision.
 
-        The result has all rows after the compact revision, and the latest row of each key that existed at the compact
-        revision. As in etcd, the tombstones at exactly the compact revision also remain.
+        The following rows remain:
+
+        - All rows after the compact revision.
+        - The latest row of each key that existed at the compact revision.
+        - The tombstones at exactly the compact revision, as in etcd.
         """
         # A restore with --bump-revision compacts all history before the restored revision.
         compacted = self.revision if self.bump else self.compacted
@@ -226,7 +230,7 @@ class PastState:
             self._bound.pop(key, None)
 
     def _leases(self, rows: list[Row]) -> Iterator[Row]:
-        """Yield the rows of the ``lease`` bucket at the restored revision. ``rows`` is that bucket in the snapshot."""
+        """Yield the rows of the rebuilt ``lease`` bucket. ``rows`` are the rows of the snapshot's ``lease`` bucket."""
         known = {lease.id: lease.ttl for lease in (from_record(row, 0) for _, row in rows)}
         living = self.living(known.keys())
         seconds = known | dict(self.seconds)
@@ -236,7 +240,7 @@ class PastState:
 
 
 def state_in(snapshot: Path) -> PastState:
-    """Return the state at the latest revision of a snapshot file.
+    """Return a PastState that represents a snapshot file at its latest revision, with no later changes.
 
     Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
     """
@@ -244,14 +248,16 @@ def state_in(snapshot: Path) -> PastState:
 
 
 def write_past(state: PastState, target: Path) -> None:
-    """Write the reconstructed database ``state`` to the new snapshot file ``target``. See publish_snapshot()."""
+    """Save ``state`` as a new snapshot file. Raises FileExistsError if ``target`` already exists."""
     publish_snapshot(state.rows, target)
 
 
 def publish_snapshot(rows: Callable[[str], Iterator[Row]], target: Path) -> None:
-    """Write a snapshot file that only its owner can read. The file appears only when it is complete.
+    """Write a new snapshot file at ``target``. The file appears only when complete, and only its owner can read it.
 
-    Raises FileExistsError, or any exception from ``rows``.
+    ``rows`` is a function that takes a bucket name and returns the bucket's rows. Its exceptions are propagated.
+
+    Raises FileExistsError if ``target`` already exists.
     """
     scratch = target.with_name(f".{target.name}.{os.getpid()}")
     with naming(target):

@@ -10,9 +10,10 @@ from pyetcd.operations.logs.logger import Logger
 
 
 def with_discovered_cluster(config: Config, log: Logger) -> Config:
-    """Return the configuration with the discovered initial cluster, or unchanged if discovery is not configured.
+    """Return a copy of ``config`` in which --initial-cluster lists the members that discovery has found.
 
-    Blocks until all members are known. Raises ConfigError with etcd's message.
+    This call blocks until all members are known. If discovery is not configured, return ``config`` unchanged. If
+    discovery fails, raise ConfigError with the same message as etcd.
     """
     if config.discovery_endpoints:
         return _from_service(config, log)

@@ -119,9 +119,9 @@ class DiscoveryService:
         return ",".join(list(members.values())[:size])
 
     def _check(self, key: str) -> tuple[int, dict[str, str]]:
-        """Return the expected cluster size and the members that have registered so far.
+        """Return ``(size, members)``: the expected number of members, and the members that have registered so far.
 
-        ``key`` is this member's registration key. Raises ConfigError if other members have already filled the cluster.
+        ``key`` is this member's registration key. Raises ConfigError if the cluster is full without this member.
         """
         size, members = self._size(), self._members()
         if len(members) >= size and key not in list(members)[:size]:

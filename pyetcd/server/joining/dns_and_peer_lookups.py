@@ -55,8 +55,8 @@ def addresses(host: str, timeout: float = LOOKUP_TIMEOUT) -> list[str]:
 class Lookups:
     """A callable that resolves a host name to an IP address.
 
-    The first call starts concurrent lookups of all names in ``hosts``. A name is returned unchanged if it has no
-    address or if its lookup times out.
+    The constructor takes all host names that will be needed, and the first call looks them all up concurrently. A call
+    returns the name unchanged if the name has no address or its lookup times out.
     """
 
     def __init__(

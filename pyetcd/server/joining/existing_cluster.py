@@ -1,7 +1,7 @@
 """Lets a new member join a running cluster (docs/protocol/membership.md#joining).
 
-A member that has run before and has since lost its data is not allowed to join. Such a member no longer knows how it
-voted or which log entries it acknowledged, so the cluster could lose writes if the member joined.
+This module refuses to rejoin a member that has run before and has lost its data. That member has forgotten its votes
+and the log entries that it acknowledged, so the cluster could lose writes.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class JoinInfo(NamedTuple):
 def fetch_join_info(config: Config, resolve: Resolver = resolve_host) -> JoinInfo:
     """Ask the members in --initial-cluster for this member's ID, the cluster ID and the member list.
 
-    The members are queried concurrently, and the call blocks. Raises ConfigError with etcd's message.
+    This call blocks. Raises ConfigError if no member responds, or if this member cannot join the cluster.
     """
     cluster = parse_initial_cluster(config.initial_cluster)
     if config.name not in cluster:
@@ -136,10 +136,10 @@ def _fetch_members(url: str, context: ClientContexts, timeout: float) -> tuple[i
 
 
 def _check_versions(config: Config, members: Sequence[MemberInfo], context: ClientContexts) -> None:
-    """Raise ConfigError if this server's version is not compatible with the cluster that it wants to join.
+    """Raise ConfigError if this server's version does not allow it to join the cluster, or if no peer responds.
 
-    At least one peer must respond, and the cluster version must not be newer than this server's version. During a
-    downgrade, only a server with the downgrade's target version may join.
+    The cluster version must not be newer than this server's version. During a downgrade, this server must have the
+    downgrade's target version.
     """
     own = parse_release(config.release.version)
     versions = list(filter(None, run_concurrently(partial(_fetch_version, member, context) for member in members)))
@@ -176,10 +176,10 @@ def _fetch_downgrade(url: str, context: ClientContexts) -> bool | None:
 def get_json(
     url: str, path: str, context: ClientContexts, timeout: float = _REQUEST_TIMEOUT, body: bytes | None = None
 ) -> tuple[Mapping[str, str], Any]:
-    """Send a GET request, and return the response headers and the parsed JSON body. Header names are lowercase.
+    """Send a GET request, and return ``(headers, parsed JSON body)``. Header names are lowercase.
 
-    This blocks, and raises one of REQUEST_ERRORS. ``timeout`` is in seconds, and applies separately to the
-    name lookup, the connection and the response.
+    This call blocks. ``timeout`` is in seconds, and applies separately to the name lookup, the connection and the
+    response. If the request fails or the response is invalid, the exception is one of the types in REQUEST_ERRORS.
     """
     parts = urlsplit(url)
     kind = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection

@@ -58,10 +58,10 @@ def find_members(config: Config, log: Logger) -> tuple[list[str], str]:
 
 
 def _nodes(config: Config, scheme: str, service: str) -> Iterator[str]:
-    """Look up the SRV records of ``service``, and yield the cluster members that those records describe.
+    """Look up the SRV records of ``service``, and yield a ``name=URL`` string for each cluster member.
 
-    Each result has the form ``name=URL``. A record that matches one of this member's advertised peer URLs gets this
-    member's name. The other records get the names 0, 1, 2 and so on.
+    SRV records contain no member names. This member recognizes its own records by its advertised peer URLs, and uses
+    its configured name for them. The other records are named 0, 1, 2 and so on.
     """
     found = lookup(f"_{service}._tcp.{config.discovery_srv}")
     advertised = config.initial_advertise_peer_urls
@@ -107,9 +107,9 @@ def lookup(name: str) -> list[tuple[str, int]]:
 
 
 def _lookup_one(name: str, resolvers: Resolvers) -> list[tuple[str, int]]:
-    """Query the SRV records of exactly this name, without the search list.
+    """Return the hosts and ports in the SRV records of ``name``, without trying the search domains.
 
-    Raises NotFound with the name server and the reason.
+    Raises NotFound if the name has no SRV records or no name server responds.
     """
     try:
         query = dns.message.make_query(name, dns.rdatatype.SRV)

@@ -1,11 +1,10 @@
-"""Forwards client writes to the source cluster of a migration while this member is not allowed to accept writes.
+"""Forwards client writes from a mirror to the source cluster of a migration.
 
-This member is a mirror, which means that it replicates the source cluster. The mirror responds to a forwarded write
-only after it has replicated that write, so a client can read its own writes. The mirror also replaces the source
-cluster's response header with its own header. Linearizable reads on the mirror are as current as reads from the source
-cluster (linearizable_reads.py).
+A mirror is a member that replicates the source cluster and cannot accept writes itself. The mirror responds to a
+forwarded write only after it has replicated that write, so a client can read its own writes. The response carries the
+mirror's own header. linearizable_reads.py handles linearizable reads.
 
-Writes are not forwarded while authentication is enabled, because this member's tokens are not valid in the source
+Writes are not forwarded while authentication is enabled, because the mirror's tokens are not valid in the source
 cluster.
 """
 
@@ -81,8 +80,8 @@ class Forwarding:
     def end_renewals(self, text: str) -> None:
         """End all forwarded keep-alive streams with the status Unavailable and the message ``text``.
 
-        After the cutover, this member manages the leases itself, so clients must open new streams to renew their
-        leases.
+        Call this method when this member takes over from the source cluster. Clients then open new streams, which renew
+        their leases on this member.
         """
         for each in list(self.renewals):
             each.end(Code.UNAVAILABLE, text)
@@ -90,8 +89,8 @@ class Forwarding:
     def end_waiting(self) -> None:
         """Cancel the forwarded requests, such as Lock, that are blocked until another client acts.
 
-        After a cutover, these requests would never complete on their own. Clients can no longer write to the source
-        cluster, so the holder of a lock cannot release the lock there.
+        Call this method before this member takes over from the source cluster. The requests would otherwise wait
+        forever, because a lock holder can no longer release its lock in the source cluster.
         """
         for path, cancel in list(self._in_flight.values()):
             if path in WAITS_FOR_OTHERS:
@@ -118,7 +117,7 @@ class Forwarding:
             heappush(self._waiting, (revision, self._order, action))
 
     def arrived(self) -> None:
-        """Run each waiting action if this member has now replicated the revision that the action needs."""
+        """Run the actions that were registered with ``when()`` for revisions that this member has now replicated."""
         revision = self.member.store.revision
         while self._waiting and self._waiting[0][0] <= revision:
             action = heappop(self._waiting)[2]

@@ -30,15 +30,20 @@ class SourceCluster(Protocol):
     def latest(self, known: Known) -> None:
         """Ask the source cluster for a revision that includes every write acknowledged so far.
 
-        The callback ``known`` receives the revision or an error message.
+        ``known`` is a callback that receives the revision, or an error message if the request fails.
         """
 
 
 class SourceReads:
     """Delays linearizable reads until this member has caught up with the source cluster of a migration.
 
-    All methods must be called on the event loop. The constructor's argument ``when`` is a function:
-    ``when(revision, action)`` must call ``action`` once this member has reached ``revision``.
+    All methods must be called on the event loop.
+
+    Args:
+        source: The cluster to ask for its current revision.
+        loop: This member's event loop.
+        when: A function that takes a revision and a callback. It must run the callback once this member has reached
+            that revision.
     """
 
     def __init__(

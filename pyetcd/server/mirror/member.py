@@ -43,9 +43,10 @@ class MirroredMember:
         self.gate.set(WritePolicy.OPEN if takes_writes else WritePolicy.HOLD)
 
     def _add_member(self, start: Callable[[Call, bytes], object], call: Call, message: bytes) -> None:
-        """Reject a MemberAdd request while a migration can still be rolled back. Otherwise, pass it to ``start``.
+        """Pass a MemberAdd request to the normal handler ``start``, unless the migration can still be rolled back.
 
-        After a rollback, this member replicates the old cluster again, and only a single node can do that.
+        While a rollback is possible, the request is rejected. After a rollback, this member would replicate the source
+        cluster again, and only a single node can do that.
         """
         if self.admits_others:
             start(call, message)
@@ -69,9 +70,9 @@ class MirroredMember:
             self.forwarding.end_renewals(TAKEN_OVER)
 
     def hand_over(self, policy: WritePolicy) -> None:
-        """Stop accepting writes, because a rollback makes the migration's source cluster the primary again.
+        """Stop accepting writes, so that the source cluster can take over again when the migration is rolled back.
 
-        ``policy`` determines how later client writes are handled.
+        ``policy`` determines what happens to later client writes.
         """
         self.takes_writes = False
         self.gate.set(policy)

@@ -33,9 +33,9 @@ DEACTIVATE = 2
 
 
 class MirrorControl:
-    """Controls a mirror, which is the member that replicates the source cluster during a migration.
+    """Lets a migration control its mirror, which is the member that replicates the source cluster.
 
-    migrate/mirror_interface.py documents the contract of each method.
+    The methods are documented in migrate/mirror_interface.py.
     """
 
     def __init__(self, mirror: MirroredMember, end: Callable[[], object]) -> None:
@@ -74,10 +74,7 @@ class MirrorControl:
 
     @property
     def revision(self) -> int:
-        """The current revision of the mirror's store.
-
-        Every revision that ``MirrorControl.mirror`` has reported as applied is on disk, and survives a restart.
-        """
+        """The current revision of the mirror's store."""
         return self._member.store.revision
 
     @property
@@ -85,11 +82,14 @@ class MirrorControl:
         return self._member.store.compact_revision
 
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
-        """Apply changes from the source cluster with a single WAL write, and return the keys that diverged.
+        """Apply changes from the source cluster with a single WAL write. The changes are on disk when this returns.
 
-        Each of ``requests`` is an encoded MirrorRequest, which carries the key-value pairs that the source cluster
-        reported. A key has diverged if applying the request on this member produced a different key-value pair. The
-        keys are returned in hexadecimal.
+        Args:
+            requests: Encoded MirrorRequest messages. Each message includes the key-value pairs that the change produced
+                in the source cluster.
+
+        Returns:
+            The keys, in hexadecimal, for which this member produced a different key-value pair than the source cluster.
         """
         futures: list[Future[ApplyResult]] = []
 

@@ -1,6 +1,6 @@
-"""The server of a member that mirrors another cluster.
+"""Wraps a Server so that ``pyetcd migrate`` can use it to replicate another cluster.
 
-The server notifies the migration when it begins to serve and when it stops.
+Callbacks tell ``pyetcd migrate`` when the server begins to serve and when it stops.
 """
 
 from __future__ import annotations

@@ -87,8 +87,9 @@ def _raise(error: Exception, _call: WaitingCall | None) -> None:
 class WriteGate:
     """An interceptor that allows, rejects, delays or forwards each client write, as the current WritePolicy says.
 
-    When the gate releases a delayed write, the write's handler may raise an exception. The gate then calls
-    ``failed(exception, call)``.
+    Args:
+        forwarder: The object that sends writes to the source cluster under the FORWARD policy.
+        failed: A callback for exceptions from the handler of a delayed write. It receives the exception and the call.
     """
 
     def __init__(
@@ -113,8 +114,8 @@ class WriteGate:
     def set(self, state: WritePolicy) -> None:
         """Change the write policy to ``state``.
 
-        The policies HOLD and SLOW make writes wait. If the new policy is one of those two, the waiting writes keep
-        waiting. Any other policy is applied to the waiting writes immediately.
+        Writes that are already waiting are handled under the new policy. They keep waiting if that policy is HOLD or
+        SLOW.
         """
         self.state = state
         if state not in HOLDING:
@@ -193,13 +194,11 @@ def txn_is_read_only(message: bytes) -> bool:
 
 
 def range_is_serializable(message: bytes) -> bool:
-    """Return whether a RangeRequest message asks for a serializable read, which this member may serve from local data.
-
-    An invalid message counts as serializable, so that WriteGate passes the message to the KV service to be rejected.
-    """
+    """Return whether an encoded RangeRequest asks for a serializable (not linearizable) read."""
     try:
         return rpc.RangeRequest.FromString(message).serializable
     except DecodeError:
+        # Let the message through, so that the KV service rejects it.
         return True
 
 

@@ -58,7 +58,7 @@ class PeerCalls:
     def follow_leader(self) -> None:
         """Resend the pending lease requests to the new leader.
 
-        Otherwise, a lease could expire while its renewal waits on a paused former leader.
+        The previous leader may be frozen, and a lease could expire while its renewal waits for that leader's response.
         """
         if self._member.leader:
             waiting, self._interruptible = self._interruptible, set()

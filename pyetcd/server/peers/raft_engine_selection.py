@@ -31,10 +31,9 @@ Chance = Callable[[int], int]
 def first_engine(
     config: Config, own_id: int, members: Sequence[MemberInfo], chance: Chance = random.randrange
 ) -> Engine:
-    """Create the Raft engine of a new member.
+    """Create the Raft engine of a new member. Its first log entries add ``members`` to the cluster.
 
-    The first log entries add ``members`` to the cluster. Raises ConfigError if there are several members and the Raft
-    extension is missing or stale.
+    Raises ConfigError if there are several members and the native Raft extension is missing or out of date.
     """
     entries = bootstrap_entries([(member.id, member.to_json()) for member in members])
     if len(members) == 1:
@@ -46,10 +45,10 @@ def first_engine(
 def multi_node_engine(
     config: Config, membership: Membership, chance: Chance = random.randrange
 ) -> Callable[[Engine], Engine]:
-    """Return a function that converts a single-node engine to a multi-node engine.
+    """Return a function that converts a single-node Raft engine to a multi-node engine.
 
-    A single node uses that function when a second member is about to be added. ``chance`` is the engine's source of
-    random numbers. Raises ConfigError if the Raft extension is missing or stale.
+    A single node needs this conversion before a second member is added. The ``chance`` argument is the engine's random
+    number generator. Raises ConfigError if the native Raft extension is missing or out of date.
     """
     kind = _cluster_engine()
     return lambda alone: kind.succeed(alone, membership.conf_state(), **_settings(config, chance))
@@ -78,10 +77,10 @@ def next_engine(
         backend: The member's database.
         earlier: The applied entries that directly precede ``entries``. The engine can send these entries, instead of a
             full snapshot, to a peer that is slightly behind.
-        chance: The engine's source of random numbers.
+        chance: The engine's random number generator.
 
     Raises:
-        ConfigError: If the Raft extension is missing or stale, unless this member is the only voter.
+        ConfigError: If this member is not the only voter, and the native Raft extension is missing or out of date.
     """
     membership = Membership(backend, 0, config.max_learners)
     membership.load()
@@ -119,15 +118,14 @@ def _settings(config: Config, chance: Chance) -> _Settings:
 
 
 def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> bool:
-    """Return whether this member may have peers, according to its member list and its log.
+    """Return whether this member may have peers.
 
-    The result is True if another member appears in ``known``, the IDs of the current members, or in a membership change
-    in ``entries``.
-
-    The result is also True if no member appears at all. That happens on a joining member that has learned the Raft term
-    but has not received any entries yet. Such a member must wait for the leader's log.
+    ``known`` holds the IDs of the current members. A member that appears in a membership change in ``entries`` also
+    counts as a peer.
     """
     changes = (decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE)
+    # An empty set also gives True. It means that this member is joining and has learned the Raft term, but must still
+    # wait for the leader's log.
     return {*known, *(change.node_id for change in changes)} != {own_id}
 
 
@@ -145,11 +143,10 @@ def _cluster_engine() -> type[ClusterEngine]:
 
 
 def is_only_voter(own_id: int, applied: Membership, entries: Sequence[Entry], commit: int) -> bool:
-    """Return whether this member is the only voter, and stays so if its uncommitted log entries are applied.
+    """Return whether this member is the only voter, both before and after its uncommitted log entries are applied.
 
-    Such a member can run without the native Raft extension, even if its log mentions other members. For example, the
-    log can mention a learner, a member whose MemberAdd request was rejected, or members that --force-new-cluster has
-    removed.
+    The only voter can run without the native Raft extension, even if its log mentions other members. Examples are a
+    learner, a member whose MemberAdd request was rejected, and members that --force-new-cluster has removed.
 
     Args:
         own_id: This member's ID.

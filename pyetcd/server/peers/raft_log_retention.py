@@ -14,13 +14,13 @@ _LOADING_SHARE = 4  # for slow disks, the limit is at least this multiple of the
 class LogTail:
     """Decides when to truncate the in-memory Raft log.
 
-    A peer that has loaded a snapshot needs all entries that follow the snapshot. If those entries were truncated in the
-    meantime, the peer would need one snapshot after another. Truncation is therefore postponed until the peer has
-    received all entries that the truncation would remove.
+    A peer that is sent a snapshot also needs the entries after that snapshot. Without them, the peer would need one
+    snapshot after another. This class therefore postpones a truncation until the peer has received the entries that
+    would be removed.
 
-    The postponement has a time limit. The limit is long, because a large database loads slowly and a slow disk can take
-    seconds to write each batch of entries. If the peer disconnects after it has received the snapshot, truncation
-    resumes early. A crashed peer therefore cannot make the log grow for minutes.
+    The wait has a time limit of several minutes or more, because a large database or a slow disk makes a peer catch up
+    slowly. The limit is much shorter if the peer disconnects after receiving the snapshot, so that a crashed peer does
+    not make the log grow for long.
 
     Args:
         spare: The number of applied entries that a truncation keeps, for peers that lag slightly.
@@ -40,16 +40,14 @@ class LogTail:
         self._arrived: dict[int, float] = {}  # the time at which each peer received its last snapshot
 
     def state_begins(self, member: int, now: float) -> None:
-        """Stop truncating the log, because a snapshot is being sent to ``member``."""
+        """Record the start of a snapshot transfer to ``member``, and postpone log truncation while it catches up."""
         self._waiting[member] = now + _SENDING_SECONDS
         self._began[member] = now
         self._arrived.pop(member, None)
 
     def state_sent(self, member: int, arrived: bool, now: float) -> None:
-        """Record the result of a snapshot transfer.
-
-        This method is not called for a member that is removed during the transfer.
-        """
+        """Record the end of a snapshot transfer to ``member``. ``arrived`` is true if the transfer succeeded."""
+        # This method is not called if the member is removed from the cluster during the transfer.
         was_sent = self._waiting.pop(member, None) is not None
         took = now - self._began.pop(member, now)
         if arrived and was_sent:

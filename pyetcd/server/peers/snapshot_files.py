@@ -44,9 +44,10 @@ class ReceivedFiles:
         return storage
 
     def begin(self, message: bytes) -> IncomingState:
-        """Return the object that receives the snapshot data that follows the raftpb.Message ``message``.
+        """Start receiving a snapshot, and return the object that stores the incoming data.
 
-        The data is a bbolt database or a set of RocksDB tables.
+        ``message`` is the encoded raftpb.Message that announces the snapshot. The data is a bbolt database or a set of
+        RocksDB tables.
         """
         storage, transfer = self._storage, object()
         index = raft_pb2.Message.FromString(message).snapshot.metadata.index
@@ -92,9 +93,10 @@ class ReceivedFiles:
 
 
 def _verify(index: int, path: str) -> None:
-    """Raise ValueError if the database at ``path`` is not at the log index ``index``.
+    """Raise ValueError if the applied index of the received database at ``path`` is not ``index``.
 
-    This check runs before Raft accepts the snapshot, so that the leader sends a new snapshot after a mismatch.
+    The caller must run this check before Raft accepts the snapshot. After a mismatch, the leader then sends a new
+    snapshot.
     """
     if os.path.isdir(path):
         backend = RocksBackend(path, read_only=True)
@@ -149,7 +151,7 @@ class StateOnDisk:
         storage.background.submit(partial(previous.retire, remove), _ignore)
 
     def _remove_previous(self, path: str) -> None:
-        """Remove the old database, which the snapshot at ``path`` has replaced.
+        """Remove the old database after the snapshot at ``path`` has been installed.
 
         If a newer snapshot is already waiting to be installed, do nothing. Installing the newer snapshot removes the
         old database.

@@ -39,7 +39,7 @@ from pyetcd.storage.worker_thread import Done, Worker
 
 
 class Loaded(NamedTuple):
-    """The state from a received snapshot, which is loaded while the member still serves its previous state."""
+    """The data that has been loaded from a received snapshot, but that the member does not use yet."""
 
     index: Index  # type: ignore[assignment]  # shadows tuple.index
     unfinished: int | None  # revision of an unfinished compaction
@@ -53,13 +53,16 @@ class NewState(Protocol):
     """
 
     def read(self) -> tuple[Index, int | None]:
-        """Load the snapshot's data, and return its key index and the revision of any unfinished compaction."""
+        """Load the snapshot's data, and return ``(key index, unfinished)``.
+
+        ``unfinished`` is the revision of a compaction that is still in progress in the snapshot, or None.
+        """
 
     def save(self) -> None:
         """Block until the new state is on disk."""
 
     def accept(self) -> None:
-        """Replace the previous state on disk, so that the member opens the new state after a restart."""
+        """Make the snapshot the member's current database on disk, so that a restart opens the snapshot's data."""
 
     def activate(self) -> None:
         """Switch the member's backend to the new state."""
@@ -69,7 +72,7 @@ class NewState(Protocol):
 class SnapshotInstaller:
     """Installs the snapshots that Raft accepts, one at a time.
 
-    The function ``new_state`` returns the storage for a snapshot's data.
+    The ``new_state`` attribute is a function that takes a snapshot's record and returns the storage for its data.
     """
 
     member: Member
@@ -164,10 +167,15 @@ def read_state(database: str, index: Index) -> int | None:
 
 
 def read_tables(index: Index) -> int | None:
-    """Fill a new key index from the RocksDB tables that another member has sent.
+    """Verify the checksums of a snapshot that was received as RocksDB tables, and load its keys into ``index``.
 
-    Return the revision of an unfinished compaction, or None. Reading the tables also verifies their checksums. Raises
-    DamagedState, BrokenFile or ValueError if the data is corrupt.
+    ``index`` must be an empty key index whose backend contains the tables.
+
+    Returns:
+        The revision of a compaction that is unfinished in the snapshot, or None.
+
+    Raises:
+        DamagedState, BrokenFile, ValueError: If the data is corrupt.
     """
     backend = index.backend
     for bucket in Bucket:
@@ -202,9 +210,8 @@ def replace_state(
 ) -> None:
     """Reload every component of the member after a snapshot has replaced the contents of the backend.
 
-    The snapshot must contain a later state of the same cluster. The caller computes ``index``, ``unfinished`` and
-    ``attached`` beforehand on a background thread, because scanning a million keys would block the event loop for a
-    second.
+    The snapshot must contain a later state of the same cluster. The caller must compute the last three arguments on a
+    background thread, because scanning a million keys would block the event loop for a second.
 
     Args:
         member: The member to reload.
@@ -212,7 +219,7 @@ def replace_state(
         compactions: The queue to which an unfinished compaction is added.
         index: The key index of the snapshot.
         unfinished: The revision of a compaction that is unfinished in the snapshot, or None.
-        attached: Each key that has a lease, with the lease ID.
+        attached: A ``(key, lease ID)`` pair for each key that has a lease.
     """
     store = member.store
     known = store.revision

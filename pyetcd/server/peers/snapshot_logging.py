@@ -29,7 +29,7 @@ class OutgoingSnapshotLog:
         self._fields[to] = {"snapshot-index": index, "remote-peer-id": f"{to:x}"}
 
     def measured(self, to: int, size: int) -> None:
-        """Log that a snapshot of ``size`` bytes is about to be sent to the member ``to``."""
+        """Log that a snapshot of ``size`` bytes is about to be sent. ``to`` is the recipient's member ID."""
         sizes = {"bytes": size, "size": human_bytes(size)}
         fields = self._fields.setdefault(to, {})
         fields |= sizes
@@ -37,9 +37,9 @@ class OutgoingSnapshotLog:
         self._log.info("sending database snapshot", fields)
 
     def ended(self, to: int, arrived: bool) -> None:
-        """Log whether the snapshot arrived at the member ``to``.
+        """Log whether a snapshot transfer succeeded. ``to`` is the recipient's member ID.
 
-        The log entry includes the snapshot's size, unless no connection could be made.
+        The log message includes the snapshot's size, unless no connection could be made.
         """
         fields = self._fields.pop(to, {})
         if arrived:
@@ -52,9 +52,10 @@ class OutgoingSnapshotLog:
 class IncomingState(ReceivedSnapshot):
     """Receives the data of a snapshot (a bbolt database or RocksDB tables), and logs the transfer.
 
-    The callback ``verify`` runs on the worker thread and receives the path of the stored snapshot. It raises an error
-    to reject the snapshot. The callback ``ended`` is called when the transfer has succeeded or failed, and may be
-    called twice.
+    Args:
+        verify: A function that takes the path of the stored snapshot, and raises an exception to reject the snapshot.
+            It runs on the worker thread.
+        ended: A callback that runs when the transfer has succeeded or failed. It must be safe to call twice.
     """
 
     def __init__(

@@ -62,9 +62,10 @@ async def database(
 
 
 async def or_failure(pieces: AsyncIterator[bytes], failed: Callable[[Exception], object]) -> AsyncIterator[bytes]:
-    """Yield the chunks of a snapshot.
+    """Yield the snapshot chunks from ``pieces``.
 
-    After a read error, call ``failed`` and end the transfer as if the connection were lost.
+    If reading a chunk fails, call ``failed(error)`` and raise ConnectionAbortedError, so that the caller handles the
+    error like a lost connection.
     """
     try:
         async for piece in pieces:
@@ -91,11 +92,11 @@ def _joined(pages: Iterator[bytes]) -> Iterator[bytes]:
 
 
 def _fitting(rows: Iterable[Row], cluster_version: str) -> Iterator[Row]:
-    """Yield ``rows`` for an outgoing snapshot, with the storage version replaced by the cluster version.
+    """Yield ``rows`` for an outgoing snapshot, but set the storage version to ``cluster_version``.
 
-    The replacement is needed because a member cannot start with a storage version that is newer than its own release.
-    If the cluster version is unknown or older than 3.6, the storage version is omitted, because etcd releases before
-    3.6 have no storage version.
+    A member cannot start with a storage version that is newer than its own release, and the cluster version is safe for
+    all members. If the cluster version is unknown or older than 3.6, omit the storage version, which etcd introduced in
+    3.6.
     """
     for key, value in rows:
         if key != STORAGE_VERSION:

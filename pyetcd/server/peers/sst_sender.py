@@ -40,10 +40,10 @@ def copy_state(backend: RocksBackend, directory: str, message: bytes) -> Copied:
     Args:
         backend: The member's database.
         directory: The directory for the copy. Any existing contents are deleted.
-        message: The encoded Raft message that requests the snapshot.
+        message: The encoded MsgSnap message that Raft wants to send to the peer.
 
     Returns:
-        The copied files, and ``message`` updated with the log index and term of the copy.
+        The copied files, together with a MsgSnap message that has the log index and term of the copy.
 
     Raises:
         DiskFailure: If the database cannot be copied.

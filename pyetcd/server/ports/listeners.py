@@ -266,9 +266,10 @@ class Listeners:
             raise ListenError(str(problem)) from None
 
     def _with_own(self, info: TLSInfo, wanted: bool, side: str, urls: Iterable[Url]) -> TLSInfo:
-        """Return the TLS settings ``info``, with a self-signed certificate added if necessary.
+        """Return the TLS settings ``info``, with a self-signed certificate added if one is needed.
 
-        The certificate is added if automatic TLS is enabled (``wanted``) and ``info`` has no certificate.
+        ``wanted`` is true if automatic TLS (such as --auto-tls) is enabled. A self-signed certificate is needed if
+        automatic TLS is enabled and ``info`` has no certificate.
         """
         if not wanted:
             return info

@@ -113,7 +113,10 @@ class Process:
             self._stopping.callback(None)
 
     def crash(self, error: BaseException) -> None:
-        """Exit immediately, because the state may be partially updated. The next start recovers from the WAL."""
+        """Log the unrecoverable ``error``, and exit immediately with status 2.
+
+        A graceful shutdown is unsafe, because the state may be partially updated. The next start recovers from the WAL.
+        """
         self.log.fatal("stopping the member because of an unrecoverable error", error=error)
         os._exit(2)
 
@@ -159,9 +162,10 @@ def serve(
     build: Callable[[Process], ServerLike] = Process.plain_server,
     failed: Callable[[Exception], object] = lambda _: None,
 ) -> int:
-    """Run the server that ``build`` creates until the server stops, and return the exit status for end_process().
+    """Run a server until it stops, and return the exit status to pass to end_process().
 
-    If the server fails to start or to keep running, ``failed`` is called with the error after the last log message.
+    ``build`` is the function that creates the server. If the server fails during startup or later, this function logs
+    the error and then calls ``failed(error)``.
     """
     end_at_once()
     if not raise_file_limit(log):

@@ -135,10 +135,9 @@ def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
 
 
 class _Pages:
-    """Receives progress updates while ``pyetcd check`` copies an etcd database from bbolt to RocksDB.
+    """Shows progress while ``pyetcd check`` copies an etcd database to RocksDB, where the data is faster to check.
 
-    The command makes the copy because the data is faster to check in RocksDB. This class shows the progress of the
-    copy, and adds the size of the used bbolt pages to the command's report.
+    This class also adds the number of bytes in use in the etcd database to the report.
     """
 
     def __init__(self, part: Part, progress: Progress) -> None:
@@ -160,7 +159,10 @@ class _Pages:
 def _check_state(
     backend: RocksBackend, contents: WalContents | None, report: Report, state: Part, progress: Progress
 ) -> None:
-    """Read every row of every database bucket. An unreadable RocksDB table or bbolt page ends the check."""
+    """Check the contents of every database bucket, and add the results to ``report``.
+
+    If the database cannot be read, add the error to the report section ``state`` and skip the remaining checks.
+    """
     try:
         part = report.part("revisions")
         skip, batches = backend.columns(Bucket.KEY, BATCH)

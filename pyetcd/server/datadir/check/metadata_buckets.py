@@ -93,7 +93,10 @@ def check_alarms(backend: Backend, part: Part) -> None:
 
 
 def read_members(backend: Backend, part: Part) -> dict[int, MemberInfo]:
-    """Return the members by ID. Each record must be stored under its own ID and must not be listed as removed."""
+    """Return the members by ID, and add any problems with their records to the report section ``part``.
+
+    It is a problem if a record cannot be decoded, is stored under the wrong ID, or belongs to a removed member.
+    """
     members: dict[int, MemberInfo] = {}
     for key, value in backend.scan(Bucket.MEMBERS, b"", None):
         try:

@@ -15,11 +15,10 @@ def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> 
     """Check every record of the WAL in the directory ``wal``, and add any problems to the report section ``part``.
 
     Args:
-        applied: The index of the last entry that the database has applied. A snapshot from the leader leaves a harmless
-            gap in the WAL, and this index is needed to recognize such a gap.
-        ours: True if pyetcd wrote the WAL, and False if etcd did. An unreadable last record normally counts as a
-            harmless write that a crash interrupted. In pyetcd's WAL, such a record is reported as a problem if its
-            entry was committed.
+        applied: The index of the last entry that the database has applied. The check needs this index to recognize the
+            harmless gap that installing a snapshot leaves in the WAL.
+        ours: Whether pyetcd, and not etcd, wrote the WAL. If true, also check that no committed entry was lost in the
+            unreadable end of the WAL, if there is one.
 
     Returns:
         The WAL's contents, or None if the WAL cannot be read to its end.
@@ -61,7 +60,11 @@ def _read(wal: str, after: int, applied: int, part: Part) -> tuple[WalContents, 
 
 
 def check_position(contents: WalContents, applied: int, term: int, part: Part) -> None:
-    """Check that the WAL continues from the database's applied index."""
+    """Check that the WAL and the database fit together, and add any problems to the report section ``part``.
+
+    ``applied`` and ``term`` are the index and term of the last entry that the database has applied. The WAL must reach
+    that index, and must contain every entry after it.
+    """
     first = contents.entries[0].index if contents.entries else contents.last_index + 1
     if applied > contents.last_index:
         part.problem(f"the database is at entry {applied}, but the WAL ends at entry {contents.last_index}")
