@@ -31,7 +31,7 @@ ROOT_ONLY: Final = frozenset(
 class PermissionChecks:
     """Authorizes requests. Each check raises an error if the caller lacks permission.
 
-    ``keys_of_lease`` returns the keys that are attached to a lease ID.
+    The constructor's ``keys_of_lease`` argument is a function that takes a lease ID and returns the lease's keys.
     """
 
     def __init__(self, auth: AuthStore, keys_of_lease: Callable[[int], Iterable[bytes]]) -> None:
@@ -163,10 +163,10 @@ class AuthApplier:
     def authenticate(self, r: internal.InternalAuthenticateRequest, index: int) -> ApplyResult | EtcdError:
         """Apply an Authenticate request, and return a response with a new token.
 
-        ``index`` is the index of the request's log entry. A token of the type ``simple`` consists of a random prefix,
-        which the request contains, followed by the number ``index - 1``. Both parts come from the log entry, so every
-        member creates the same token.
+        ``index`` is the index of the request's log entry.
         """
+        # A simple token consists of the random prefix in the request and the number ``index - 1``. Both parts come from
+        # the log entry, so every member creates the same token.
         try:
             token = self.auth.authenticate(r.name, r.simple_token, index - 1).encode()
         except EtcdError as error:
@@ -179,12 +179,12 @@ class AuthApplier:
 
 
 def strings(values: list[str]) -> bytes:
-    """Encode ``values`` as a repeated protobuf string field with field number 2."""
+    """Encode a list of user or role names as field 2 of a response, which is the field after the header."""
     rows = [value.encode() for value in values]
     return b"".join(b"\x12" + varint(len(row)) + row for row in rows)
 
 
 def messages(values: list[Permission]) -> bytes:
-    """Encode ``values`` as a repeated protobuf message field with field number 2."""
+    """Encode a list of permissions as field 2 of a RoleGet response, which is the field after the header."""
     rows = [value.SerializeToString() for value in values]
     return b"".join(b"\x12" + varint(len(row)) + row for row in rows)

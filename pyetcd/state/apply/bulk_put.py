@@ -33,7 +33,10 @@ def plain_puts(operations: Sequence[rpc.RequestOp]) -> list[rpc.PutRequest]:
 
 
 def put_all(writes: KVApplier, txn: WriteTxn, puts: Sequence[rpc.PutRequest]) -> None:
-    """Apply all puts, with the same effect as calling Execution.put for each put."""
+    """Write all ``puts`` to the transaction ``txn`` in one batch, and update the keys' leases and the metrics.
+
+    The effect is the same as applying the puts one at a time.
+    """
     rows = [(put.key, put.value, put.lease) for put in puts]
     txn.put_all(rows)
     operations = writes.operations

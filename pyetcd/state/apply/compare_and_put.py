@@ -53,7 +53,10 @@ class CompareAndPut:
         return rpc.TxnRequest.FromString(self._body).failure
 
     def write(self, writes: KVApplier) -> ApplyResult:
-        """Execute the transaction. Raises LeaseNotFound before anything is changed."""
+        """Execute the transaction.
+
+        If the compare succeeds but the put's lease does not exist, raise LeaseNotFound and change nothing.
+        """
         store, key, lease = writes.store, self.key, self.lease
         found = store.get(key)
         if (0 if found is None else mod_of(found)) != self.expected:
@@ -80,9 +83,9 @@ def _done(revision: bytes) -> bytes:
 
 
 def _got(revision: bytes, found: bytes | None) -> bytes:
-    """Encode the TxnResponse of a transaction whose compare failed, so that the transaction read the key instead.
+    """Encode the TxnResponse for a failed compare, without the top-level response header.
 
-    The result lacks the top-level response header.
+    The response contains one RangeResponse, which is the result of reading the key.
 
     Args:
         revision: The store's revision as a varint.
@@ -114,10 +117,10 @@ def parse(body: bytes) -> CompareAndPut | None:
 
 
 def _parse_put(body: bytes, at: int, end: int, key: bytes, expected: int) -> CompareAndPut | None:
-    """Parse the success branch of the encoded transaction ``body``, which must be a single simple put of ``key``.
+    """Parse the success branch of an encoded transaction, and return the whole transaction as a CompareAndPut.
 
-    ``body[at:end]`` is the branch's operation, preceded by its length. Return the complete CompareAndPut, or None if
-    the operation has any other form.
+    ``body[at:end]`` is the branch's operation, preceded by its length. Return None unless that operation is a put of
+    ``key`` with only a value and an optional lease.
     """
     op_size, at = _length(body, at)
     if at + op_size != end or body[at] != 0x12:

@@ -1,9 +1,10 @@
 """Encodes and decodes the payload of a log entry, which is an InternalRaftRequest that wraps a request.
 
-The fields are listed in docs/protocol/files.md#entry-payload. A proposal embeds the client's request bytes unchanged,
-so nothing is encoded twice. The request header, which contains the proposal's ID, is encoded last. This matches
-protobuf's usual ascending field order, because the header's field number (100) is higher than the field numbers of the
-common requests. The decoder accepts the fields in any order.
+The fields are listed in docs/protocol/files.md#entry-payload. The encoder embeds the client's request bytes unchanged,
+so nothing is encoded twice.
+
+The encoder writes the request first and the header last. For the common requests, that is protobuf's usual ascending
+field order, because the header is field 100. The decoder accepts the fields in any order.
 """
 
 from __future__ import annotations
@@ -89,12 +90,11 @@ def decode(data: bytes) -> tuple[str, Any, Caller]:
 
 
 def decode_to_apply(data: bytes) -> tuple[str, Any, Caller]:
-    """Decode an entry's payload as ``decode`` does, but use the fast-path parsers for the two most frequent writes.
+    """Decode an entry's payload, and return ``(field name, request, caller)``.
 
-    Those writes are a simple Put and the compare-and-put transaction that Kubernetes sends.
-
-    The fast path speeds up the entries that other members have proposed. A member normally does not decode its own
-    entries, because the member still has the parsed requests.
+    This function is faster than ``decode`` for the two most frequent writes: a simple Put, and the compare-and-put
+    transaction that Kubernetes sends. It mainly benefits followers, because the member that proposed an entry normally
+    still has the parsed request.
     """
     size = len(data)
     if size < _SHORTEST or (data[0] != _PUT and data[0] != _TXN):
