@@ -1,6 +1,7 @@
 """Creates directories of links to RocksDB's files.
 
-Symbolic links are used to read a database. Hard links are used to send a snapshot to another member.
+``LinkedDirectory`` uses symbolic links, so that a database can be opened without writing to its directory.
+``link_tables`` uses hard links to copy a database that is to be sent to another member.
 """
 
 from __future__ import annotations
@@ -16,10 +17,12 @@ _ATTEMPTS: Final = 20
 
 
 class LinkedDirectory:
-    """A temporary directory with symbolic links to all files in the directory ``original``, except for ``leave_out``.
+    """A temporary directory with a symbolic link to each file in the directory ``original``.
 
-    The temporary directory exists at ``path`` until ``close`` is called, and new files may be created in it. The
-    constructor raises OSError if the links cannot be created.
+    The file whose name is ``leave_out`` gets no link. The attribute ``path`` is the path of the temporary directory.
+    The caller may create new files in that directory, and must call ``close`` to remove it.
+
+    The constructor raises OSError if the links cannot be created.
     """
 
     def __init__(self, original: str, leave_out: str) -> None:
@@ -40,7 +43,8 @@ def link_tables(source: str, target: str) -> None:
     The table files are hard-linked instead of copied. The copy can also contain unused table files, such as the
     unfinished output of a compaction.
 
-    Raises OSError if a file operation fails, or if RocksDB changes its set of table files during every attempt.
+    If RocksDB adds or removes tables in the meantime, the function tries again. Raises OSError if no attempt succeeds
+    or if a file operation fails.
     """
     # RocksDB lists its tables in a manifest file, and removes a table only after it has recorded the removal in the
     # manifest. If the manifest is the same before and after the tables are linked, the copy therefore has every table
@@ -64,6 +68,6 @@ def link_tables(source: str, target: str) -> None:
 
 
 def _read_manifest(directory: str) -> tuple[str, bytes]:
-    """Return the name and the contents of the current manifest."""
+    """Return ``(name, contents)`` of RocksDB's current MANIFEST file, which lists the database's table files."""
     name = Path(directory, "CURRENT").read_text().strip()
     return name, Path(directory, name).read_bytes()

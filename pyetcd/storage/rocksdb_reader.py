@@ -1,4 +1,4 @@
-"""Reads RocksDB tables so that corruption raises an error instead of looking like missing data.
+"""Reads RocksDB tables, and raises an error for corrupt data instead of treating the data as missing.
 
 rocksdict 0.3.29, the Python binding for RocksDB, silently ends an iteration at a corrupt block. When an iteration ends,
 this module therefore uses a second iterator to seek past the last returned row. The second iterator either confirms
@@ -7,7 +7,8 @@ that no rows follow or reports the corruption.
 This check takes 3 µs per iteration. The alternative is to check for an error after every row, which would make a scan a
 third slower.
 
-RocksDB verifies the checksum of every block that it reads. Its error messages give the file and the offset.
+RocksDB itself detects the corruption, by verifying the checksum of every block that it reads. The resulting error
+message gives the file and the offset.
 """
 
 from __future__ import annotations
@@ -34,7 +35,8 @@ class RocksReader:
         db: The open database.
         path: The database directory to show in error messages.
         damaged: A function that is called with each DamagedState error, so that the error can be logged.
-        opened: The directory with which RocksDB was opened, which can differ from ``path``.
+        opened: The directory that was actually passed to RocksDB, such as a temporary directory of links. Error
+            messages show ``path`` in its place.
     """
 
     def __init__(self, db: Rdict, path: str, damaged: Callable[[DamagedState], object], opened: str) -> None:
@@ -60,7 +62,11 @@ class RocksReader:
         return rows
 
     def batch(self, low: bytes, high: bytes, limit: int) -> Batch:
-        """Return the first rows of ``[low, high)``, as Backend.batch does."""
+        """Read one batch of up to ``limit`` rows from the start of the key range ``[low, high)``.
+
+        Return ``(rows, next_key)``. The next batch begins at ``next_key``, which is None if the end of the range was
+        reached. A batch can have fewer than ``limit`` rows if the values are large.
+        """
         items: Any = self._db.items(from_key=low, read_opt=_below(high))
         rows, following = take_batch(items, limit)
         if following is None:
@@ -68,9 +74,9 @@ class RocksReader:
         return rows, following
 
     def columns(self, low: bytes, high: bytes, size: int) -> Iterator[Rows]:
-        """Yield all rows of ``[low, high)`` as key and value columns, up to ``size`` rows at a time.
+        """Yield all rows in the key range ``[low, high)``, in batches of up to ``size`` rows.
 
-        The database must not be written during the iteration.
+        Each batch is a pair ``(keys, values)``. The caller must not write to the database during the iteration.
         """
         options = _below(high)
         options.set_readahead_size(_READAHEAD)
@@ -106,9 +112,9 @@ class RocksReader:
             )
 
     def failure(self, reason: object) -> DamagedState:
-        """Build and return the error for a failed read.
+        """Return a DamagedState error that describes a failed read.
 
-        The error is also passed to the ``damaged`` callback for logging.
+        The method also passes the error to the constructor's ``damaged`` callback, which logs it.
         """
         text = f"cannot read the database in {self._path}: {reason}".replace(self._opened, self._path)
         error = DamagedState(readable(text))

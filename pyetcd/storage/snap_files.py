@@ -30,10 +30,9 @@ def snap_name(snapshot: SnapshotRecord) -> str:
 
 
 def encode_snap(snapshot: SnapshotRecord, data: bytes = b"") -> bytes:
-    """Encode a .snap file, which is a raftpb.Snapshot inside a wrapper message with a checksum.
-
-    The wrapper is {crc=1, data=2}. The snapshot is {data=1, metadata=2 {conf_state, index, term}}.
-    """
+    """Return the contents of a .snap file, which is a raftpb.Snapshot inside a protobuf wrapper with a checksum."""
+    # The wrapper has the protobuf fields crc (1) and data (2). The snapshot has the fields data (1) and metadata (2).
+    # The metadata has the fields conf_state (1), index (2) and term (3).
     members = encode_conf_state(snapshot.conf_state or ConfState())
     metadata = _field(b"\x0a", members)
     metadata += b"\x10" + varint(snapshot.index) + b"\x18" + varint(snapshot.term)

@@ -6,7 +6,8 @@ The snapshot is sent as one byte stream with three parts: the size of the file l
 etcd transfers a snapshot as a single bbolt file instead. Table files are faster, because they only need to be copied.
 Writing and loading a bbolt file with a million keys takes 13 s of CPU time.
 
-RocksDB detects a corrupt table file by verifying the checksum of each block that it reads.
+This module does not check the contents of the files. RocksDB detects corruption later, because it verifies the checksum
+of each block that it reads.
 """
 
 from __future__ import annotations
@@ -85,10 +86,13 @@ class SentTables:
 
 
 class TableDirectory:
-    """Stores the RocksDB table files of an incoming snapshot in the directory ``path``.
+    """Receives a snapshot from another member, and stores the snapshot's RocksDB table files in a new directory.
 
-    This class implements ``received_snapshot.Target``. The transfer begins with a list of the files' names and sizes.
-    OSError is raised for disk failures, and also if that list is invalid or the data does not match the list.
+    The attribute ``path`` is the location of that directory. The incoming data begins with a list of file names and
+    sizes. The methods raise OSError if the list is invalid, the data does not match the list, or a disk operation
+    fails.
+
+    This class implements the interface ``received_snapshot.Target``.
     """
 
     def __init__(self, directory: str, index: int, files: Files) -> None:
@@ -129,7 +133,11 @@ class TableDirectory:
         shutil.rmtree(self._passing, ignore_errors=True)
 
     def _read_list(self, head: bytes) -> bytes:
-        """Parse the file list once it is complete, and return the bytes that follow it."""
+        """Parse the list of file names and sizes at the start of the transfer, and return the bytes after the list.
+
+        ``head`` is all data that has been received so far. If the list is still incomplete, save ``head`` for the next
+        call and return no bytes.
+        """
         size = int.from_bytes(head[:8])
         if len(head) >= 8 and size > _LONGEST_LIST:
             raise _malformed(f"the list of database files has {size} bytes, but the limit is {_LONGEST_LIST}")
@@ -149,7 +157,8 @@ class TableDirectory:
             self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
 
     def _end_files(self) -> None:
-        """If the current file is complete, sync and close it, and open the next file. Repeat for any empty files."""
+        """If the current file is complete, sync and close it, and open the next file."""
+        # This is a loop because the next file is already complete if its size is 0.
         while self._descriptor >= 0 and not self._missing:
             self._files.sync(self._descriptor)
             self._close()

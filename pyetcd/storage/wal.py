@@ -1,16 +1,16 @@
 """The write-ahead log (WAL), which saves Raft's entries and hard state and reports when they are on disk.
 
 The hard state consists of the term, the vote and the commit index. If only the commit index has changed, the hard state
-is buffered until the next synced write, as in etcd. Losing that update in a crash is harmless (consensus/raft/ready.py,
-rule 2).
+is buffered until the next synced write, as in etcd. Losing that update in a crash is harmless, because Raft determines
+the commit index again.
 
 The event loop encodes the records, computes their checksums and offsets, and decides when a new segment file begins.
-Each batch of records is then written in one of two places:
+One of two threads then writes each batch of records:
 
-- A separate writer thread is the default, so that a slow or stalled disk does not block reads.
+- By default, a separate writer thread writes the batch, so that a slow or stalled disk does not block reads.
 - The event loop itself writes a small batch if the disk is fast, no other write is in progress, and the batch does not
-  fill the segment. The writer thread would first have to wait for a CPU, and its result would then have to wait for the
-  event loop. On two cores shared with a busy Kubernetes API server, those waits halved the write rate.
+  fill the segment. This avoids the delay of switching to the writer thread and back. On two cores shared with a busy
+  Kubernetes API server, that delay halves the write rate.
 
 After the first failed write, nothing more is written, because the kernel's state after a failed sync is unknown.
 """
@@ -60,7 +60,8 @@ class WriteAheadLog:
 
     Args:
         worker: The thread that performs writes in the background, in order.
-        soon: A function like ``loop.call_soon``. It schedules the callback of a write that bypasses the worker.
+        soon: A function like ``loop.call_soon``. It schedules a write's ``done`` callback if the write was not passed
+            to ``worker``.
         now: A function that returns the time in seconds. It is used to detect a slow disk.
     """
 
@@ -111,7 +112,7 @@ class WriteAheadLog:
         segment_size: int = SEGMENT_SIZE,
         now: Callable[[], float] = time.perf_counter,
     ) -> WriteAheadLog:
-        """Open the WAL for appending after the records that read_wal() returned in ``contents``.
+        """Open an existing WAL for appending. ``contents`` is the result of calling read_wal() on that WAL.
 
         This method blocks briefly. Raises WalLocked if another process has the WAL open.
         """
@@ -125,12 +126,11 @@ class WriteAheadLog:
     def save(self, ready: Ready, done: Done) -> bool:
         """Write the Raft entries in ``ready.entries``, followed by the hard state in ``ready.hard_state``.
 
-        Returns:
-            True if the caller can continue at once. The data has then been synced, or has been buffered because
-            ``ready.must_sync`` is false. The callback ``done`` is not called.
+        Return True if the caller can continue at once. In that case, the data is already synced, or ``ready.must_sync``
+        is false and the data is only buffered. The callback ``done`` is not called.
 
-            False if the caller must wait. The event loop later calls ``done`` with None on success, or with a
-            DiskFailure if the write has failed permanently.
+        Return False if the caller must wait for ``done``, which runs later on the event loop. ``done`` receives None on
+        success and a DiskFailure on failure. After a failure, the WAL accepts no more writes.
         """
         pending = self._pending
         if ready.entries:
@@ -150,11 +150,13 @@ class WriteAheadLog:
         return self._write_pending(done, len(ready.entries) <= _FEW)
 
     def save_snapshot(self, snapshot: SnapshotRecord, before: Job | None, done: Done) -> None:
-        """Write a snapshot record, which states that the data up to entry ``snapshot.index`` is on disk.
+        """Write a snapshot record to the WAL.
+
+        The record says that a database or snapshot on disk has all changes up to the entry ``snapshot.index``.
 
         Args:
             snapshot: The record to write.
-            before: An optional function to run before the record is written, such as one that writes the .snap file.
+            before: An optional function that runs before the record is written, for example to write the .snap file.
             done: A function that is called with None on success, or with the error.
         """
         # Readers ignore a snapshot record whose index is above the stored commit index, so update that index first.
@@ -165,9 +167,9 @@ class WriteAheadLog:
         self._write_pending(done, False, before)
 
     def release(self, index: int) -> None:
-        """Remove the segments that are not needed to restart from entry ``index``.
+        """Remove old segment files in the background, oldest first, until their number is within --max-wals.
 
-        The oldest segments are removed first, and only while there are more segment files than --max-wals allows.
+        The segment that contains the entry ``index`` and all later segments are always kept.
         """
         segments, keep = list(self._segments), self._max_files
         removed: list[Segment] = []
@@ -199,9 +201,9 @@ class WriteAheadLog:
     def _note_state(self, entries: Sequence[Entry]) -> None:
         """Queue a record of the Raft hard state, to be written after ``entries`` in the same WAL write.
 
-        The stored commit index must be lower than the indexes of those entries. For example, if a follower receives
-        entries 10 to 20 with the commit index 15, the record stores the commit index 9. The next synced write then
-        stores the actual commit index.
+        If the commit index includes any of ``entries``, the record stores the index just before those entries instead.
+        For example, with entries 10 to 20 and a commit index of 15, the record stores 9. The next synced write stores
+        the actual commit index.
         """
         # Crash recovery treats a commit index in the WAL as proof that the entries up to that index were completely
         # written (recovery.check_nothing_committed_after). The proof holds only if the commit index is stored in a
@@ -235,7 +237,7 @@ class WriteAheadLog:
         return False
 
     def _cut(self) -> Job:
-        """Switch to the next segment, and return a function that creates the segment's file when it is called.
+        """Start encoding records for a new segment, and return a job that creates the new segment's file.
 
         The new segment begins with the current checksum, the metadata and the hard state.
         """
@@ -296,7 +298,7 @@ class WriteAheadLog:
 
 
 def _ignore_error(error: BaseException | None) -> None:
-    """Ignore a write error, because the next write also fails and reports the error."""
+    """Ignore the result of a write. If the write has failed, the next write also fails and reports the error."""
 
 
 def encode_snapshot_record(snapshot: SnapshotRecord) -> bytes:
@@ -316,11 +318,13 @@ def create_wal(
     *,
     index: int = 0,
 ) -> None:
-    """Atomically create a WAL that contains only its metadata.
+    """Atomically create a WAL that has ``metadata`` but no Raft entries.
 
-    ``index`` is the Raft log index at which the WAL will begin, and becomes part of the first segment's name. ``index``
-    is nonzero if the WAL continues from an imported database. Raises DiskFailure if the directory contains other data,
-    whereas etcd would remove that data.
+    ``index`` is the Raft log index at which the WAL begins. It is nonzero if the member starts from an imported
+    database. The index becomes part of the first segment's name.
+
+    Raises DiskFailure if ``directory`` contains unrelated files or a WAL with entries. This differs from etcd, which
+    deletes such files.
     """
     files = files or Files()
     temporary = directory.rstrip("/") + ".tmp"
@@ -344,8 +348,8 @@ def create_wal(
 def _clear_directory(directory: str) -> None:
     """Delete the leftover files of an unused WAL, so that a new WAL can be created in ``directory``.
 
-    If the directory contains a WAL with entries or an unrelated file, the function deletes nothing and raises
-    DiskFailure. The initial entries of an interrupted first startup do not count as entries.
+    A WAL is unused if it has no entries, or if the member crashed while writing the entries that bootstrap the cluster.
+    If the directory contains any other WAL or an unrelated file, the function deletes nothing and raises DiskFailure.
     """
     if not os.path.exists(directory):
         return

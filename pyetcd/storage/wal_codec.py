@@ -141,11 +141,12 @@ _SECTOR: Final = 512
 
 
 class RecordDecoder:
-    """Reads the records of one segment and verifies the rolling checksum.
+    """Reads the records in ``data``, the contents of one WAL segment, and verifies their rolling checksum.
 
     ``crc`` is the rolling checksum at the end of the previous segment. If ``crc`` is None, the initial checksum is
-    taken from this segment's first record. The decoder raises :class:`BadRecord` if a record extends past the end of
-    ``data`` or cannot be parsed.
+    taken from this segment's first record.
+
+    The decoder raises :class:`BadRecord` if a record is truncated, is malformed or has a wrong checksum.
     """
 
     __slots__ = ("crc", "data", "offset")
@@ -230,11 +231,11 @@ class RecordDecoder:
 
         ``start`` is the offset just after the record's length field, and ``end`` is the offset of the record's end.
 
-        A torn record has at least one of these signs. etcd checks only the first two signs.
+        The record can be torn only if one of these conditions is true. etcd checks only the first two conditions.
 
-        - The record's bytes in one disk sector are all zero.
+        - In at least one disk sector, all of the record's bytes are zero.
         - The file ends inside the record.
-        - The last byte of the record's protobuf message and the rest of the file are all zero. A complete message never
+        - The file has only zeros from the last byte of the record's protobuf message onward. A complete message never
           ends in a zero byte.
         """
         data = self.data
@@ -254,10 +255,10 @@ class RecordDecoder:
 
 
 def framed_records(data: Bytes, start: int, limit: int, kind: RecordType) -> Iterator[LogRecord]:
-    """Yield every WAL record of type ``kind`` that begins in ``data[start:limit]`` and is well-formed.
+    """Yield each well-formed WAL record of type ``kind`` that begins in ``data[start:limit]``.
 
-    Records are searched for at offsets that are multiples of eight. The checksums of the records are not verified,
-    because each checksum depends on the previous checksum, which is unknown.
+    The search considers only offsets that are multiples of eight. The function does not verify checksums, because that
+    would require all preceding records to be readable.
     """
     # Python 3.11.2 reads one byte past the searched range, even past the end of a mapping. This limit misses no record.
     limit = min(limit, len(data) - 1)

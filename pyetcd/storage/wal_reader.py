@@ -70,7 +70,7 @@ class Segment:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotRecord:
-    """A WAL record which states that the data up to entry ``index`` is on disk outside the WAL."""
+    """A WAL record that says that a database or snapshot on disk has all changes up to the Raft entry ``index``."""
 
     index: int
     term: int
@@ -82,10 +82,10 @@ class WalContents:
     """The Raft log that a WAL contains, and the position of the next write.
 
     Attributes:
-        base_index: The log index after which the caller needs the entries, normally the last applied index.
+        base_index: The log index just before the first item of ``entries``. This is normally the last applied index.
         entries: All entries after ``base_index``, in order.
-        earlier: The last entries up to and including ``base_index``, in order. The list holds at most EARLIER_ENTRIES
-            entries, and only entries from the WAL segments that were read.
+        earlier: Up to EARLIER_ENTRIES older entries, in order and ending at ``base_index``. These entries come only
+            from the segments in ``segments``.
     """
 
     segments: list[Segment]
@@ -156,9 +156,8 @@ def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
     Args:
         directory: The WAL directory.
         after: The index after which the returned entries begin.
-        applied: The index of the last entry in the database, if that index is higher than ``after``. If a snapshot from
-            the leader has replaced entries between the two indexes, the returned entries begin after ``applied``
-            instead.
+        applied: The index of the last entry that was applied to the database. If the member has installed a leader's
+            snapshot with an index above ``after``, the returned entries begin after ``applied`` instead.
 
     Raises:
         CorruptWal: If a record is corrupt, or if a required segment or entry is missing.
@@ -225,9 +224,9 @@ class LogReplay:
             raise ValueError(f"unknown record type {kind}")
 
     def finish(self) -> None:
-        """Run the repairs and checks that are possible only after all records have been read.
+        """Complete and validate the reconstructed log. Call this method after the last record has been added.
 
-        Raises CorruptWal if entries between ``contents.base_index`` and the last index of the log are missing.
+        Raises CorruptWal if entries are missing from the log.
         """
         contents = self.contents
         for snapshot in contents.snapshots:
@@ -241,14 +240,16 @@ class LogReplay:
             contents.earlier = list(self._earlier)
 
     def _precedes_imported_leftovers(self, snapshot: SnapshotRecord) -> bool:
-        """Return whether all entries after ``snapshot`` are obsolete entries that were imported from etcd by mistake.
+        """Return whether the entries after ``snapshot`` are stale entries from an imported etcd WAL.
 
         When an etcd follower installs a snapshot, the follower discards its Raft log, but the discarded entries remain
-        in its WAL files. An earlier version of pyetcd imported those entries along with the valid data.
+        in its WAL files. A data directory that an earlier pyetcd version imported from etcd can still contain those
+        entries.
 
-        Such entries follow the snapshot's index, but are uncommitted and have a lower term than the snapshot. The
-        caller can drop them. Any other entry must be kept, because it may have been acknowledged to a client.
+        The caller may drop the entries only if the result is True. Other entries may have been acknowledged to a
+        client.
         """
+        # Stale entries come directly after the snapshot, are uncommitted, and have a lower term than the snapshot.
         contents = self.contents
         return (
             bool(contents.entries)
@@ -257,13 +258,11 @@ class LogReplay:
         )
 
     def _add_entry(self, data: bytes) -> None:
-        """Decode an entry record and add the entry to the log.
-
-        Nearly every entry directly follows the previous entry and has the same term. A fast path recognizes such an
-        entry by comparing its leading bytes with the expected bytes.
-        """
+        """Decode an entry record and add the entry to the log."""
         contents = self.contents
         term, index = contents.last_term, contents.last_index + 1
+        # Fast path: nearly every entry has the next index and the same term as the previous entry. The encoding of such
+        # an entry begins with the bytes in `head`.
         head = b"\x10" + varint(term) + b"\x18" + varint(index) + b'"'
         at = len(head)
         if data.startswith(head):
@@ -284,10 +283,8 @@ class LogReplay:
         self._append(entry)
 
     def _truncate(self, index: int) -> None:
-        """Discard the log entries from ``index`` on, because a later WAL record overwrites the entry at ``index``.
-
-        The term of the new entry can be higher or lower than the term of the discarded entry.
-        """
+        """Discard the entry at ``index`` and all later entries, because a new entry with that index replaces them."""
+        # The terms are not compared, because the new entry can have a higher or a lower term than the old entry.
         contents = self.contents
         del contents.entries[max(0, index - contents.base_index - 1) :]
         while self._earlier and self._earlier[-1].index >= index:

@@ -1,7 +1,7 @@
 """Reads a WAL segment file, but skips the unused, preallocated space at the end of the file.
 
-A segment is preallocated to 64 MB, and is often mostly empty. Reading only 3 MB of records takes 1 ms, whereas reading
-the entire file takes 30 ms (`make micro`).
+A segment is preallocated to 64 MB, and is often mostly empty. For a segment with 3 MB of records, skipping the empty
+space reduces the read time from 30 ms to 1 ms (`make micro`).
 
 The records are copied into an anonymous memory mapping that is as large as the file. The rest of the mapping uses no
 memory and reads as zeros, just like the preallocated space. The file itself is not mapped, because a disk error would

@@ -41,9 +41,10 @@ def check_unlocked(directory: str) -> None:
 
 
 def repair(torn: TornTail, files: Files) -> None:
-    """Copy the segment to ``<name>.broken``, and then truncate its torn tail.
+    """Remove the incomplete last record that ``torn`` reports, by truncating the segment file ``torn.path``.
 
-    Raises WalLocked if another process has the WAL open, because a record looks torn while it is being written.
+    The original file is first copied to ``<name>.broken``. Raises WalLocked if another process has the WAL open,
+    because that process may still be writing the record.
     """
     fd = open_locked(torn.path)
     try:
@@ -55,11 +56,12 @@ def repair(torn: TornTail, files: Files) -> None:
 
 
 class SegmentWriter:
-    """Writes to the segment files of an open WAL. Every method may block and runs on the writer thread.
+    """Writes to the segment files of an open WAL. Every method may block.
 
-    All segments that a restart could need stay open and locked, and :meth:`release` closes older segments. The WAL
-    directory also stays open, so new segments are created next to the old segments even if the directory is renamed or
-    replaced.
+    Each segment stays open and locked until :meth:`release` finds that a restart no longer needs the segment.
+
+    The WAL directory also stays open. New segments are therefore created next to the old segments, even if the
+    directory is renamed or replaced.
     """
 
     def __init__(self, directory: str, segments: list[Segment], files: Files, segment_size: int) -> None:
@@ -153,11 +155,10 @@ class SegmentWriter:
         self.files.sync_directory(self.directory)
 
     def release(self, index: int, keep: int, all_segments: list[Segment]) -> list[Segment]:
-        """Close and remove old WAL segments, and return the removed segments.
+        """Close the segments that end before the entry ``index``, and delete the oldest of their files.
 
-        Every segment that is not needed to restart from the entry ``index`` is closed. The closed segments are then
-        removed, oldest first, until only ``keep`` segment files remain in total. ``keep`` is the value of --max-wals,
-        and 0 means that no file is removed.
+        Files are deleted only until the WAL has ``keep`` segment files left. ``keep`` is the value of --max-wals, and 0
+        disables the deletion. Return the segments whose files were deleted.
         """
         while len(self._open) > 1 and self._open[1][0].index <= index:
             os.close(self._open.popleft()[1])

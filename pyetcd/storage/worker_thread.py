@@ -1,8 +1,7 @@
 """Runs blocking jobs off the event loop. Each worker has one thread and runs its jobs in order.
 
-Passing a job to the thread and its result back costs 38 µs of latency and 28 µs of CPU time, measured on two cores with
-an idle uvloop. Jobs are passed through a queue, and results through call_soon_threadsafe. Linux eventfds were measured
-as an alternative and are no faster.
+Jobs reach the thread through a queue, and results return through call_soon_threadsafe. The round trip takes 38 µs and
+uses 28 µs of CPU time, measured on two cores with an idle uvloop. Linux eventfds are no faster.
 
 A worker thread needs the GIL to start a disk write. A busy event loop releases the GIL only after Python's thread
 switch interval, which is 5 ms by default. Each write would therefore start 5 ms late. To avoid that delay, the server
