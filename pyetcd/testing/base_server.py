@@ -14,11 +14,11 @@ if TYPE_CHECKING:  # grpcio is slow to import, and most tests use their own clie
 
 
 class AnyEtcd:
-    """A test server at ``url``. Closing the server also closes the clients that ``client`` returned.
+    """The base class of the test servers. Closing a server also closes the clients from its ``client()`` method.
 
     Attributes:
         password: Password of the ``root`` user, or "" if authentication is disabled.
-        prefix: Prefix of all keys that the test may use. It is empty unless the server is shared with others.
+        prefix: Prefix of all keys that the test may use. The prefix is empty unless the server is shared.
         tls_files: The files that clients need for TLS, or None if TLS is disabled.
     """
 
@@ -52,8 +52,8 @@ class AnyEtcd:
     def end(self) -> None:
         """Close the clients, stop the server and release its resources.
 
-        Call ``close`` instead of this method. ``close`` adds a check that keeps a forked child process from stopping
-        its parent's server.
+        Subclasses override this method, but tests must call ``close``. Unlike this method, ``close`` is safe to call in
+        a forked child process, where it leaves the parent's server running.
         """
         self.close_clients()
         self.stop()
@@ -99,7 +99,7 @@ class AnyEtcd:
         return AsyncClient(**self._options(prefix, timeout))
 
     def close_clients(self) -> None:
-        """Close all clients that ``client`` returned."""
+        """Close all clients that were created with the ``client()`` method."""
         self._clients.close()
 
     def _options(self, prefix: str, timeout: float) -> dict[str, Any]:

@@ -16,7 +16,8 @@ class ExistingEtcd(AnyEtcd):
     Each instance has a unique key prefix in the attribute ``prefix``, and ``close`` deletes the keys under that prefix.
 
     Some attributes of ``Etcd``, such as ``faults``, need a server inside the test process. If a test uses such an
-    attribute, the callback ``refused`` is called with the attribute's name. The callback must raise an exception.
+    attribute, this class passes the attribute's name to the constructor argument ``refused``, a function that must
+    raise an exception.
     """
 
     def __init__(self, url: str, refused: Callable[[str], NoReturn]) -> None:

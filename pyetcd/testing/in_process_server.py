@@ -199,11 +199,11 @@ class Etcd(AnyEtcd):
     # -- data and requests -------------------------------------------------------------------------------------------
 
     def load(self, path: str | PathLike[str]) -> None:
-        """Put the keys and values of a seed file, with one revision for each key.
+        """Write the keys and values from a file to the server. Each key is written in its own revision.
 
         Args:
-            path: YAML or JSON file that contains a mapping. Scalars are stored as they are written. Lists and mappings
-                are stored as JSON.
+            path: YAML or JSON file that contains a mapping. A scalar value keeps its spelling from the file. A list or
+                a nested mapping is stored as JSON.
 
         Raises:
             OSError: If the file cannot be read.
@@ -241,7 +241,8 @@ class Etcd(AnyEtcd):
     def move_time(self, seconds: float) -> list[int]:
         """Advance the clock by ``seconds``, and return the IDs of the leases that expired.
 
-        Unlike ``advance``, this method does not notify clients. Call ``tell_ended`` to notify them.
+        Unlike ``advance``, this method does not notify clients of the expired leases. To notify the clients, pass the
+        returned IDs to the method ``tell_ended``.
         """
         return self._run(advance(self._running, seconds))
 

@@ -52,7 +52,10 @@ class TrimmingCheckpoints(NoCheckpoints):
 
 
 class MemoryDisk:
-    """The simulated disk of one member. Pass this object's ``load`` method to the server's ``build`` function."""
+    """The simulated disk of one member, which holds the member's WAL and database in memory.
+
+    To use the disk, pass its ``load`` method as the ``load`` argument when building the server.
+    """
 
     def __init__(self) -> None:
         self.wal = RetainedWal()
@@ -60,7 +63,9 @@ class MemoryDisk:
         self._identity: tuple[int, int] | None = None
 
     def load(self, config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
-        """Create the member on the first call. Later calls restore it from the in-memory WAL and database.
+        """Return the state with which the member starts.
+
+        The first call bootstraps a new member. Later calls restore the member from the in-memory WAL and database.
 
         Raises ConfigError if ``--initial-cluster`` is invalid or does not match the member's name and peer URLs. Also
         raises ConfigError if the cluster has several members and the Raft extension is missing or outdated.

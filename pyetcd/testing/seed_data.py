@@ -20,9 +20,10 @@ WORDS = {
 
 
 def read_contents(path: Path) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the keys and values of a YAML or JSON file. Raises ValueError if the file does not contain a mapping.
+    """Yield a ``(key, value)`` pair for each item of the mapping in a YAML or JSON file.
 
-    Scalars are stored exactly as they are written. Lists and mappings are stored as JSON.
+    A scalar value keeps its spelling from the file. A list or a nested mapping is converted to JSON. Raises ValueError
+    if the file does not contain a mapping.
     """
     for found in _documents(path):
         if not isinstance(found, dict):

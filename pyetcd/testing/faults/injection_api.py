@@ -1,6 +1,4 @@
-"""The fault injection API ``etcd.faults``, with one method for each failure that the clients of a cluster can
-experience.
-"""
+"""The fault injection methods of a test server, which tests access through the attribute ``Etcd.faults``."""
 
 from __future__ import annotations
 
@@ -99,10 +97,10 @@ class Faults:
         return ActiveFault(lambda: self._run(partial(_hold_progress, False)))
 
     def at_random(self, seed: int, share: float = 0.1) -> ActiveFault:
-        """Make a random fraction of the requests fail.
+        """Make randomly chosen requests fail.
 
-        An affected request is either rejected, or executed with its response dropped. The client must then find out
-        whether a write was applied.
+        The server either rejects a chosen request, or executes it and then resets all connections instead of
+        responding. A write that fails may therefore still have been applied.
 
         Args:
             seed: Random seed. The same seed and the same sequence of requests produce the same faults.

@@ -24,8 +24,10 @@ class Planned(NamedTuple):
 class CallGate:
     """An RPC interceptor that injects faults into requests.
 
-    Each fault in the list ``planned`` is injected once, into the next request for the fault's method. If no planned
-    fault matches a request, the optional callback ``chance`` is called and may return a random fault.
+    Attributes:
+        planned: The scheduled faults. Each fault is injected once, into the next request that matches the fault.
+        chance: An optional function for random faults. It is called with the RPC name of each request that has no
+            scheduled fault, and returns a fault or None.
     """
 
     def __init__(self) -> None:
@@ -71,12 +73,12 @@ def lose_answer(cut: Callable[[], object]) -> Act:
 
 
 class _Cutter:
-    """Resets the connection when a call ends, so that the client receives no response.
+    """A hook that resets the connection at the end of a call, so that the client receives no response.
 
-    This class implements the Observed protocol, so the transport calls ``ended`` at the end of the call.
+    Store the hook in ``call.observed``. The transport then calls the hook's ``ended`` method when the call ends.
 
     Args:
-        before: The Observed object that the call already had, if any. That object is still notified.
+        before: The previous value of ``call.observed``. If it is not None, its ``ended`` method is also called.
         cut: A function that resets the connection.
     """
 

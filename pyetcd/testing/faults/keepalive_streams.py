@@ -1,7 +1,7 @@
 """Notify clients immediately when their leases expire on a test server.
 
-With etcd, a client learns of the expiry only from the response to its next renewal. This module records which leases
-each keepalive stream renews, so that the test server can send that response right away.
+With etcd, a client learns of an expiry only from the response to its next keepalive request. This module records which
+leases each keepalive stream renews, so that the test server can send that response right away.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ PATH = b"/etcdserverpb.Lease/LeaseKeepAlive"
 
 
 class RenewalStream:
-    """A wrapper around a keep-alive stream. The wrapper records which leases the client renews on the stream.
+    """Wraps a keepalive stream, and records which leases the client renews on that stream.
 
-    The test server uses this record to report an expiry only on the streams that renew the expired lease. A client that
-    received the expiry of an unrelated lease might conclude that its own lease had expired.
+    When a lease expires, the test server notifies only the streams that renew the lease. Otherwise, another client
+    could mistake the notification for the expiry of its own lease.
     """
 
     def __init__(self, session: KeepAliveSession) -> None:

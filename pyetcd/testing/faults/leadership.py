@@ -19,7 +19,7 @@ from pyetcd.testing.embedded_member import POLL_SECONDS, EmbeddedMember
 async def lose(embedded: EmbeddedMember) -> None:
     """Simulate the loss of the leader, so that reads and writes block.
 
-    Requests with the ``hasleader`` header are rejected.
+    A request that requires a leader (with the ``hasleader`` header) fails immediately instead of blocking.
     """
     if embedded.server.peers is None:
         await _step_down(embedded)
@@ -30,8 +30,8 @@ async def lose(embedded: EmbeddedMember) -> None:
 async def elect(embedded: EmbeddedMember) -> None:
     """End the simulated loss of the leader.
 
-    A single node becomes the leader immediately. That election counts as a leader change, so the reads that were
-    waiting for a leader fail with ``leader changed``.
+    In a multi-node cluster, the member is reconnected to its peers. In a single-node cluster, the member becomes the
+    leader immediately, and the reads that were waiting for a leader fail with ``leader changed``.
     """
     if embedded.server.peers is None:
         embedded.parts.member.engine.campaign()
@@ -75,7 +75,7 @@ async def _step_down(embedded: EmbeddedMember) -> None:
 
 
 async def _wait_for_leader_change(embedded: EmbeddedMember) -> None:
-    """Wait until the member knows about the change of leader, and then call ``Server.follow_leader``."""
+    """Wait until the member has processed the leader change, and then notify the server's other components."""
     member = embedded.parts.member
     member.tick()
     while member.leader != member.engine.leader or member.engine.role is Role.CANDIDATE:

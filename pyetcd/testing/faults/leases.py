@@ -25,11 +25,9 @@ async def advance(embedded: EmbeddedMember, seconds: float) -> list[int]:
 
 
 async def tell_ended(embedded: EmbeddedMember, leases: Collection[int]) -> None:
-    """Notify clients of expired leases immediately, instead of at their next renewal.
-
-    The notification is sent on the keep-alive streams. Clients in this process are also notified directly.
-    """
+    """Notify clients immediately that ``leases`` have expired, instead of at their next renewal."""
     embedded.renewals.tell_ended(leases)
+    # pyetcd clients in this process poll this set while they keep a lease alive.
     ended.ids.update(leases)
 
 
