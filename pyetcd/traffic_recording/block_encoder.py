@@ -38,7 +38,7 @@ class _Log:
         self._size = 0
 
     def flush(self) -> None:
-        """Pass the collected records to the thread that writes them. Call this method a few times per second."""
+        """Pass the buffered records on to be written to disk. The caller should flush a few times per second."""
         if self._parts:
             parts, self._parts, self._size = self._parts, [], 0
             self._submit(b"".join(parts))
@@ -107,9 +107,9 @@ class CallLog(_Log):
         self._append(block_format.CLOSED, time, error.encode(errors="replace"), stream, code)
 
     def undecoded(self, time: float, client: str, reason: str) -> None:
-        """Append a record which states that some traffic of ``client`` could not be recorded.
+        """Append a note that some traffic from ``client`` could not be recorded.
 
-        The explanation ``reason`` must not include any content of that traffic.
+        ``reason`` says why. The caller must not quote the traffic in ``reason``.
         """
         self._append(block_format.UNDECODED, time, _json({"client": client, "reason": reason}))
 
@@ -125,9 +125,9 @@ class ChangeLog(_Log):
     """The log of all changes to the cluster, including changes by clients whose requests are not recorded."""
 
     def events(self, time: float, response: bytes) -> None:
-        """Append the events of one or more complete revisions, given as an encoded WatchResponse.
+        """Append the watch events of one or more complete revisions.
 
-        Readers ignore all other fields of that response.
+        ``response`` is an encoded WatchResponse. Only its events are used when the recording is read.
         """
         self._append(block_format.EVENTS, time, response)
 
@@ -142,10 +142,9 @@ class ChangeLog(_Log):
         granted: Mapping[int, int],
         ended: Iterable[int],
     ) -> None:
-        """Append a record with the cluster's lease changes, compaction revision and auth revision to this log.
+        """Append the result of polling the cluster for its leases, compaction revision and auth revision.
 
-        A watch does not report these values, so the caller gets them by polling. ``records.Poll`` describes the
-        arguments.
+        The class ``records.Poll`` describes the arguments.
         """
         state = {"revision": revision, "compacted": compacted, "auth_revision": auth_revision}
         leases = {"granted": list(granted.items()), "ended": list(ended)}

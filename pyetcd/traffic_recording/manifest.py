@@ -1,4 +1,4 @@
-"""The file that identifies a directory as a recording, and says how the recording was made."""
+"""Reads and writes the manifest, a file that marks a directory as a recording and describes the recording."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Manifest:
         id: A random value that binds encrypted files to this recording.
         key_check: A public value that identifies the encryption key, or "" if the recording is not encrypted.
         recorder: The component that made the recording, either "proxy" or "server".
-        server_version: The etcd version that the recorded server reports.
+        server_version: The etcd version of the server whose traffic was recorded.
         revision: The store's revision when the recording started. The recorded key changes begin at ``revision + 1``.
             The recording's snapshot is at ``revision`` or later.
         started: The Unix time at which the recording started.

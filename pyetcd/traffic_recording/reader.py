@@ -46,8 +46,10 @@ _RawRecord = tuple[int, int, int, float, float, bytes, bytes]
 class Recording:
     """A reader for the recording in ``directory``. ``key`` is the encryption key, or empty for no encryption.
 
-    The constructor and all methods raise RecordingError or OSError. The methods ``calls`` and ``changes`` return
-    independent iterators that each start at the beginning of their file.
+    The constructor and the methods raise RecordingError if the recording is invalid or the key is wrong, and OSError if
+    a file cannot be read.
+
+    Each call to ``calls()`` or ``changes()`` returns a new iterator that starts at the first record.
     """
 
     def __init__(self, directory: Path, key: bytes = b"") -> None:
@@ -134,9 +136,10 @@ class Recording:
         return read_blocks(self.directory / name, self._key, self.manifest.id)
 
     def _records(self, name: str) -> Iterator[_RawRecord]:
-        """Yield the fields of each record in the file ``name``.
+        """Yield the fields of each record in the file ``name`` as a tuple.
 
-        If the file lacks its END record, yield an END record without a body, which marks the recording as interrupted.
+        The last tuple always has the record type END. If the recording was interrupted and the file has no END record,
+        the method supplies an empty END record.
         """
         clock, latest = self.manifest.clock, 0.0
         for data in self._blocks(name):

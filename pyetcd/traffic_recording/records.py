@@ -88,7 +88,10 @@ class StreamClosed(NamedTuple):
 
 
 class Undecoded(NamedTuple):
-    """Traffic that was forwarded but could not be recorded: either one request, or all further data on a connection."""
+    """A note that the recording proxy forwarded traffic but could not record it.
+
+    The note covers either one request or all further data on a connection.
+    """
 
     time: float
     client: str
@@ -113,8 +116,9 @@ class Poll(NamedTuple):
         revision: The cluster's revision before the other values were read.
         compacted: The revision of the latest compaction, or 0.
         auth_revision: The revision of the auth store, or 0 if the server does not report it.
-        granted: The granted TTL of each lease that is new since the previous poll. The first poll has all leases.
-        ended: The leases that existed at the previous poll and no longer exist.
+        granted: Maps the ID of each new lease to the TTL with which the lease was granted. A lease is new if the
+            previous poll did not find it. In the first poll, all leases are new.
+        ended: The IDs of the leases that existed at the previous poll and no longer exist.
     """
 
     time: float

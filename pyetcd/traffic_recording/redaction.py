@@ -22,9 +22,10 @@ def needs_redaction(path: str) -> bool:
 
 
 def redact(path: str, body: bytes, *, is_response: bool) -> bytes:
-    """Return the message ``body`` with its passwords and tokens masked. Call this only if ``needs_redaction`` is true.
+    """Return the encoded message ``body`` with its passwords and tokens replaced by a placeholder.
 
-    The result is empty for a snapshot, an unknown RPC or a malformed message.
+    ``path`` names the RPC. Call this function only if ``needs_redaction(path)`` is true. The result is empty if the
+    message is malformed, or belongs to the Snapshot RPC or to an unknown RPC.
     """
     if path not in _WITH_SECRETS:
         return b""
@@ -42,8 +43,6 @@ def redact(path: str, body: bytes, *, is_response: bool) -> bytes:
 
 
 def redact_error(path: str, error: str) -> str:
-    """Return the status message ``error``, or a mask if the message could contain a password.
-
-    An error about a malformed request can quote the password in that request.
-    """
+    """Return the gRPC status message ``error``, or a placeholder if the message could contain a password."""
+    # An error about a malformed request can quote the password in that request.
     return REDACTED if error and path in _WITH_SECRETS and not error.startswith(_FIXED_ERRORS) else error

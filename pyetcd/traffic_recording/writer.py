@@ -1,4 +1,4 @@
-"""Create a recording, and write its blocks on a background thread, so that a slow or full disk delays no caller."""
+"""Writes a traffic recording. A background thread writes the records, so a slow disk does not delay requests."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ SIZE_LIMIT: Final = "the recording reached its size limit"
 class RecordingWriter:
     """Writes a traffic recording to a directory. Call ``save_snapshot``, then ``start``, and finally ``close``.
 
-    Add records to the two logs ``calls`` and ``changes`` at any time before ``close``. Records that are added before
-    ``start`` are queued. Each log must be used by only one thread.
+    The attributes ``calls`` and ``changes`` are two logs that accept records at any time before ``close``. Records that
+    are added before ``start`` are queued. Each log must be used by only one thread.
 
-    The writer can stop recording on its own, for example at the size limit. The caller must therefore check the
-    attribute ``ending`` regularly, and call ``close`` once that attribute is set.
+    The writer can stop recording on its own, for example at the size limit. The writer then stores the reason in the
+    attribute ``ending``. The caller must check that attribute regularly, and call ``close`` if it is not empty.
 
     Args:
         directory: A directory that is empty or does not exist.
@@ -79,11 +79,10 @@ class RecordingWriter:
         self._claim_directory()
 
     def save_snapshot(self, chunks: Iterable[bytes]) -> None:
-        """Write the snapshot, including its trailing SHA-256 digest, and overwrite any earlier incomplete download.
+        """Write the etcd snapshot with which the recording begins, and block until the file is synced.
 
-        This method blocks until the file is synced.
-
-        Raises OSError if the file cannot be written or synced.
+        ``chunks`` must yield the whole snapshot, including its trailing SHA-256 digest. Any file from an earlier
+        attempt is overwritten. Raises OSError if the file cannot be written or synced.
         """
         path = self.directory / (ENCRYPTED_SNAPSHOT_FILE if self._key else SNAPSHOT_FILE)
         encoder = BlockEncoder(self._key, self._id, path.name, compress=False)
@@ -115,8 +114,8 @@ class RecordingWriter:
     def close(self, reason: str, *, complete: bool = True) -> None:
         """Write the remaining records and sync the files. This method blocks on disk I/O, but raises no exception.
 
-        ``reason`` is recorded as the reason why the recording ended, unless the attribute ``ending`` already holds a
-        reason. Pass ``complete=False`` after a failure.
+        ``reason`` says why the recording ended. Pass ``complete=False`` if the cause was a failure. If the writer has
+        already stopped on its own, its own reason is kept, unless this call reports the first failure.
 
         If ``start`` has not succeeded, this method writes nothing and deletes the files, so that the directory can be
         used again.
@@ -204,8 +203,7 @@ class RecordingWriter:
     def _stop(self, file: _File, reason: str, *, is_failure: bool = False) -> None:
         """Stop accepting blocks for ``file``, and store in ``self.ending`` why the recording ended.
 
-        If this method is called several times, the reason of the first failure is kept. If no call reports a failure,
-        the first reason is kept.
+        A reason that is already stored is replaced only if ``is_failure`` is true and there was no earlier failure.
         """
         with self._changed:
             file.is_stopped = True
@@ -214,10 +212,10 @@ class RecordingWriter:
 
 
 class _File:
-    """One open file of a recording.
+    """One open file of a recording, which is written in blocks of records.
 
-    Blocks are dropped if the size limit is reached, the disk is too slow or a write fails. Once a block has been
-    dropped, all later blocks are dropped too.
+    The writer discards a block if the size limit is reached, the disk is too slow or a write fails. The writer then
+    also discards all later blocks for this file.
     """
 
     def __init__(self, path: Path, encoder: BlockEncoder) -> None:
