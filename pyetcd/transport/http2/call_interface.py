@@ -18,12 +18,12 @@ Handlers then postpone their responses, or send them lazily instead of copying t
 
 
 class Observed(Protocol):
-    """The interface through which the transport reports the end of a gRPC call, for request logs, metrics and traces.
+    """A hook that the transport notifies when a gRPC call ends. Request logs, metrics and traces use this hook.
 
     ObservedCall in call_observer.py implements this interface.
 
     Attributes:
-        count: For a range request, the number of keys that the request found.
+        count: The number of keys that a Range call found, or -1 if the number is unknown.
     """
 
     count: int
@@ -32,22 +32,20 @@ class Observed(Protocol):
         """Report the end of the call, with the gRPC status ``code``.
 
         ``size`` is the size of the response in bytes, or -1 if there is no response. ``body`` is the encoded response,
-        if it is available in one piece.
+        or None if the response is not available as one byte string.
         """
 
 
 class Call(Protocol):
-    """The interface through which a handler responds to an RPC.
+    """The interface through which a handler responds to an RPC. GrpcCall and GatewayCall implement this interface.
 
-    The methods do nothing once the attribute ``open`` is False.
-
-    The real implementations, GrpcCall and GatewayCall, inherit from this class. Tests use fake calls that do not. This
-    class is a Protocol so that handlers compiled with mypyc also accept those fake calls.
-
-    A subclass must repeat the type annotations of the attributes. Otherwise, mypy infers each type from the first
-    assigned value, which is often None.
+    After the call has ended, the attribute ``open`` is False and the methods do nothing.
     """
 
+    # This class is a Protocol so that handlers compiled with mypyc accept test doubles that are not subclasses.
+    #
+    # A subclass must repeat the type annotations of the attributes. Otherwise, mypy infers each type from the first
+    # assigned value, which is often None.
     __slots__ = ("deadline", "inbound", "observed", "on_cancel", "on_drain", "open")
 
     deadline: float | None
@@ -90,9 +88,10 @@ class Call(Protocol):
         raise NotImplementedError
 
     def reply_rope(self, size: int, pieces: Iterator[bytes]) -> None:
-        """Respond with a large body from the iterator ``pieces``, which is consumed as the client reads the response.
+        """Respond with a large message that is the concatenation of the byte strings from the iterator ``pieces``.
 
-        The sizes of ``pieces`` must add up to ``size``. If the iterator ends early or raises, the call is aborted.
+        The iterator is consumed as the client reads the response, and must yield ``size`` bytes in total. If the
+        iterator ends early or raises an exception, the call is aborted.
         """
         raise NotImplementedError
 

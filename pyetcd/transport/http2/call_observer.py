@@ -34,8 +34,8 @@ class ObservedCall:
 
     Attributes:
         began: The time at which the call started, on the event loop's clock.
-        message: The request, or None for a bidirectional stream. The request is in raw bytes if measuring began at the
-            start of the call. It is a parsed message if measuring began only when the call turned out to be slow.
+        message: The request, or None for a bidirectional stream. The request is normally encoded as bytes. It is a
+            parsed message if the call is measured only because it turned out to be slow.
         count: The number of keys that a range request found, or -1 if the number is unknown.
     """
 
@@ -50,7 +50,8 @@ class ObservedCall:
         self.count = -1
 
     def ended(self, code: int, size: int = -1, body: bytes | None = None) -> None:
-        """Notify all listeners that the call has ended, and detach from the call so that it is reported only once."""
+        """Report the end of the call to each registered CallListener."""
+        # Detach from the call, so that the call is reported only once.
         self.call.observed = None
         seconds = self._observer.now() - self.began
         for sink in self._observer.sinks:
@@ -63,8 +64,8 @@ class CallObserver:
     The reports go to the CallListener objects that were registered with ``add()``. A call is measured in these cases:
 
     - The call's handler was wrapped with ``intercept()``.
-    - The call is a read, and reports to ``counted()`` that it took longer than ``slow_threshold`` seconds.
-    - The server passes the call to ``adopt()``, which it does for slow writes.
+    - The handler of a read passes ``counted()`` a duration above ``slow_threshold`` seconds.
+    - The call is passed to ``adopt()``. The server does this for slow writes.
     """
 
     def __init__(self, now: Callable[[], float], slow_threshold: float = 0.3) -> None:
@@ -76,7 +77,7 @@ class CallObserver:
         self.sinks.append(sink)
 
     def intercept(self, method: Method, start: Start) -> Start:
-        """Wrap the handler ``start``, so that every call of ``method`` is timed and reported to the listeners."""
+        """Return a wrapper around the handler function ``start`` that measures and reports every call to ``method``."""
         return partial(self._start, method.kind is not Kind.BIDI, start)
 
     def _start(self, has_message: bool, start: Start, call: Call, *message: bytes) -> Any:
@@ -84,15 +85,19 @@ class CallObserver:
         return start(call, *message)
 
     def adopt(self, call: Call, seconds: float, message: Any) -> None:
-        """Start observing a call that began ``seconds`` ago. Do nothing if the call is already observed."""
+        """Arrange for a call that is already running to be reported when it ends.
+
+        The call began ``seconds`` ago, and ``message`` is its request. The method does nothing if the call is already
+        being measured.
+        """
         if call.observed is None:
             call.observed = ObservedCall(self, call, self.now() - seconds, message)
 
     def counted(self, call: Call, message: Any, count: int, seconds: float) -> None:
-        """Record that a read request has found ``count`` keys. Call this method just before sending the response.
+        """Record that a read has found ``count`` keys. Call this method just before sending the response.
 
-        ``seconds`` is the duration of the read so far. If that duration exceeds the threshold for slow calls, the
-        method starts measuring the call, so that the call is reported when it ends.
+        ``seconds`` is how long the read has taken so far. If the read is slower than ``slow_threshold``, the call is
+        reported when it ends, even if it was not being measured before.
         """
         if seconds > self._patience:
             self.adopt(call, seconds, message)

@@ -100,9 +100,9 @@ def _raise(problem: Exception) -> None:
 class Connection:
     """The server side of one HTTP/2 connection.
 
-    The class does no I/O and reads no clock. The caller passes incoming bytes to ``receive``, and may read the
-    attribute ``output`` to find out whether there are bytes to send. To run the connection's timers, the caller must
-    call ``tick`` at the time ``state.wake_at``.
+    The class does no I/O and reads no clock. The caller passes incoming bytes to ``receive``, and gets outgoing bytes
+    from ``take``. The attribute ``output`` holds the data that is waiting to be sent. To run the connection's timers,
+    the caller must call ``tick`` at the time ``state.wake_at``.
 
     Args:
         now: The caller's monotonic time in seconds.
@@ -149,7 +149,7 @@ class Connection:
         """Remove and return the bytes to write to the socket.
 
         The result is normally one byte string. While a large response is being sent, the result can be a list of byte
-        strings instead. Each call returns at most ``output.BURST`` bytes of large responses.
+        strings instead. One result contains at most ``send_state.BURST`` bytes of response data.
         """
         data = take(self.output)
         if self.state.draining:
@@ -157,7 +157,7 @@ class Connection:
         return data
 
     def transport_writable(self, yes: bool) -> None:
-        """Resume sending if ``yes`` is true, or pause sending because the socket cannot accept more data.
+        """Tell the connection whether the socket can accept more data. If ``yes`` is false, sending is paused.
 
         While sending is paused, response data is buffered and counted in each call's ``pending`` attribute.
         """
@@ -332,11 +332,12 @@ def _acknowledge(state: ConnectionState) -> None:
 
 
 def _start_complete(state: ConnectionState) -> None:
-    """Start the unary calls whose request message has arrived, and reject calls to unknown methods.
+    """Start the unary calls whose request message has arrived, even if the client has not ended the stream.
 
-    The function does not wait for the client to end its stream. Call it only after all received bytes have been parsed,
-    so that an END_STREAM flag that arrived with the request takes effect before the call starts. gRPC-Go uses the same
-    order.
+    A call whose headers were refused, for example because the method is unknown, fails instead.
+
+    The caller must first parse all received bytes, as gRPC-Go does. An END_STREAM flag that arrived together with the
+    request then takes effect before the call starts.
     """
     whole, state.complete_calls = state.complete_calls, []
     for call in whole:

@@ -1,4 +1,4 @@
-"""The state of one connection, which its frames and timers update."""
+"""The mutable state of one HTTP/2 connection."""
 
 from __future__ import annotations
 
@@ -26,16 +26,15 @@ NEVER: Final = inf
 class ConnectionState:
     """The state of an HTTP/2 connection, which the frame handlers and the timers share.
 
-    The state of the sending side is a separate object in the attribute ``output``. These invariants hold between
-    frames:
+    The attribute ``output`` holds the state of the sending side. These invariants hold after each frame is handled:
 
     - ``streams`` contains exactly the open and half-closed streams.
-    - Any other stream ID up to ``last_stream`` was reset by the server, skipped by the client, or closed.
-      ``output.recently_reset`` and ``skipped`` track the first two cases.
+    - Any other stream ID up to ``last_stream`` was reset by the server, skipped by the client, or closed. Reset IDs are
+      tracked in ``output.recently_reset``, and skipped IDs in ``skipped``.
     - While a header block is incomplete, ``assembly`` is set and only CONTINUATION frames may arrive.
     - The remaining receive window, ``window``, is between 50% and 100% of its configured size.
-    - The next timer run, ``wake_at``, is no later than the earliest deadline. There are deadlines for the client's
-      preface, the graceful stop, the keepalive ping, any pending PING acknowledgments, and each call.
+    - ``wake_at``, the time at which the timers run next, is no later than the earliest deadline. There are deadlines
+      for the client's preface, the graceful stop, the keepalive ping, any pending PING acknowledgments, and each call.
     - While a graceful stop waits for the last calls, ``draining`` and ``refusing`` are set, and new streams are
       refused.
     - Once ``closing`` is set, no stream remains and no more frames are read.

@@ -39,8 +39,9 @@ def deadline(state: ConnectionState, timeout: float) -> float:
 def age(state: ConnectionState) -> None:
     """Mark the streams that have been open for at least LONG_LIVED_SECONDS as long-lived.
 
-    When a client resets a long-lived stream, the reset does not count against the client's rate limit. The connection
-    calls this function before it parses received data, if the time ``state.aging_at`` has been reached.
+    The client may reset a long-lived stream without being rate-limited.
+
+    Once the time ``state.aging_at`` has been reached, the caller must call this function before parsing more data.
     """
     # Runs are at least LONG_LIVED_SECONDS apart, so the streams that were open at the previous run are old enough. The
     # newer streams were all opened before aging_at, because later data triggers a run before it is parsed. Those

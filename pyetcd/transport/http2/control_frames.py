@@ -44,13 +44,12 @@ _PING_HEAD: Final = FRAME.pack(8 << 8 | PING, 0, 0)
 
 
 def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
-    """Handle a WINDOW_UPDATE frame followed by a PING frame in one step. Return False if this fast path does not apply.
+    """Handle a WINDOW_UPDATE frame and the PING frame after it in one step, at the offset ``at`` in ``buffer``.
 
-    A gRPC-Go client uses this pair of frames to estimate the bandwidth. After the client has received a response, the
-    client sends the pair together with its next request.
+    This is a fast path for gRPC-Go clients, which send this pair of frames with each request that follows a response,
+    to estimate the bandwidth. Neither frame counts against the rate limits.
 
-    The effect is the same as calling ``on_window_update`` and then ``on_ping``, except that neither frame counts
-    against the rate limits in limits.py.
+    Return False if the fast path does not apply. The caller must then handle the frames separately.
     """
     output = state.output
     # The fast path applies only if the server has sent data since the last PING. A client therefore cannot use it to

@@ -122,9 +122,10 @@ def _read(state: ConnectionState, call: Stream, data: bytes) -> None:
 
 
 def _on_message(state: ConnectionState, call: Stream, message: bytes) -> None:
-    """Deliver one request message to the handler, or store the message until the call can start.
+    """Handle one complete request message.
 
-    Raises GrpcStatusError if a server-streaming call receives a second request message.
+    The handler of a bidirectional call receives the message immediately. For other calls, the message is stored until
+    the handler starts. Raises GrpcStatusError if a server-streaming call receives a second message.
     """
     kind = call.method.kind
     if kind is Kind.BIDI:

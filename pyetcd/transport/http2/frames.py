@@ -1,8 +1,10 @@
 """Constants and encoders for HTTP/2 frames (RFC 9113 §4, §6, §7).
 
-A frame has a nine-byte header (length:24, type:8, flags:8, stream:32) and a payload. ``read_head`` parses a header into
-``word, flags, stream`` with one call, where ``word`` is the first four bytes as one integer. The length is
-``word >> 8``, and the type is ``word & 0xFF``.
+A frame has a nine-byte header and a payload. The header contains the payload length (3 bytes), the frame type (1 byte),
+the flags (1 byte) and the stream ID (4 bytes).
+
+``read_head`` parses a header and returns ``(word, flags, stream)``. The integer ``word`` combines the length and the
+type. The length is ``word >> 8``, and the type is ``word & 0xFF``.
 """
 
 from __future__ import annotations
@@ -150,7 +152,11 @@ def unpadded(flags: int, payload: bytes) -> bytes:
 
 
 def header_fragment(stream: int, flags: int, payload: bytes) -> tuple[bytes, bool]:
-    """Return the header block fragment of a HEADERS frame, and whether its stream depends on itself."""
+    """Parse the payload of a HEADERS frame, and return ``(fragment, self_dependent)``.
+
+    ``fragment`` is the header data without padding and priority fields. ``self_dependent`` is true if the priority
+    fields make the stream depend on itself, which HTTP/2 forbids.
+    """
     fragment = unpadded(flags, payload)
     if not flags & PRIORITIZED:
         return fragment, False

@@ -1,8 +1,9 @@
-"""gRPC message framing for the cases that the fast path does not handle.
+"""Encodes and decodes length-prefixed gRPC messages.
 
-A message may span several DATA frames, share a frame with other messages, or be compressed.
+A message consists of a flag byte (1 means compressed), a four-byte length and the body.
 
-A message is a flag byte (1: compressed), four bytes of length and the body.
+This module handles the general case, in which a message may span several DATA frames, share a frame with other
+messages, or be compressed. connection.py has a fast path for a frame that contains exactly one message.
 """
 
 from __future__ import annotations
@@ -105,14 +106,13 @@ def gunzip(body: bytes, limit: int) -> bytes:
 
 
 def _next_member(body: memoryview, out: bytearray, limit: int) -> memoryview:
-    """Decompress the first gzip member in ``body``, append the result to ``out``, and return the rest of ``body``.
+    """Decompress the first gzip stream in ``body``, append the result to ``out``, and return the rest of ``body``.
 
     A compressed message may consist of several concatenated gzip streams, which the gzip format calls members.
-
-    zlib copies any input beyond the end of a member, so this function starts by passing zlib only small amounts of
-    input. If zlib received all remaining input each time, a message of 100,000 empty members would take seconds.
     """
     engine = zlib.decompressobj(wbits=31)
+    # Start with a small amount of input, because zlib copies all input that follows the end of the gzip stream. If zlib
+    # received all of `body` each time, a message with 100,000 empty gzip streams would take seconds.
     at, step = 0, 64
     while not engine.eof:
         if at >= len(body):

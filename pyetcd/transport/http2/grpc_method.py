@@ -55,7 +55,7 @@ _NONE_HANDLED: Final = {int(code): 0 for code in Code}
 
 
 class Method:
-    """An RPC method with its handler and call counters. The counters are plain ints that the metrics read."""
+    """An RPC method, with its handler and the call counters that are exported as metrics."""
 
     __slots__ = ("handled", "kind", "path", "received", "sent", "start", "started")
 
@@ -102,16 +102,15 @@ class Router(Protocol):
     methods: dict[bytes, Method]
 
     def admit(self, metadata: Metadata, method: Method) -> tuple[int, str] | None:
-        """Return the status code and message with which to reject a call, or None if the call may start.
+        """Return None if a call may start, or the ``(status code, message)`` with which to reject the call.
 
-        The transport caches the result, and reuses it for later calls that have the same headers.
-
-        A client can send the header ``hasleader: true`` to have its call rejected while the cluster has no leader. The
-        result for such a call is never cached.
+        The transport normally caches the result for later calls with the same headers. The exception is a call with the
+        header ``hasleader: true``, because its result depends on whether the cluster currently has a leader.
         """
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the copy of ``method`` that holds the metrics counters for the client's API version.
+        """Return the Method object in whose counters a call to ``method`` must be counted.
 
-        Calls are counted separately for each value of the ``client-api-version`` header in ``metadata``.
+        The metrics count calls separately for each value of the ``client-api-version`` header in ``metadata``. Each
+        value therefore has its own copy of ``method``.
         """

@@ -28,14 +28,15 @@ LONG: Final = 4096
 class BlockAssembly:
     """Collects the fragments of one header block until its last CONTINUATION frame arrives.
 
-    To protect the server, this class raises HTTP2ConnectionError, which closes the connection, in three cases:
+    ``limit`` is the maximum size of a request's headers in bytes. To protect the server, this class closes the
+    connection by raising HTTP2ConnectionError in three cases:
 
-    - The block is larger than twice ``limit``, the maximum size of a request's headers in bytes.
+    - The block is larger than twice ``limit``.
     - The block has too many frames. Without this check, a client could send any number of empty frames.
     - The block has too many fields. This check is needed because a one-byte field can decode to a large header.
 
-    A request can exceed ``limit`` without reaching any of these three cases. Its block is assembled normally, and
-    method_lookup.py then resets only that request's stream.
+    Any other block is assembled, even if it exceeds ``limit``. method_lookup.py checks the exact limit later, and
+    resets only the affected stream.
     """
 
     __slots__ = (
@@ -103,8 +104,8 @@ class BlockAssembly:
     def _field(self, block: bytes, at: int) -> int:
         """Read the integer with which an HPACK field begins, and return the offset after that integer.
 
-        Up to two strings, the header name and the header value, follow the integer. The method stores the number of
-        those strings in ``self._strings``.
+        The method also sets ``self._strings`` to the number of strings that follow the integer. The number is 2 for a
+        name and a value, 1 for only a value, and otherwise 0.
         """
         byte = block[at]
         literal = byte & 0xE0 != 0x20 and byte < 0x80
@@ -120,9 +121,9 @@ class BlockAssembly:
 
         Args:
             block: The bytes that are being parsed.
-            at: The offset of the integer that encodes the string's length.
-            size: The encoded string's length in bytes.
-            body: The offset of the string's first byte.
+            at: The offset in ``block`` of the string's length prefix.
+            size: The value of the length prefix, which is the size of the encoded string in bytes.
+            body: The offset in ``block`` of the first byte after the length prefix.
 
         Returns:
             The offset just after the string, or ``len(block)`` if the string continues in the next frame.

@@ -19,8 +19,8 @@ _LONG_BLOCK: Final = 64 * 1024
 class HeadCache:
     """A cache of the decoded and validated request header blocks of one connection.
 
-    A cached result is valid only while HPACK's dynamic table is unchanged, because the same bytes can decode to
-    different fields after a change.
+    When HPACK's dynamic table changes, the same bytes can decode to different fields. Such a change therefore
+    invalidates the cache ``blocks``.
     """
 
     def __init__(self, resolver: RequestResolver) -> None:

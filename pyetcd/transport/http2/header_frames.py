@@ -113,7 +113,8 @@ def _remember(state: ConnectionState, stream: int) -> None:
 def _must_refuse(state: ConnectionState) -> bool:
     """Return whether to refuse a new stream because the connection has too many streams or too much buffered data.
 
-    The function also stores the result in ``state.refusing``. The caller skips this check while that flag is False.
+    Call this function only if ``state.refusing`` is set, which means that a limit was reached earlier. The function
+    clears that flag if the connection is within both limits again.
     """
     state.refusing = len(state.streams) >= state.max_streams or state.output.held > state.settings.max_held
     return state.refusing

@@ -1,8 +1,8 @@
 """HPACK decoding for requests (RFC 7541), optimized for what gRPC clients send.
 
-A Go client that sets deadlines adds a different ``grpc-timeout`` value to the HPACK dynamic table on every call. The
-header blocks of such a client never repeat, so each block must be decoded, and decoding must take only a few
-microseconds. A typical block has seven indexed fields and one literal field, which is the ``grpc-timeout``.
+Decoding must take only a few microseconds, because the result cannot always be cached. A Go client that sets deadlines
+adds a new ``grpc-timeout`` value to the HPACK dynamic table on every call, so its header blocks never repeat. A typical
+block from such a client has seven indexed fields and a literal ``grpc-timeout`` field.
 
 This module reads each block in one pass and copies only the strings that it returns. The hpack library provides the
 static table, the Huffman state machine and the decoding of multi-byte integers.
@@ -30,11 +30,13 @@ _MAX_INTEGER_BYTES: Final = 6
 
 
 class _HuffmanSteps(dict[int, tuple[int, bytes, bool]]):
-    """A Huffman decoding table that consumes one byte per lookup, built from the hpack library's four-bit table.
+    """A lookup table for Huffman decoding, which decodes one input byte per lookup.
 
-    Each key is ``state << 8 | byte``, which combines the decoder's state with the next input byte. Each value is a
-    tuple of the next state (shifted left by 8 bits), the decoded bytes, and whether the string may end after this byte.
-    The table is filled on demand and has at most 257 × 256 entries.
+    A key is ``state << 8 | byte``, where ``state`` is the decoder's state and ``byte`` is the next input byte. A value
+    is ``(next_state << 8, decoded_bytes, may_end)``. ``may_end`` is true if the string may end after the input byte.
+
+    Entries are computed on demand from the hpack library's table, which decodes four bits per lookup. There are at most
+    257 × 256 entries.
     """
 
     def __missing__(self, key: int) -> tuple[int, bytes, bool]:
@@ -136,9 +138,9 @@ class HeaderDecoder:
     def decode(self, block: bytes) -> tuple[Field, ...]:
         """Decode a header block and return its fields in order.
 
-        A grpc-timeout field that is encoded as an HPACK literal is not returned. Its value is stored in the attribute
-        ``timeout`` instead, because the value differs on every call. The other fields usually repeat, so the caller can
-        use the returned tuple as a cache key.
+        The value of grpc-timeout differs on every call, so it is stored in the attribute ``timeout`` and left out of
+        the result. The caller can therefore use the result as a cache key. As an exception, grpc-timeout stays in the
+        result if the client sent the whole field as an index into the HPACK table.
 
         A malformed block causes the connection error COMPRESSION_ERROR.
         """
@@ -188,14 +190,13 @@ class HeaderDecoder:
 
         The field is appended to ``fields``, except that the value of grpc-timeout is stored in ``self.timeout``.
 
-        The field begins with the table index of the header name, encoded as an HPACK integer (RFC 7541 §5.1 and §6.2).
-        The caller has already read the first byte of that integer.
+        The low bits of the field's first byte hold the table index of the header name (RFC 7541 §5.1 and §6.2). The
+        caller has already examined that byte, and describes it with these arguments.
 
         Args:
-            prefix: The number of index bits in the first byte, which is 4 or 6. A field with 6 bits is also added to
-                the dynamic table.
-            full: The largest value of those bits, which is 15 or 63.
-            index: The actual value of those bits. If the value is 0, the name follows as a string. If the value equals
+            prefix: The number of index bits, which is 4 or 6. If it is 6, the field is also added to the dynamic table.
+            full: The largest value that fits in the index bits, which is 15 or 63.
+            index: The value of the index bits. If the value is 0, the name follows as a string. If the value equals
                 ``full``, the index continues in the next bytes.
         """
         if index == 0:

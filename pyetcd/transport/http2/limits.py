@@ -7,12 +7,12 @@ Some frames make the server work or respond, but do not help any request make pr
 - WINDOW_UPDATE frames with a tiny increment
 - frames on closed streams
 
-Token buckets limit the rate of these frames, and each frame takes one token. If a bucket is empty, the connection is
-closed with the error ENHANCE_YOUR_CALM (RFC 9113 §10.5).
+Token buckets limit the rate of these frames. If a bucket is empty, the connection is closed with the error
+ENHANCE_YOUR_CALM (RFC 9113 §10.5).
 
 Each connection has one bucket for stream resets and one bucket for the other frames, which this module calls control
 frames. Both buckets refill over time. A busy client legitimately sends more control frames, so the bucket for control
-frames also gains tokens with each request and each response.
+frames also gains tokens with each request and each response DATA frame.
 
 PING frames are limited separately, by gRPC-Go's policy (docs/protocol/grpc.md#keep-alive-pings).
 """
@@ -137,13 +137,10 @@ class TokenBucket:
         self._worked = 0
 
     def spend(self, now: float, work: int = 0, cost: int = 1) -> None:
-        """Charge ``cost`` tokens for a frame. Raises HTTP2ConnectionError if not enough tokens are left.
+        """Take ``cost`` tokens from the bucket. Raises HTTP2ConnectionError if not enough tokens are left.
 
-        Tokens are replenished over time and by useful traffic, so a busy connection may send more frames.
-
-        Args:
-            work: The amount of useful traffic so far, which is the number of requests plus the number of response DATA
-                frames on the connection.
+        ``work`` is the total number of requests and response DATA frames on the connection so far. The bucket gains
+        tokens both over time and as ``work`` grows, so a busy client may send more frames.
         """
         self._tokens -= cost
         if self._tokens >= 0:

@@ -60,9 +60,9 @@ def send_messages(output: Output, call: Stream, bodies: Sequence[bytes]) -> None
 
 
 def _count(output: Output, call: Stream, messages: int, size: int) -> None:
-    """Count outgoing messages. ``messages`` is their number, and ``size`` is their total size in bytes.
+    """Add outgoing messages to the metrics, and send the response headers if they have not been sent yet.
 
-    Also send the response headers if they have not been sent yet.
+    ``messages`` is the number of messages, and ``size`` is their total size in bytes.
     """
     call.head.method.sent += messages
     output.traffic.sent += size
@@ -201,10 +201,10 @@ def _pump(output: Output) -> None:
 
 
 def _push(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
-    """Give one call its turn to send buffered response data. A turn is limited to SLICE bytes.
+    """Send up to SLICE bytes of one call's buffered response data.
 
-    Calls take turns in the order of the queue ``output.waiting``. After its turn, the call moves to the end of that
-    queue. The call leaves the queue instead if it has no more data, or if its flow control window was already used up.
+    If the call has more data, it moves to the end of ``output.waiting``, so that the other calls can send first. If
+    flow control allows the call to send nothing, the call moves to ``output.stalled`` instead.
     """
     limit = min(SLICE, output.room, output.initial_window + call.credit)
     if send_buffer and limit <= 0:
@@ -246,7 +246,7 @@ def _push_frames(output: Output, call: Stream, send_buffer: SendBuffer, limit: i
 
 
 def _compress(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
-    """Compress up to COMPRESSION_SLICE bytes for a call, and then move the call to the end of the queue."""
+    """Compress up to COMPRESSION_SLICE bytes for a call, and then move the call to the end of ``output.waiting``."""
     before = call.pending
     try:
         more = send_buffer.compress()

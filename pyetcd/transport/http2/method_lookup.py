@@ -1,8 +1,7 @@
-"""Determines which gRPC method a request's header block selects, or why the request must be rejected.
+"""Validates a request's headers, and finds the gRPC method to call or the reason to reject the request.
 
-Each distinct block is checked only once, and all calls with that block share the resulting RequestHead. The checks run
-in gRPC-Go's order: malformed HTTP/2, content-type, header values, :method, and the service
-(docs/protocol/grpc.md#refused-requests).
+The result is a RequestHead, which all calls with identical headers share. The checks run in gRPC-Go's order: malformed
+HTTP/2, content-type, header values, :method, and the service (docs/protocol/grpc.md#refused-requests).
 """
 
 from __future__ import annotations
@@ -97,10 +96,10 @@ class RequestResolver:
         """Validate a request's header fields, and return a RequestHead with either the method to call or a rejection.
 
         Args:
-            fields: The header fields. They normally exclude grpc-timeout, which the caller parses separately because
+            fields: The header fields, normally without grpc-timeout. The caller parses that header separately, because
                 its value differs on every call.
-            timeout: Normally None. If the caller could not parse grpc-timeout, it passes the invalid value here, and
-                the request is rejected.
+            timeout: A grpc-timeout value that the caller failed to parse, or None. Passing such a value rejects the
+                request.
         """
         head = RequestHead()
         try:
@@ -150,8 +149,9 @@ class RequestResolver:
     def _values(head: RequestHead, fields: tuple[Field, ...]) -> tuple[Field, ...]:
         """Return the header fields that are visible to a handler, with the values of ``-bin`` headers decoded.
 
-        A grpc-timeout value is parsed and stored in ``head.timeout``. Raises ValueError if a ``-bin`` or grpc-timeout
-        value is invalid. If several values are invalid, the error describes the last invalid value.
+        If ``fields`` includes grpc-timeout, the method stores the parsed timeout in ``head.timeout``. Raises ValueError
+        if a ``-bin`` or grpc-timeout value is invalid. If several values are invalid, the error describes the last
+        invalid value.
         """
         visible: list[Field] = []
         error: ValueError | None = None
@@ -213,11 +213,11 @@ class RequestResolver:
         return None
 
     def ended_with_headers(self, call: Call) -> None:
-        """Handle a request that has no message because its HEADERS frame ends the stream.
+        """A hook that is called when a client ends its stream with the HEADERS frame, without sending a message.
 
-        For a gRPC request, this method does nothing. That matches gRPC-Go, which does not tell its handlers that such a
-        stream has ended. The call waits until its deadline or until the client disconnects
-        (docs/protocol/grpc.md#refused-requests).
+        This implementation does nothing, so a gRPC call waits until its deadline or until the client disconnects.
+        gRPC-Go behaves in the same way (docs/protocol/grpc.md#refused-requests). The subclass MixedResolver overrides
+        this method for plain HTTP requests.
         """
 
     def _unknown(self, path: bytes) -> str:

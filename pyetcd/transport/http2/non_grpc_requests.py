@@ -1,7 +1,7 @@
 """Serves plain HTTP and gRPC on the same HTTP/2 connection, as a TLS port does (docs/protocol/grpc.md).
 
-A request without a gRPC content-type is handled by a PlainStream. The PlainStream reuses the class GrpcCall to manage
-the HTTP/2 stream, so flow control, limits and resets work as they do for gRPC.
+A PlainStream handles each request that does not have a gRPC content-type. The PlainStream wraps a GrpcCall object, so
+flow control, limits and stream resets work as they do for gRPC.
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ class PlainStream:
     def held(self) -> int:
         """The number of bytes of this request's body that have been received so far.
 
-        The connection adds up this number for all of its requests to enforce its memory limit. Limiting the size of a
-        single body is up to the request's handler.
+        These bytes count against the connection's memory limit. The request's handler must enforce any limit on the
+        size of a single body.
         """
         return len(self._piece) + self._given
 

@@ -19,7 +19,8 @@ class CallPhase(IntEnum):
 
     - AWAITING_MESSAGE: A unary or server-streaming call is waiting for its request message. The fast path applies if
       the message arrives in one DATA frame that also ends the stream.
-    - MESSAGE_COMPLETE: The request message of such a call has arrived, and the server has not sent anything yet.
+    - MESSAGE_COMPLETE: A unary or server-streaming call has received its request message, and the server has not sent
+      anything yet.
     - STREAM_IDLE: A bidirectional call is between messages, and each message so far has arrived in one DATA frame.
     - GENERAL: The call is in none of the other phases, so no fast path applies.
     """
@@ -43,7 +44,7 @@ class BodyReader(Protocol):
 
     @property
     def cut_off(self) -> bool:
-        """True if only part of a message has arrived. If the stream ends in this state, the message is truncated."""
+        """True if a message has started to arrive but is not complete yet."""
         ...
 
     def feed(self, data: bytes) -> None: ...
@@ -60,8 +61,8 @@ class RequestHead:
     - ``abort`` is a response header block that is sent immediately to end the stream.
     - ``refusal`` is a gRPC status code and message with which the call fails once all received bytes have been parsed.
 
-    If none of these attributes is set, the call is passed to ``handler.start``. The attribute ``direct`` is true if the
-    call can use the fast path in connection.py.
+    If none of these attributes is set, the request is accepted, and the attribute ``handler`` is the Method that serves
+    it. The attribute ``direct`` is true if connection.py may open the call on its fast path.
     """
 
     __slots__ = (

@@ -1,8 +1,8 @@
 """Buffers the unsent part of a response, and compresses its messages.
 
 gRPC sends a message's compressed length first, so the entire message must be compressed before any of it is sent.
-Compressing 28 MB takes a second of CPU time, so the compression runs in short steps that alternate with other calls and
-connections.
+Compression is slow (28 MB per second of CPU time). A message is therefore compressed a little at a time, so that other
+calls and connections can run in between.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ class Compressor:
     """Compresses the queued response messages of one call incrementally.
 
     Attributes:
-        held: The total size in bytes of the compressed output and the queued messages. A queued message that is read
-            lazily from an iterator is not counted.
-        done: The byte strings of the fully compressed messages. The caller removes them from this list to send them.
+        held: The number of bytes that the compressor buffers, both compressed and uncompressed. A message from
+            ``add_rope`` is counted only in its compressed form.
+        done: The compressed data that is ready to send. The caller removes the byte strings from this list.
     """
 
     __slots__ = ("_empty", "_engine", "_messages", "_packed", "_piece", "done", "held")
@@ -58,7 +58,7 @@ class Compressor:
         self.held += len(body)
 
     def add_rope(self, pieces: Iterator[bytes]) -> None:
-        """Queue a message for compression. The message body is read lazily from the iterator ``pieces``."""
+        """Queue one message for compression. The iterator ``pieces`` yields the parts of the message on demand."""
         self._messages.append((pieces, False))
 
     def step(self) -> None:
@@ -147,11 +147,10 @@ class SendBuffer:
         return more
 
     def take(self, limit: int) -> list[Piece]:
-        """Remove and return up to ``limit`` bytes from the front of the buffer.
+        """Remove and return up to ``limit`` bytes from the front of the buffer, as a list of byte strings and views.
 
-        Parts of large chunks are returned as views, not copies. A large response can be generated on demand by an
-        iterator. Raises ValueError if such an iterator yields more or fewer bytes than the declared length of the
-        response.
+        If the response is read from an iterator, raises ValueError if the iterator yields more or fewer bytes than the
+        response's declared size.
         """
         parts: list[Piece] = []
         chunks = self.chunks

@@ -145,11 +145,12 @@ class Output:
     def _grant(self) -> None:
         """Recompute ``room``, the number of DATA bytes that may be queued before the next socket write.
 
-        Call this method after the connection's flow control window (``_window``) or the remaining size of the next
-        write (``_burst``) changes, and after the transport pauses or resumes.
+        ``room`` is the smaller of two limits: the connection's flow control window (``_window``) and the space left in
+        the next write (``_burst``). ``room`` is 0 while the transport is paused. Call this method whenever a limit
+        changes, and whenever the transport pauses or resumes.
 
-        Queuing data decreases only ``room``. Before the call, subtract the queued bytes (``_granted - room``) from each
-        of the two limits, unless that limit is being reset.
+        Queuing data reduces ``room`` but not the two limits. The caller must therefore first bring both limits up to
+        date. The number of bytes that were queued since the last call is ``_granted - room``.
         """
         room = self._burst if self._burst < self._window else self._window
         self._granted = self.room = room if room > 0 and self.writable else 0
@@ -165,10 +166,7 @@ class Output:
             self.announce()
 
     def new_burst(self) -> None:
-        """Allow another BURST bytes of DATA frames, because the pending output has been passed to the socket.
-
-        BURST is the maximum number of DATA bytes per socket write.
-        """
+        """Reset the limit on DATA bytes per socket write. Call this method after taking the output for one write."""
         self._window -= self._granted - self.room
         self._burst = BURST
         self._grant()
@@ -197,7 +195,7 @@ class Output:
         return True
 
     def initial_window_changed(self, size: int) -> int:
-        """Apply a new SETTINGS_INITIAL_WINDOW_SIZE to every stream, which can make windows negative (RFC 9113 §6.9.2).
+        """Apply a new SETTINGS_INITIAL_WINDOW_SIZE to every stream. A window may become negative (RFC 9113 §6.9.2).
 
         Return the number of calls that were blocked by their stream window and may now try to send again.
 
@@ -229,11 +227,9 @@ class Output:
             self._announce()
 
     def mute(self) -> None:
-        """Remove the callback that reports new data to send, so that the closed connection can be freed.
-
-        The callback forms a reference cycle with the connection. Only a full garbage collection is sure to free a
-        cycle, and the server tunes the garbage collector so that full collections almost never run.
-        """
+        """Stop reporting new output. Call this method after the connection has closed, so that it can be freed."""
+        # The callback forms a reference cycle with the connection. Only a full garbage collection is sure to free a
+        # cycle, and the server tunes the garbage collector so that full collections almost never run.
         self._announce = _ignore
 
     def put(self, frame: bytes) -> None:
@@ -243,7 +239,7 @@ class Output:
             self.announce()
 
     def acknowledge(self) -> None:
-        """Stop delaying the PING acknowledgments in ``acks``, and put them at the front of the next socket write."""
+        """Put any delayed PING acknowledgments at the front of the next socket write."""
         acks, self.acks = self.acks, b""
         if acks:
             self.frames.insert(0, acks)
@@ -279,11 +275,13 @@ class Output:
         self.abort(call.stream, block, ended)
 
     def abort(self, stream: int, block: bytes, ended: bool) -> None:
-        """End a stream by sending the header block ``block`` with the END_STREAM flag.
+        """Send the last frame of a response immediately, with the END_STREAM flag.
 
-        If ``block`` is empty, an empty DATA frame ends the stream instead. Plain HTTP responses end in this way.
-
-        ``ended`` says whether the client has sent END_STREAM. If ``ended`` is false, RST_STREAM(NO_ERROR) is also sent.
+        Args:
+            stream: The stream ID.
+            block: The header block to send. If it is empty, as for a plain HTTP response, an empty DATA frame is sent
+                instead.
+            ended: Whether the client has finished its request. If false, RST_STREAM(NO_ERROR) is also sent.
         """
         if block is OK_BLOCK:
             self.put(OK_LEAD + pack_u32(stream) + OK_BLOCK)
@@ -343,7 +341,7 @@ class Output:
             self.guarded(callback)
 
     def guarded(self, callback: Callable[[], None]) -> None:
-        """Run a handler's callback, and prevent its exceptions from closing the connection."""
+        """Call ``callback``, and pass any exception to ``on_error`` instead of letting it close the connection."""
         try:
             callback()
         except Exception as problem:

@@ -1,6 +1,7 @@
-"""Encodes gRPC statuses as constant header blocks that do not use the peer's HPACK table.
+"""Encodes gRPC statuses as HPACK header blocks.
 
-All fields are literals without indexing (RFC 7541 §6.2.2), so a block does not depend on earlier blocks.
+All fields are literals without indexing (RFC 7541 §6.2.2). A block therefore does not depend on HPACK's dynamic table,
+and can be reused on any connection.
 """
 
 from __future__ import annotations

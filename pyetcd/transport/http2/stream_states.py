@@ -10,9 +10,9 @@ RST_STREAM(NO_ERROR). Such a stream therefore goes directly from ``open`` to ``r
       │                 └──early response, rejection or stream error──► reset
       └──a higher stream was opened──► skipped
 
-The states ``closed`` and ``reset`` differ in how they treat frames that arrive later. In ``reset``, such frames are
-dropped, because the client may not know yet that the server has reset the stream. In ``closed``, such frames are an
-error, because the client itself has ended or reset the stream.
+A stream is in the state ``reset`` if the server has reset it. Later frames on the stream are dropped, because the
+client may not know about the reset yet. A stream is in the state ``closed`` if the client itself has ended or reset it,
+so later frames are an error.
 
 A stream is ``skipped`` if the client never used its ID and has opened a stream with a higher ID.
 """

@@ -20,8 +20,8 @@ _NO_MESSAGE: Final = "cardinality violation: received no request message from no
 def charge(state: ConnectionState, cost: int = 1) -> None:
     """Count a frame against the client's rate limit, which protects the server against frame floods.
 
-    Call this function for a frame that does not help any request make progress. An expensive frame can count as several
-    frames, which ``cost`` specifies. Raises HTTP2ConnectionError if the client exceeds the limit.
+    Call this function for a frame that does not help any request make progress. Pass a ``cost`` above 1 to count an
+    expensive frame as several frames. Raises HTTP2ConnectionError if the client exceeds the limit.
 
     The limit rises with each request that the client sends and with each DATA frame that the server sends.
     """

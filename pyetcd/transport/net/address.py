@@ -51,16 +51,15 @@ def bind(
 ) -> socket.socket:
     """Return a non-blocking socket that is bound to ``address`` and, by default, is listening.
 
-    The function behaves like Go's listeners. A host name resolves to its first IPv4 address if it has one. An
+    The function behaves like Go's net.Listen. A host name resolves to its first IPv4 address if it has one. An
     unspecified address (empty, 0.0.0.0 or ::) means all IPv4 and IPv6 addresses. An address in TIME_WAIT can always be
     bound.
 
     Args:
         reuse_port: Whether other sockets may listen on the same port.
         listen: If false, connections are refused until the caller calls ``listen`` on the socket.
-        beside: Sockets that are already bound, and whose addresses the new socket must not use. Linux does not report a
-            conflict with a socket that is bound but not yet listening, so this function checks for the conflict itself.
-            The check is skipped if ``reuse_port`` is true.
+        beside: Other bound sockets. Unless ``reuse_port`` is true, the function fails if any of them has the same
+            address.
 
     Raises:
         CannotListen: If the host name cannot be resolved or the address cannot be bound, for example because the
@@ -70,6 +69,7 @@ def bind(
         return _bind_path(address.path, listen)
     try:
         listening = _bind_host(address, reuse_port, listen)
+        # Linux does not report a conflict with a socket that is bound but not yet listening.
         if not reuse_port and any(_overlap(listening, other) for other in beside):
             listening.close()
             raise OSError(EADDRINUSE, os.strerror(EADDRINUSE))
@@ -129,8 +129,8 @@ def _bound(family: int, where: object, reuse_port: bool, listen: bool) -> socket
 class PathSocket(socket.socket):
     """A listening Unix socket that can remove its own socket file.
 
-    ``file`` has the device and inode numbers of that file, so that another server's file at the same path is never
-    removed.
+    The attribute ``file`` is the ``stat`` result of the socket file. It distinguishes this socket's file from a file
+    that another server has created at the same path.
     """
 
     file: os.stat_result
@@ -138,8 +138,8 @@ class PathSocket(socket.socket):
     def remove_file(self) -> None:
         """Remove the socket file, unless another server has replaced it.
 
-        Call this method before closing the socket. The file is recognized by its inode number, and after the socket is
-        closed, another server's file can get the same number.
+        The caller must call this method before closing the socket. The method identifies the file by its inode number,
+        and the file system may reuse that number once the socket is closed.
         """
         path = self.getsockname()
         with suppress(FileNotFoundError):

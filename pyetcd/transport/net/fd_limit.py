@@ -14,10 +14,10 @@ RESERVED: Final = 300
 
 
 def first_reserved() -> float:
-    """Return the lowest file descriptor number that is reserved for the member's files and not for connections.
+    """Return the first file descriptor number of the range that is reserved for the member's own files.
 
-    The kernel always assigns the lowest free number. If a new connection gets this number or a higher number, all
-    unreserved descriptors are therefore in use.
+    The kernel always assigns the lowest free number. A new connection therefore gets a reserved number only when all
+    unreserved numbers are in use.
     """
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return float("inf") if limit == resource.RLIM_INFINITY else max(limit - RESERVED, limit // 2)

@@ -1,4 +1,4 @@
-"""Limits TLS handshake steps per event loop iteration, so that many new clients do not delay existing clients."""
+"""Limits the TLS handshake work in each event loop iteration, so that new clients do not delay existing clients."""
 
 from __future__ import annotations
 

@@ -22,9 +22,9 @@ Unread input would otherwise turn the close into a TCP reset, which could discar
 
 
 class ConnectionFactory(Structural):
-    """A function that creates the HTTP/2 state of a connection.
+    """A function that creates the HTTP/2 ``Connection`` object for a new client.
 
-    ``functools.partial(Connection, router, settings)`` is such a function.
+    A typical factory is a ``functools.partial`` of the class ``Connection`` with a router and settings.
     """
 
     def __call__(self, *, now: float, peer: str, on_output: Callable[[Connection], None]) -> Connection: ...

@@ -29,11 +29,9 @@ class HTTPConnection(Protocol):
         self._channel.dataReceived(data)
 
     def readConnectionLost(self) -> None:
-        """Handle the client's half-close: close the connection unless the HTTP channel still has a response to send.
-
-        Only the HTTP channel class in api/http can report a pending response. With any other channel, the connection is
-        always closed.
-        """
+        """Handle the client's half-close by closing the connection, unless a response is still pending."""
+        # Only pyetcd's own HTTP channel (api/http/http1_connection.py) can report a pending response. With any other
+        # channel, the connection is always closed.
         ended = getattr(self._channel, "client_ended", None)
         if ended is None or not ended():
             self._close()

@@ -25,15 +25,15 @@ def listen_on(
     greeting: ProtocolDetection = ProtocolDetection.DETECT,
     secured: TLSOptions | None = None,
 ) -> Port:
-    """Serve gRPC on the socket ``listening`` once the reactor runs, and return the Port.
+    """Accept gRPC and HTTP connections on the socket ``listening`` once the reactor runs, and return the Port.
 
     Args:
         listening: A socket that is already bound and listening. The Port takes ownership of the socket.
-        new_connection: A factory for the HTTP/2 state of each unencrypted gRPC connection, or None if the port does not
-            serve unencrypted gRPC.
+        new_connection: Creates the HTTP/2 ``Connection`` object for each unencrypted gRPC client. Pass None if the port
+            does not serve unencrypted gRPC.
         http_factory: An IProtocolFactory for HTTP/1.1 connections, or None if HTTP/1.1 is not served.
-        greeting: The protocol of unencrypted connections: always gRPC, always HTTP/1.1, or (by default) detected from
-            each connection's first bytes.
+        greeting: How to choose between gRPC and HTTP/1.1 for an unencrypted connection. By default, the connection's
+            first bytes decide.
         secured: The TLS options of the port, or None if the port does not serve TLS.
     """
     name = format_peer(listening.getsockname())

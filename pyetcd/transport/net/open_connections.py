@@ -37,8 +37,10 @@ class GRPCConnection(OpenConnection, TimerTarget, Protocol):
 class Connections:
     """The open connections of one port.
 
-    ``sessions`` has the gRPC connections, and ``others`` has all other connections. ``opened`` is the total number of
-    connections that the port has accepted.
+    Attributes:
+        sessions: The gRPC connections.
+        others: All other connections.
+        opened: The total number of connections that the port has accepted.
     """
 
     def __init__(self, loop: EventLoop) -> None:
@@ -104,10 +106,7 @@ class Connections:
             connection.abort()
 
     def _abort_remaining(self) -> None:
-        """Abort the remaining connections, and wait briefly for them to close.
-
-        The constant ``LAST_TURNS`` is the maximum wait in seconds.
-        """
+        """Abort the remaining connections, and allow them a short time to close before the graceful stop completes."""
         self._cancel_limit = self.loop.later(LAST_TURNS, self._end)
         self.abort()
 

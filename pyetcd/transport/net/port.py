@@ -33,9 +33,9 @@ class TLSOptions:
     """The TLS configuration of a port.
 
     Attributes:
-        new_connection: Creates the connection state for a client that negotiates HTTP/2. If this attribute is None, all
-            clients are served with HTTP/1.1.
-        only: Whether the port serves only TLS. If false, the port also serves unencrypted connections.
+        new_connection: Creates the ``Connection`` object for a client that negotiates HTTP/2. If this attribute is
+            None, all clients are served with HTTP/1.1.
+        only: True if the port requires TLS, and False if the port also serves unencrypted connections.
     """
 
     def __init__(
@@ -54,8 +54,9 @@ class TLSOptions:
 class Port(Connections):
     """A listening socket and its connections.
 
-    The attribute ``close_listener`` is set by listener.py. It is a function that stops accepting new connections and
-    leaves the existing connections open.
+    Attributes:
+        close_listener: A function that stops accepting new connections and leaves the existing connections open.
+            ``listener.listen_on`` sets this attribute.
     """
 
     def __init__(

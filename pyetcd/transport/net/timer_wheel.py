@@ -1,4 +1,4 @@
-"""A timer wheel, which serves the deadlines of many connections with one coarse event loop timer."""
+"""A timer wheel, which tracks the deadlines of many connections with a single event loop timer."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ class TimerWheel:
         self._armed = inf
 
     def wake(self, target: TimerTarget, at: float) -> None:
-        """Call ``target.tick`` at about the loop time ``at``, replacing any earlier schedule for ``target``."""
+        """Schedule a call to ``target.tick``, and cancel any call that was already scheduled for ``target``.
+
+        ``at`` is the time of the call, on the event loop's clock. The time is rounded up to a multiple of GRANULARITY.
+        """
         self.forget(target)
         target.wake_scheduled = at
         bucket = _bucket(at)
@@ -64,7 +67,7 @@ class TimerWheel:
         self._armed = inf
 
     def _arm(self) -> None:
-        """Set the event loop timer to fire at the earliest time bucket."""
+        """Set the event loop timer to fire when the earliest scheduled targets are due."""
         timestamp = self._order[0] * GRANULARITY if self._order else inf
         if timestamp >= self._armed:
             return

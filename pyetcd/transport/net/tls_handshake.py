@@ -156,9 +156,9 @@ class ServerHandshake(Protocol):
             self.transport.write(data)
 
     def _pause(self, yes: bool) -> None:
-        """Pause reading if ``yes`` is true, and otherwise resume reading.
+        """Pause reading from the socket if ``yes`` is true, and otherwise resume reading.
 
-        Reading is paused when a client sends too much data while its handshake is waiting in the queue.
+        Pausing limits how much data a client can make the server buffer before the handshake is complete.
         """
         if yes != self._paused:
             self._paused = yes

@@ -1,6 +1,6 @@
 """The TLS layer of an established connection, between the socket's transport and the application protocol.
 
-It uses the ``ssl`` module with memory BIOs. Twisted's own implementation uses pyOpenSSL and takes twice as long.
+This module uses ``ssl.MemoryBIO``. Twisted's own TLS layer, which uses pyOpenSSL, takes twice as long.
 """
 
 from __future__ import annotations
@@ -86,10 +86,10 @@ class TLSTransport(Protocol):
             self.readConnectionLost()
 
     def _read_on(self, first: bytes) -> tuple[bytes, bool]:
-        """Decrypt the remaining buffered TLS records, and return ``(data, has_session_ended)``.
+        """Decrypt the remaining buffered TLS records, and return ``(data, ended)``.
 
-        The argument ``first`` holds the bytes that the caller has already decrypted. The returned data begins with
-        those bytes.
+        ``first`` is the data that the caller has already decrypted, and ``data`` is ``first`` plus the newly decrypted
+        bytes. ``ended`` is true if the peer has closed the TLS session or a TLS error has occurred.
         """
         pieces, incoming = [first], self._incoming
         try:

@@ -36,6 +36,6 @@ class ReactorLoop:
 
 
 def cancel(timer: Any) -> None:
-    """Cancel an IDelayedCall if it is still active. Twisted raises an error for an inactive call."""
+    """Cancel a Twisted IDelayedCall. Do nothing if the call has already run or been canceled."""
     if timer.active():
         timer.cancel()

@@ -37,9 +37,9 @@ def read_file(path: str) -> bytes:
 
 
 def blocks(pem: bytes) -> Iterator[tuple[str, bytes]]:
-    """Yield the type and the text of every PEM block, with the text normalized to OpenSSL's format.
+    """Yield ``(type, text)`` for each PEM block, with the text reformatted as OpenSSL requires.
 
-    Like Go and unlike OpenSSL, this accepts blank lines inside a block and skips headers.
+    Blank lines and header lines inside a block are removed, because Go accepts such lines but OpenSSL does not.
     """
     for kind, body in _BLOCK.findall(pem):
         data = b"".join(b"".join(line for line in body.split(b"\n") if b":" not in line).split())

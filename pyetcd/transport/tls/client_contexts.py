@@ -1,7 +1,7 @@
 """OpenSSL contexts for outgoing connections, and the checks of the server's certificate.
 
-The certificate libraries are not imported until the first handshake. This saves 50 ms of CPU time at each start of a
-member that does not use peer TLS.
+This module imports the certificate libraries only at the first handshake. A member that does not use peer TLS therefore
+needs 50 ms less CPU time to start.
 """
 
 from __future__ import annotations
@@ -67,14 +67,13 @@ class ClientContexts:
         return (info.client_cert_file or info.cert_file, info.client_key_file or info.key_file)
 
     def _new_context(self) -> ssl.SSLContext:
-        """Create a TLS context that does not offer application protocols (ALPN).
-
-        If HTTP/2 (h2) were offered, etcd's peer listeners would select it although they cannot serve it.
-        """
+        """Create a client TLS context from the current certificate files and settings."""
         from pyetcd.transport.tls.certificate_files import authorities
         from pyetcd.transport.tls.contexts import choose_suites, load_pair, trust
 
         info = self._info
+        # The context offers no application protocols (ALPN). If it offered h2, an etcd peer would select h2, although
+        # etcd's peer port cannot serve HTTP/2.
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         choose_suites(context, info)
         if self._pair[0]:

@@ -83,7 +83,7 @@ class ServerContexts:
 def trust(context: ssl.SSLContext, known: bytes | None, purpose: ssl.Purpose) -> None:
     """Configure ``context`` to require a certificate that is signed by a trusted CA.
 
-    ``known`` has the trusted CA certificates in DER format. If ``known`` is None, the system's CAs are trusted.
+    Pass the trusted CA certificates in DER format as ``known``, or pass None to trust the system's CAs.
     """
     context.verify_mode = ssl.CERT_REQUIRED
     # Go trusts every certificate in the file, even if it is not a root.

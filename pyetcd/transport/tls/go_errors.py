@@ -39,7 +39,7 @@ EOF = "EOF"
 
 
 def handshake_error(error: ssl.SSLError) -> str:
-    """Return the log message for an OpenSSL error."""
+    """Return the message that etcd would log for the handshake failure that OpenSSL reported as ``error``."""
     if isinstance(error, (ssl.SSLEOFError, ssl.SSLZeroReturnError)):
         return EOF
     if isinstance(error, ssl.SSLCertVerificationError):

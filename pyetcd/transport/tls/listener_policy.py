@@ -20,10 +20,11 @@ _NUMBERS = {"TLS1.2": 0x0303, "TLS1.3": 0x0304}
 
 
 class ClientRejected(Exception):
-    """The exception that is raised when a listener rejects a TLS client.
+    """The exception that is raised when the server rejects a TLS client.
 
-    If the client is rejected before the handshake, ``alert`` is the TLS alert to send to the client. If the client is
-    rejected after the handshake, ``certificate`` is the certificate that the client presented.
+    Attributes:
+        alert: The TLS alert to send to the client. It is set only for a rejection before the handshake.
+        certificate: The certificate that the client presented. It is set only for a rejection after the handshake.
     """
 
     def __init__(self, text: str, alert: int | None = None, certificate: Certificate | None = None) -> None:
@@ -48,10 +49,10 @@ RunOnThread = Callable[[Callable[[], object], Callable[[BaseException | None], N
 
 
 class Security:
-    """Accepts or rejects the clients of one listener.
+    """Accepts or rejects the TLS clients of one listening port.
 
-    If ``own_address_only`` is true, a client's certificate must match the client's source address. The listeners for
-    peers and for metrics use this option.
+    If ``own_address_only`` is true, a client's certificate must match the client's source address. The peer ports and
+    the metrics ports use this option.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Creates the self-signed certificate of --auto-tls and --peer-auto-tls at the first start, and reuses it later."""
+"""Creates a self-signed certificate for --auto-tls and --peer-auto-tls. Later starts reuse the certificate."""
 
 from __future__ import annotations
 
@@ -21,12 +21,11 @@ _PEM = serialization.Encoding.PEM
 
 
 def self_signed(directory: Path, hosts: Iterable[str], years: int, log: LineLog) -> tuple[str, str]:
-    """Return the paths of the certificate and the key in ``directory``, creating them if they do not exist.
+    """Return ``(certificate path, key path)`` in ``directory``, and create both files if either is missing.
 
-    ``hosts`` are the names and addresses for the certificate.
+    A new certificate is valid for the names and addresses in ``hosts``. Its validity period in years is ``years``.
 
-    Raises TLSError if ``years``, the certificate's validity period, is 0. Raises OSError if the directory or the files
-    cannot be created.
+    Raises TLSError if ``years`` is 0. Raises OSError if the directory or the files cannot be created.
     """
     if years == 0:
         problem = "selfSignedCertValidity is invalid,it should be greater than 0"

@@ -56,7 +56,7 @@ def _revoked(path: str, content: bytes) -> frozenset[int]:
 def check_address(certificate: Certificate, address: str) -> tuple[str, ...]:
     """Check a client certificate against the client's source IP address, without DNS lookups.
 
-    The listeners for peers and for metrics use this check. There are three possible results:
+    The peer ports and the metrics ports use this check. There are three possible results:
 
     - If the certificate lists ``address``, or has neither IP addresses nor DNS names, return an empty tuple.
     - If the certificate lists only other IP addresses and has no DNS names, raise TLSError.
@@ -97,9 +97,9 @@ def check_names(address: str, names: tuple[str, ...]) -> None:
 
 
 def _named(found: tuple[str, list[str], list[str]], names: tuple[str, ...]) -> bool:
-    """Return whether a host name in ``found``, the result of a reverse DNS lookup, matches any of ``names``.
+    """Return whether a reverse DNS lookup has found a host name that matches any of ``names``.
 
-    A wildcard in ``names`` matches any number of labels.
+    ``found`` is the result of ``socket.gethostbyaddr``. A wildcard in ``names`` matches any number of labels.
     """
     known = [found[0], *found[1]]
     endings = tuple(name[1:] for name in names if name.startswith("*."))

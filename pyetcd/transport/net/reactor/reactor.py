@@ -143,9 +143,9 @@ class LoopReactor(AsyncioSelectorReactor):
 class GlobalReactor(LoopReactor):
     """An asyncio-based reactor that any Twisted application can install as its global reactor.
 
-    The base class uses the event loop's own transports. Those transports lack some features that other applications may
-    need, such as passing file descriptors over a Unix socket. This class therefore uses them only for plain TCP, and
-    uses Twisted's transports for all other connections.
+    Unlike LoopReactor, this reactor uses asyncio's transports only for plain TCP. All other connections use Twisted's
+    transports, because an application may need features that asyncio's transports lack, such as passing file
+    descriptors over a Unix socket.
 
     As Twisted's interfaces require, ``seconds()`` returns the Unix time, and uncaught exceptions go to Twisted's log.
     Timers still use the monotonic clock.
@@ -200,8 +200,8 @@ class GlobalReactor(LoopReactor):
     def resolve_host(self, host: str) -> Deferred[list[str]]:
         """Return a Deferred that fires with the IPv4 and IPv6 addresses of ``host``.
 
-        To reach hosts over IPv6 reliably, call this method and pass an address to ``connectTCP``. Given a host name,
-        ``connectTCP`` tries only IPv4 addresses if the application has installed its own resolver.
+        If the application has installed its own resolver, ``connectTCP`` resolves host names only to IPv4 addresses. To
+        support IPv6 as well, resolve the name with this method, and pass an address to ``connectTCP``.
         """
         lookup = Deferred.fromFuture(self.loop.create_task(self._names.addresses(host)))
         return lookup.addErrback(_raise_twisted_cancellation)

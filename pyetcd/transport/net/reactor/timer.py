@@ -11,7 +11,11 @@ from zope.interface import classImplements
 
 
 class LoopTimer:
-    """A delayed call. The timer stays in the set ``pending`` until it runs or is canceled."""
+    """A call that is scheduled to run after a delay.
+
+    The constructor adds the timer to ``pending``, a set that the caller provides. The timer removes itself from that
+    set when it runs or is canceled.
+    """
 
     __slots__ = ("_action", "_handle", "_loop", "_pending", "_seconds")
 

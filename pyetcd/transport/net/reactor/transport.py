@@ -131,10 +131,10 @@ class LoopTransport(asyncio.Protocol):
     # -- reading ---------------------------------------------------------------------------------------------------
 
     def _read_on(self) -> None:
-        """Pass the unprocessed data of a large socket read to the protocol in smaller blocks.
+        """Pass the rest of a large socket read to the protocol, a piece at a time.
 
-        One read may contain thousands of requests. After TIME_SLICE_SECONDS seconds, the remaining data is therefore
-        deferred to the next event loop iteration.
+        One read may contain thousands of requests. To avoid blocking the event loop, the method stops after
+        TIME_SLICE_SECONDS and leaves any remaining data for the next iteration.
         """
         self._reads_soon = False
         data, at, size = self._unread, 0, PIECE
@@ -154,11 +154,15 @@ class LoopTransport(asyncio.Protocol):
         return self.connected and not self._refuses and not self.disconnecting
 
     def _regulate(self) -> None:
-        """Pause or resume reading from the socket.
+        """Pause or resume reading from the socket, as the current state requires.
 
-        Reading is paused while the Twisted protocol has not consumed all received data, while that protocol has paused
-        the transport, and while the connection is closing. If the peer has closed its side, EOF is reported after the
-        last data is consumed.
+        Reading is paused in each of these cases:
+
+        - Some received data has not been passed to the Twisted protocol yet.
+        - The protocol has paused the transport.
+        - The connection is closing.
+
+        If the peer has closed its side and the protocol has received all data, the method also reports EOF.
         """
         if self._unread and not self._reads_soon and self._takes_more():
             self._reads_soon = True
