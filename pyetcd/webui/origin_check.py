@@ -27,11 +27,11 @@ class RefusedRequest(NamedTuple):
 
 
 class LocalPort:
-    """Authorizes the requests to one port by their headers.
+    """Checks the headers of each request to one port, and decides whether the request is allowed.
 
     Args:
-        names: The host names that the ``Host`` header may contain. localhost and all IP addresses are always allowed. A
-            name that starts with a dot matches all of its subdomains.
+        names: The host names that the ``Host`` header may contain. The name "localhost" and all IP addresses are always
+            allowed. A name that starts with a dot matches all of its subdomains.
         key: The bearer token that requests must send. If empty, any program may send requests.
     """
 
@@ -40,10 +40,10 @@ class LocalPort:
         self._key = key
 
     def refusal(self, headers: Message, content_type: str = "") -> RefusedRequest | None:
-        """Return the reason to reject a request, or None if the request is allowed.
+        """Return the error response for a request with these ``headers``, or None if the request is allowed.
 
-        If ``content_type`` is set, the request body must have that content type. Requiring JSON blocks HTML forms on
-        other websites, because a form cannot send JSON.
+        If ``content_type`` is set, the request must have that content type. Pass "application/json" to reject HTML
+        forms from other websites, because a form cannot send that type.
         """
         if content_type and headers.get_content_type() != content_type:
             return RefusedRequest(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, f"only {content_type}")

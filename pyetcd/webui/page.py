@@ -11,8 +11,12 @@ from importlib.resources import files
 class Page:
     """The HTML document of a web UI.
 
-    ``title`` is the name of the command that serves the web UI. ``key_place`` is text that tells the user where to find
-    the access token. ``content``, ``style`` and ``script`` are the page's HTML, CSS and JavaScript.
+    Args:
+        title: The name of the command that serves the web UI.
+        key_place: A hint that tells the user where to find the access token.
+        content: The page's HTML.
+        style: The page's CSS.
+        script: The page's JavaScript.
 
     Attributes:
         text: The complete document.

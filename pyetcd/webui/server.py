@@ -29,11 +29,15 @@ SECURITY_HEADERS = {
 
 
 class PageServer(ThreadingMixIn, TCPServer):
-    """An HTTP server for a web UI, which serves up to CONNECTIONS connections, each on its own thread.
+    """The HTTP server of a web UI. Each connection has its own thread, and the number of connections is limited.
 
-    ``address`` is the listen address as ``[HOST]:PORT``. The constructor raises PageError if the server cannot listen
-    on that address. The callback ``on_error`` receives the exceptions from request handlers. An OSError is not
-    reported, because it normally means that the browser has disconnected.
+    Args:
+        address: The listen address as ``[HOST]:PORT``.
+        on_error: A function that receives the exceptions from request handlers. It is not called for an OSError, which
+            normally means that the browser has disconnected.
+
+    Raises:
+        PageError: If the server cannot listen on ``address``.
     """
 
     allow_reuse_address = True
@@ -78,10 +82,10 @@ class PageServer(ThreadingMixIn, TCPServer):
 
 
 class PageHandler(BaseHTTPRequestHandler):
-    """The HTTP request handler of a web UI, which serves one request per connection.
+    """The HTTP request handler of a web UI. Each connection carries one request.
 
-    If handling a request raises one of the exception types in the class attribute ``refusals``, the browser receives
-    the exception's message with HTTP status 409.
+    A subclass can list exception types in the class attribute ``refusals``. If a request fails with such an exception,
+    the browser receives HTTP status 409 and the exception's message.
     """
 
     timeout = IDLE_TIMEOUT_SECONDS
