@@ -33,7 +33,7 @@ def is_current() -> bool:
 
 @cache
 def server() -> str:
-    """Return the path of the compiled ``pyetcd`` if it is up to date, and of the pure-Python one otherwise."""
+    """Return the path of the ``pyetcd`` command to run: the mypyc build if it is up to date, or else pure Python."""
     return str(SERVER if is_current() else Path(sys.executable).with_name("pyetcd"))
 
 

@@ -10,7 +10,10 @@ LINES_MAX = 450
 
 
 def long_files() -> list[tuple[int, str]]:
-    """Return (lines, path) of every hand-written module over LINES_MAX, longest first."""
+    """Return ``(line count, path)`` for each module with more than LINES_MAX lines, longest first.
+
+    Generated protobuf modules are skipped.
+    """
     modules = [p for directory in PACKAGES for p in (ROOT / directory).rglob("*.py") if not p.stem.endswith("_pb2")]
     sizes = [(len(p.read_text().splitlines()), str(p.relative_to(ROOT))) for p in modules]
     return sorted((size for size in sizes if size[0] > LINES_MAX), reverse=True)

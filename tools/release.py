@@ -63,7 +63,10 @@ def archive(directory: str) -> str:
 
 
 def sums(directory: str) -> str:
-    """Write the checksums in the format that ``sha256sum --check`` reads."""
+    """Write a SHA256SUMS file for the files in ``directory``, and return its contents.
+
+    The file is in the format that ``sha256sum --check`` reads.
+    """
     files = sorted(path for path in Path(directory).iterdir() if path.is_file() and path.name != SUMS)
     if not files:
         raise SystemExit(f"cannot write checksums: {directory} has no files")

@@ -42,13 +42,11 @@ def main() -> None:
 def _wait_for_ready(ready: socket.socket, server: int) -> bool:
     """Wait for the server's readiness notification on the socket ``ready``, and return whether it arrived.
 
-    The wait ends early if the server exits or the user presses Ctrl-C.
-
-    ``server`` is the server's PID. The server is the parent of this process, because ``main`` forks and then replaces
-    the parent with the server. A change of the parent PID therefore means that the server has exited.
+    ``server`` is the server's PID. The wait ends early if the server exits or the user presses Ctrl-C.
     """
     ready.settimeout(POLL_SECONDS)
     with suppress(KeyboardInterrupt):
+        # The server is the parent of this process (see main), so the parent PID changes when the server exits.
         while os.getppid() == server:
             with suppress(TimeoutError):
                 return bool(ready.recv(64))

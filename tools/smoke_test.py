@@ -2,8 +2,8 @@
 
 usage: PYTHON -P tools/smoke_test.py [client|judge|migration|fixture ...]
 
-PYTHON is the installation's interpreter. The part ``judge`` runs the conformance suite. All parts run by default, and
-each part uses the server.
+PYTHON is the installation's interpreter. The arguments select the tests to run, and ``judge`` selects the conformance
+suite. By default, all tests run. Every test also exercises the server.
 """
 
 from __future__ import annotations

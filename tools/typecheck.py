@@ -1,7 +1,7 @@
 """Type-check the distribution: install the wheel into a separate directory and run mypy there.
 
-An editable install hides the tool packages, such as backup/, from mypy, so checking the checkout would silently skip
-code that users get. The scripts in tools/ are then checked in place. Tests need no annotations.
+In an editable install, mypy does not find packages such as backup/, and would silently skip them. The command therefore
+checks the installed wheel. It then checks the scripts in tools/ in the source tree. Tests need no annotations.
 
 usage: python -m tools.typecheck
 """

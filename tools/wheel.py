@@ -6,8 +6,8 @@ since been deleted into the next wheel.
 usage: python -m tools.wheel DIR
 
 The command prints the paths of two wheels. The first wheel is built from the source archive and works with all Python
-versions. The second wheel is compiled for the current Python version. pip prefers the compiled wheel if both match. The
-command fails if the Raft extension cannot be built.
+versions. The second wheel is compiled for the current Python version. If pip can install either wheel, it prefers the
+compiled wheel. The command fails if the Raft extension cannot be built.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def build(directory: Path, engine: str = "without") -> tuple[Path, Path]:
 def build_compiled(directory: Path, engine: str = "") -> Path:
     """Build the compiled wheel for the current Python version.
 
-    Only pip is needed, because it fetches the build tools.
+    pip downloads the Python packages that the build needs.
     """
     directory.mkdir(parents=True, exist_ok=True)
     with source_copy() as copy:
