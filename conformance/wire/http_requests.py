@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import time
 from collections.abc import Mapping
 
 from pyetcd.grpc_client.https import https_context
@@ -10,6 +11,10 @@ from pyetcd.grpc_client.https import https_context
 from .client import Credentials
 
 UNSTABLE_HEADERS = {"date", "content-length", "connection", "keep-alive"}
+MAX_BODY_BYTES = 16 * 1024 * 1024
+MAX_BODY_SECONDS = 60.0
+TRUNCATED = b"\n[the server did not end the response]\n"
+"""The text that is appended to a body that exceeds ``MAX_BODY_BYTES`` or ``MAX_BODY_SECONDS``."""
 
 
 def fetch(
@@ -24,7 +29,8 @@ def fetch(
     """Send an HTTP request, and return the response as the status line, sorted headers, a blank line and the body.
 
     If the server sends nothing for ``timeout`` seconds, the function returns what has arrived so far, which may be
-    empty.
+    empty. If the server never stops sending, the function stops reading at a size or time limit, and appends
+    ``TRUNCATED`` to the body.
     """
     connection = _connection(address, credentials, timeout)
     try:
@@ -52,10 +58,13 @@ def _connection(address: str, credentials: Credentials | None, timeout: float) -
 
 
 def _read(response: http.client.HTTPResponse) -> bytes:
-    found = b""
+    body = bytearray()
+    deadline = time.monotonic() + MAX_BODY_SECONDS
     try:
         while piece := response.read1(65536):
-            found += piece
+            body += piece
+            if len(body) > MAX_BODY_BYTES or time.monotonic() >= deadline:
+                return bytes(body[:MAX_BODY_BYTES]) + TRUNCATED
     except (TimeoutError, http.client.HTTPException):
         pass
-    return found
+    return bytes(body)
