@@ -36,7 +36,7 @@ class ListenError(Exception):
 
 
 class ServingError(ListenError):
-    """The listen addresses are valid, but TLS cannot be set up."""
+    """The listen addresses are valid, but the server cannot serve: TLS setup failed, or the member was removed."""
 
 
 @dataclass(slots=True)
