@@ -1,8 +1,8 @@
 """Find out which clients use the source cluster, by observing its metrics and its leases for a few seconds.
 
 etcd counts requests by the API version that the client declares in the ``client-api-version`` metadata. pyetcd's tools
-declare the version "pyetcd" (CLIENT_VERSION), and so does a mirror when it forwards a request. Any other version
-therefore indicates a client that is connected directly to the source.
+declare the version "pyetcd" (CLIENT_VERSION). The new pyetcd member declares the same version when it forwards a
+client's request to the source. Any other version therefore indicates a client that is connected directly to the source.
 """
 
 from __future__ import annotations
@@ -189,8 +189,8 @@ class RenewalDetector:
     def expects_renewal(self) -> bool:
         """Whether a longer observation could reveal another lease renewal.
 
-        Clients usually renew a lease at intervals of a third of its TTL. The result is True if a lease has an interval
-        shorter than MAX_SECONDS, and its next renewal is still to come.
+        Clients usually renew a lease after a third of its TTL. The result is True if some lease has not been due for
+        renewal yet, but should be due within the longest observation (MAX_SECONDS).
         """
         return any(_interval(ttl) < MAX_SECONDS for ttl in self.undecided.values())
 
@@ -202,9 +202,10 @@ def _interval(ttl: int) -> float:
 def observe_usage(source: ClusterClient, own_watches: int = 0) -> SourceUsage:
     """Read the source's metrics and leases for a few seconds, and return a summary of its clients' activity.
 
-    The source is not changed. ``own_watches`` is the number of the caller's open watch streams, which are not counted.
+    The function does not write to the source. ``own_watches`` is the number of watch streams that the caller has open.
+    The summary excludes those streams.
 
-    Raises SourceLost or grpc.RpcError.
+    Raises SourceLost if the source does not respond, and grpc.RpcError if the source rejects a request.
     """
     with closing(MemberMetrics(source)) as metrics:
         ids, detector, readings = lease_ids(source)[:MAX_LEASES], RenewalDetector(), [metrics.read()]

@@ -105,8 +105,8 @@ class Journal:
     def _check_same_directory(self) -> None:
         """Raise OSError if the data directory has been moved or replaced.
 
-        This check protects another server whose data directory is now at the same path. Saving the state file there
-        could mark that directory as a mirror's, and the other server would then refuse to start.
+        Another server's data directory may now be at the same path. If the migration saved its state file there, that
+        server could refuse to start, because its directory would appear to belong to a migration.
         """
         if self._directory_fd is None:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)

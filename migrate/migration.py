@@ -134,7 +134,7 @@ class Migration:
 
         Raises MigrateError in these cases:
 
-        - The data directory was duplicated, and another process is already running as the primary on the duplicate.
+        - Another process already accepts writes as the primary, using a copy of this data directory.
         - The migration is already complete, or the directory has the data of a regular member.
         - An endpoint belongs to a cluster other than the source.
         - The initial copy fails.
@@ -261,10 +261,10 @@ class Migration:
     # -- commands ----------------------------------------------------------------------------------------------------
 
     def wait_until_serving(self) -> None:
-        """Wait for the member to finish starting and to serve clients.
+        """Wait until the new pyetcd member serves clients.
 
-        The method returns immediately unless the migration's state is ``following``, ``cutting over`` or ``reversing``.
-        The migration can be in these states for some time before the member is ready.
+        The method waits only in the migration states "following", "cutting over" and "reversing", which can begin
+        before the member is ready. In any other state, the method returns immediately.
 
         Raises MigrateError if the member is not ready within BEGIN_SECONDS.
         """

@@ -33,8 +33,8 @@ class Replica(Protocol):
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
         """Apply serialized MirrorRequest messages in order. Each message holds changes from the source.
 
-        Return the keys, in hex, that differ from the source after their change was applied. A nonempty list means that
-        this replica has diverged from the source.
+        After applying each change, the replica compares the changed key with the source's version of that key. Return
+        the keys that differ, in hex. A nonempty list means that this replica has diverged from the source.
         """
 
     def compact(self, revision: int) -> None:

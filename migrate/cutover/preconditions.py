@@ -154,10 +154,10 @@ def _health_conditions(who: str, problems: list[str], if_unavailable: str = "") 
 
 
 def _stall_conditions(troubles: ErrorTracker) -> list[Condition]:
-    """Check that no part of the migration, such as replication, is stalled by repeated errors.
+    """Check that none of the migration's background tasks, such as replication, is stalled by repeated errors.
 
-    Return one unmet precondition for each stalled part, or a single met precondition if nothing is stalled. A stalled
-    part would hold up the cutover or rollback while clients cannot write.
+    Return one unmet Condition for each stalled task, or a single met Condition if no task is stalled. A stalled task
+    would prolong the time for which a cutover or rollback blocks client writes.
     """
     stalled = [
         Condition(False, f"stalled: {each['name']}: {each['why']}", passing=True) for each in troubles.standing()

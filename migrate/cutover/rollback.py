@@ -28,8 +28,10 @@ MIN_WRITE_RATE = 10.0  # minimum throttled rate, in writes per second
 class Rollback:
     """One attempt to make the old cluster the primary again.
 
-    ``reverse`` replicates the new member's writes to the old cluster, and must be running. ``max_lag`` is the largest
-    allowed lag of the old cluster, in revisions. ``max_pause`` is the longest allowed write pause, in seconds.
+    Args:
+        reverse: The replicator that copies the new member's writes to the old cluster. It must be running.
+        max_lag: The largest allowed lag of the old cluster, in revisions.
+        max_pause: The longest time for which client writes may be blocked, in seconds.
     """
 
     def __init__(self, replication: Replication, reverse: ReverseReplicator, max_lag: int, max_pause: float) -> None:
@@ -103,10 +105,12 @@ class Rollback:
         time.sleep(POLL_SECONDS)
 
     def _hash_early(self) -> dict[str, Any]:
-        """Compare the hashes of both clusters while clients can still write. Return the result and its duration.
+        """Compare the hashes of the old cluster and the new member before the rollback blocks client writes.
 
-        If hashing turns out to be slow, the rollback relies on this result and does not hash again during the write
-        pause. The result is empty if the revision numbers of the two clusters have diverged.
+        Return the comparison as a dictionary, with the time that hashing took in the ``seconds`` field. If hashing was
+        slow, the rollback reuses this result instead of hashing again while writes are blocked.
+
+        If the revision numbers of the two clusters have diverged, skip the comparison and return an empty dictionary.
         """
         if not self.reverse.lockstep:
             return {}

@@ -12,9 +12,9 @@ RESEND_SECONDS = 2.0  # the source ignores a progress request while a watcher la
 class Lag:
     """Tracks how far the mirror is behind the source, in revisions and in seconds.
 
-    The mirror sends watch progress requests, which the source answers with its current revision. To compute the lag in
-    seconds, this class finds the newest progress request whose revision the mirror has reached. The lag is the time
-    since that request was sent.
+    The mirror periodically asks for the source's current revision with a watch progress request. Suppose that a request
+    sent 3 seconds ago returned revision 100, and a later request returned revision 120. A mirror at revision 110 is
+    then 3 seconds behind, because 100 is the latest reported revision that the mirror has reached.
     """
 
     def __init__(self, mirrored: int) -> None:

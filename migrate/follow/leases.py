@@ -24,8 +24,8 @@ class Leases:
     def unknown(self, ids: Iterable[int]) -> list[mirror.MirroredLease]:
         """Find the leases in ``ids`` that the mirror does not have, fetch them from the source, and return them.
 
-        The fetched leases are also added to the lease cache ``known``. A lease that has already expired or been revoked
-        at the source is omitted, because the watch will soon report the deletion of its keys.
+        The method also caches the fetched leases in ``self.known``. The result omits a lease that has expired or was
+        revoked at the source, because replication will soon delete that lease's keys.
         """
         with self._lock:
             new = sorted({each for each in ids if each and each not in self.known})

@@ -31,8 +31,9 @@ class Follower:
 
     Attributes:
         lag: How far the mirror is behind the source. None until replication first starts.
-        diverged: Whether the mirror's history differs from the source's history. While this is true, the migration
-            cannot recognize the source cluster by comparing histories, and skips that comparison.
+        diverged: Whether the mirror's revision history differs from the source's history. The migration normally
+            compares the two histories to check that an endpoint belongs to the source. It skips that check while this
+            attribute is true.
     """
 
     def __init__(self, leases: Leases, users: Users, journal: Journal, renewal: Recopy, troubles: ErrorTracker) -> None:

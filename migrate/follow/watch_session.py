@@ -40,10 +40,11 @@ MAX_PENDING = 512  # maximum number of transactions that are received but not ap
 class FollowSession:
     """Replicates the source's transactions through one watch on one endpoint, until the watch is stopped or fails.
 
-    The session applies the transactions to ``replica``, which is the mirror or the target cluster of an export.
+    The session applies the transactions to ``replica``. In a migration, the replica is the new pyetcd member. In
+    ``pyetcd migrate export``, the replica is the target cluster.
 
-    A replicated key may be attached to a lease that ``replica`` does not have yet. The session then uses the ``leases``
-    object to copy that lease from the source first. Pass ``leases=None`` if ``replica`` creates missing leases itself.
+    If a key uses a lease that the replica lacks, the session first copies that lease through the ``leases`` object.
+    Pass ``leases=None`` if the replica creates missing leases itself.
     """
 
     def __init__(self, source: ClusterClient, replica: Replica, leases: Leases | None, lag: Lag, gapless: bool) -> None:
@@ -62,9 +63,10 @@ class FollowSession:
         self._stopped = threading.Event()
 
     def run(self, current: Callable[[], object]) -> None:
-        """Apply transactions until ``stop`` is called.
+        """Apply the source's transactions to the mirror until ``stop`` is called.
 
-        The method calls ``current()`` each time the mirror has applied everything that the source has sent so far.
+        ``current`` is a callback that signals a working watch. It runs after each batch of transactions, and
+        periodically while the source is idle. The mirror may still be behind when the callback runs.
 
         Raises SourceLost if the watch fails, SourceCompacted if the source has compacted revisions that the mirror
         needs, or Diverged if the mirror's data differs from the source's data.
@@ -174,7 +176,7 @@ class FollowSession:
     def _apply_batch(self) -> bool:
         """Apply one batch of transactions. If the source is idle, check that it still responds.
 
-        Return whether the mirror has applied everything that the source has sent so far.
+        Return True after applying a batch. If the source is idle, return whether its current revision is known.
         """
         try:
             first = self._inbox.get(timeout=0.1)

@@ -56,10 +56,10 @@ class Forward:
             on_response(b"", UNAVAILABLE, describe_error(error))
 
     def latest(self, known: OnRevision) -> None:
-        """Query the source's current revision in the background, and pass the result to the callback ``known``.
+        """Query the source's current revision in the background.
 
-        The callback runs on another thread. Its arguments are (revision, "") on success, or (0, error message) on
-        failure.
+        The ``known`` argument is a callback that receives the result on another thread. The callback's arguments are
+        (revision, "") on success, or (0, error message) on failure.
         """
         threading.Thread(target=self._query_revision, args=(known,), daemon=True).start()
 

@@ -15,10 +15,11 @@ CommandLineLookup = Callable[[MemberView], Sequence[str]]
 def with_addresses(
     exchanges: Iterable[MemberPair], view: ClusterView, command_of: CommandLineLookup
 ) -> list[MemberPair]:
-    """Return a copy of each MemberPair in ``exchanges``, with the old member's listen URLs added where possible.
+    """Return copies of the (old member, new member) pairs in ``exchanges``, with the old members' listen URLs added.
 
-    The URLs come from the old member's command line. If the pair has no record of the old member, they come from the
-    new member's ``--inherited-client-urls`` flag.
+    The function reads the URLs from the old member's command line. If the old member is unknown, the function reads the
+    new member's ``--inherited-client-urls`` flag instead. A pair stays unchanged if the member to read from does not
+    respond.
     """
     return [replace(each, old=_old(each, view, command_of)) for each in exchanges]
 

@@ -111,11 +111,11 @@ def _unresponsive_advice(view: ClusterView) -> str:
 
 
 def correct_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the member pairs in ``exchanges``, updated for membership changes that the user made by hand.
+    """Return the (old member, new member) pairs in ``exchanges``, updated for the user's manual membership changes.
 
-    - If the user added a removed old member back, the pair gets that member's new ID.
-    - If a pair's new member was in the cluster from the start and the user removed it, the pair is changed so that the
-      member is added again.
+    - If an old member was removed and the user added it back, the pair gets that member's new ID.
+    - A new member that was already in the cluster normally does not have to be added. If the user has removed such a
+      member, the pair now says that the member must be added.
     """
     return [_correct_pair(view, each) for each in exchanges]
 

@@ -157,8 +157,8 @@ class Replacement:
     def _restart(self, view: ClusterView, exchange: MemberPair) -> None:
         """Restart the new member without ``--compat-release``, so that it stops emulating an older etcd version.
 
-        Raises MigrateError if the member was already restarted and still reports the emulated version. A systemd unit
-        may be overriding the command line in that case.
+        Raises MigrateError if an earlier restart had no effect, so the member still reports the older version. This can
+        happen if a systemd unit overrides the command line.
         """
         new, address = exchange.new_member(view), exchange.joins
         if new and new.answers and self._launcher.start_command_finished(address):

@@ -77,9 +77,10 @@ class ReplaceRecord:
         return before != (self.endpoints, self.addresses)
 
     def resolve_endpoints(self, named: Sequence[str]) -> list[str]:
-        """Return the endpoints in the state file. If the file has none, return ``named``, the user's endpoints.
+        """Return the endpoints that the state file records, or the user's endpoints if the file records none.
 
-        Raises MigrateError if the file has endpoints, and ``named`` contains an address that the file does not know.
+        The ``named`` argument lists the user's endpoints. Raises MigrateError if the file records endpoints, and the
+        user has specified an address that is not in the file.
         """
         if not self.endpoints:
             return list(named)
@@ -128,14 +129,16 @@ def read_replacement(data_dir: Path) -> ReplaceRecord:
 
 
 def resolve_pairs(record: ReplaceRecord, towards: str, view: ClusterView, new: Sequence[str]) -> list[MemberPair]:
-    """Return one MemberPair for each member to replace.
+    """Return one MemberPair (an old member and its replacement) for each member to replace.
 
-    ``new`` has the values of the --new options. If ``new`` is empty or names the same members as the state file, the
-    function returns the saved pairs, reversed if the direction has changed. Otherwise, the function creates new pairs.
+    The ``new`` argument lists the values of the ``--new`` options. If the user passed no ``--new`` option, or named the
+    same members as the state file, the function returns the saved pairs. If the direction of the replacement has
+    changed, it reverses those pairs first. In all other cases, the function creates new pairs.
 
     Raises MigrateError in these cases:
 
-    - ``new`` is malformed, or ``new`` is empty and the state file has no pairs.
+    - A ``--new`` value is malformed.
+    - There are no ``--new`` options and no saved pairs.
     - An unfinished replacement in the same direction has different new members.
     - The members cannot be paired (see ``pair_members``), or the saved pairs cannot be reversed (see
       ``reverse_pairs``).

@@ -276,8 +276,11 @@ class Export:
     def _should_keep(self, kv: Any, only_there: bool) -> bool:
         """Return whether the export must leave ``kv``, a key in the target cluster, unchanged.
 
-        ``only_there`` is true if the source cluster does not have the key. The export keeps such a key if another
-        client wrote the key and ``--overwrite`` is not set. The export makes every other key match the source.
+        The result is True only if all of these conditions hold:
+
+        - The source cluster does not have the key (``only_there`` is true).
+        - A client other than the export wrote the key.
+        - ``--overwrite`` is not set.
         """
         foreign = only_there and not self.overwrite and self.target.identity.is_foreign(kv)
         self.foreign_keys += foreign

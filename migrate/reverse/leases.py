@@ -33,8 +33,8 @@ class ReverseLeases:
     ``ensure_granted``.
 
     Args:
-        source: The client for the destination cluster, despite the name. (The old cluster was the source before the
-            cutover.)
+        source: The client for the destination cluster. It has this name because the old cluster was the migration's
+            source.
         original: The member or cluster from which the leases are copied.
         has: A function that takes a revision of ``original``, and returns whether the destination has caught up to that
             revision. This class revokes leases only when the destination has caught up.
@@ -155,8 +155,8 @@ class ReverseLeases:
         """Renew the destination cluster's leases that are due for renewal.
 
         Args:
-            here: The TTL of each lease in the original cluster, by lease ID.
-            there: The IDs of the leases to keep alive in the destination.
+            here: Maps each lease ID to the lease's TTL in the cluster that is being replicated.
+            there: The IDs of the leases to keep alive in the destination cluster.
         """
         # Keep renewing a lease even if it no longer exists in the original cluster. If the lease expired in the
         # destination, etcd would delete its keys, and only replication may delete keys.
@@ -172,10 +172,12 @@ class ReverseLeases:
 
 
 def primary_lease_id(claim: dict[str, Any] | None) -> int:
-    """Return the ID of the lease that the new member keeps renewing in the old cluster while it is the primary.
+    """Return the ID of the lease that shows that the new member is running as the primary.
 
-    The ID is derived from ``claim``, the value of the migration lock. If ``claim`` is None, the result is 0. See
-    cutover/copied_data_dir_check.py for the purpose of the lease.
+    After the cutover, the new member keeps renewing this lease in the old cluster (see
+    cutover/copied_data_dir_check.py).
+
+    ``claim`` is the value of the migration's lock key, and determines the ID. If ``claim`` is None, the result is 0.
     """
     return int(claim["id"], 16) >> 1 if claim else 0
 

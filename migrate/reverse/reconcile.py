@@ -60,7 +60,8 @@ def _differences(
     Args:
         there: The KeyValues that the destination has in the range.
         here: The KeyValues that the destination should have in the range.
-        leases: The destination's lease manager. The function uses it to grant any missing lease of a key in ``here``.
+        leases: The destination's lease manager. If a wanted key uses a lease that the destination lacks, the function
+            grants that lease.
         spared: A callback that returns True for a destination key that must stay unchanged.
     """
     wanted = {kv.key: (kv.value, kv.lease) for kv in here}

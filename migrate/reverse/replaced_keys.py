@@ -41,12 +41,12 @@ class ReplacedKeys:
             self._saved_in_advance[kv.key] = kv.mod_revision
 
     def save_after_overwrite(self, key: bytes, revision: int) -> None:
-        """Back up a value of ``key`` that replication has already overwritten in the old cluster, at ``revision``.
+        """Back up a value of ``key`` after replication has overwritten that value in the old cluster.
 
-        The method reads the value from the old cluster's history. If the backup fails, the method logs a warning that
-        tells the user how to recover the value.
+        Replication often notices a client's direct write to the old cluster only after overwriting it. ``revision`` is
+        the old cluster's revision of the overwrite, so the method reads the value at ``revision - 1``.
 
-        This method is needed because replication often notices a client's direct write only after overwriting it.
+        If the backup fails, the method logs a warning that tells the user how to recover the value.
         """
         try:
             for kv in self._old_cluster.range(rpc.RangeRequest(key=key, revision=revision - 1)).kvs:

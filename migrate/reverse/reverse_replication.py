@@ -123,11 +123,11 @@ class ReverseReplicator:
     def _find_position(self) -> None:
         """Set ``self.position`` to the last revision of this member that the old cluster has received.
 
-        If the two clusters still have the same revision numbers, the method also looks for writes that clients made
-        directly to the old cluster. If it finds any, it makes the old cluster's keys match this member's keys again.
+        The method can find that revision only while each transaction has the same revision number in both clusters.
+        Otherwise, the position stays unchanged, and some changes may be replicated twice.
 
-        If the revision numbers have diverged, the method keeps the saved position. Some changes may then be replicated
-        twice.
+        The search can reveal that clients wrote directly to the old cluster. The method then makes the old cluster's
+        keys match this member's keys again.
         """
         if self.unmended:
             self._reconcile(
@@ -203,8 +203,8 @@ class ReverseReplicator:
     def _falls_behind(self) -> bool:
         """Return whether the old cluster is far behind and is not catching up quickly enough.
 
-        The method compares the lag with its value at the previous measurement, and returns False if that measurement is
-        less than TREND_SECONDS old. Measuring restarts when replication resumes, so an outage does not count.
+        The method samples the lag at most once every TREND_SECONDS, and compares each sample with the previous sample.
+        A call between two samples returns False. Sampling starts over after a replication outage.
         """
         now, lag, (since, before) = time.monotonic(), self.lag, self._trend
         if now - since < TREND_SECONDS:
@@ -284,10 +284,10 @@ class ReverseReplicator:
             self.troubles.attempt(JOURNAL, lambda: self.journal.note(**values))
 
     def status(self) -> dict[str, Any]:
-        """Return the last replicated revision and the lag.
+        """Return a status dictionary with the last replicated revision and the lag.
 
-        The ``lockstep`` field says whether this member and the old cluster have the same revision numbers. While
-        replication is stalled, that is unknown, and the field is false.
+        The ``lockstep`` field is true if each transaction has the same revision number in this member and in the old
+        cluster. While replication is stalled by an error, the field is always false.
         """
         problem = self.last_error
         lockstep = self.lockstep and not problem

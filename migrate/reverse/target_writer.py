@@ -68,10 +68,12 @@ def write_merged(
 ) -> Iterator[int]:
     """Merge the transactions in ``changes`` into batches, and write each batch to ``cluster``.
 
-    After each batch, yield the original revision of the last transaction in that batch.
+    Each item of ``changes`` is a pair of a revision and that revision's changes. After writing a batch, yield the
+    revision of the batch's last item.
 
-    Raises Unanswered if a write gets no response. Raises UnexpectedWrite if the endpoint belongs to the wrong cluster,
-    or if another client has changed the key that identifies the cluster.
+    Raises Unanswered if a write gets no response. Raises UnexpectedWrite if a write may have reached the wrong cluster.
+    Each write checks the mod revision of one known key, so UnexpectedWrite also occurs if another client has modified
+    that key.
     """
     for revision, each in merge_transactions(changes):
         operations, needed = as_operations(each)

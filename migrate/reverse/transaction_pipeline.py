@@ -53,8 +53,8 @@ class Step(NamedTuple):
 class LockstepWriter:
     """Replicates transactions to ``cluster`` without merging them, so that they keep their revision numbers.
 
-    Several transactions can be in flight at the same time. The attribute ``together`` is the current limit on their
-    number.
+    Several transactions can be in flight at the same time. ``self.together`` is the current maximum number of
+    transactions in flight.
     """
 
     def __init__(self, cluster: ClusterClient, leases: ReverseLeases) -> None:
@@ -71,9 +71,9 @@ class LockstepWriter:
 
         Raises:
             Unanswered: If a write got no response, so its outcome is unknown.
-            UnexpectedWrite: If the endpoint belongs to the wrong cluster, or if another client has changed the key that
-                identifies the cluster.
-            SourceLost: If the destination is unreachable.
+            UnexpectedWrite: If a write may have reached the wrong cluster. Each write checks the mod revision of one
+                known key, so this error also occurs if another client has modified that key.
+            SourceLost: If the destination is unreachable. Despite its name, this error applies to any remote cluster.
             grpc.RpcError: If the destination rejects a request.
         """
         waiting = deque(make_step(revision, each) for revision, each in changes)
@@ -108,14 +108,13 @@ def make_step(revision: int, changes: Changes) -> Step:
 def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[Step, Guards]]:
     """Choose the next transactions to send together, and return them as (transaction, guards) pairs.
 
-    A guard is a comparison that makes a transaction fail if the transaction arrives out of order or at the wrong
+    A guard is an etcd comparison. It makes a transaction fail if the transaction arrives out of order or at the wrong
     cluster.
 
     Args:
-        waiting: The unwritten transactions, in order. The function takes transactions from the front.
+        waiting: The unwritten transactions, in order. The function chooses from the front and removes nothing.
         most: The maximum number of transactions to return.
-        left: The guards to use for the first transaction. They only need to check that the destination is the right
-            cluster.
+        left: The guards for the first transaction. They check only that the transaction has reached the right cluster.
     """
     window: list[tuple[Step, Guards]] = []
     trail = PendingChanges(left)
@@ -133,11 +132,11 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
 class PendingChanges:
     """Builds the guards for a group of transactions that are sent without waiting for each other's responses.
 
-    A guard is a comparison that makes a transaction fail if the transaction arrives out of order or at the wrong
+    A guard is an etcd comparison. It makes a transaction fail if the transaction arrives out of order or at the wrong
     cluster.
 
-    Args:
-        left: The guards of the group's first transaction, which check only that the destination is the right cluster.
+    The ``left`` argument lists the guards for the group's first transaction. Those guards check only that the
+    transaction has reached the right cluster.
     """
 
     def __init__(self, left: Guards) -> None:
@@ -146,10 +145,10 @@ class PendingChanges:
         self._touched: set[bytes] = set()
 
     def after(self, step: Step) -> Guards | None:
-        """Add the transaction ``step`` to the group, and return the guards for the transaction that follows it.
+        """Add the transaction ``step`` to the group, and return the guards (etcd comparisons) for the next transaction.
 
-        The guards pass only if the intended cluster has already applied ``step``. Return None if no guard can check
-        that.
+        The comparisons are true only if the destination cluster has already applied ``step``. Return None if no
+        comparison can check this.
         """
         # If ``step`` only deletes keys, the guard checks that one of those keys is gone. Pick a key that no earlier
         # transaction in flight changes. For example, a key that is yet to be created would already look deleted.

@@ -23,8 +23,8 @@ class Feed:
 
     Updates are not queued, so a slow tab skips some updates.
 
-    The callback ``poll`` must return a dictionary with all data that the web UI shows. The dictionary's ``point`` entry
-    is the newest point of the chart, as [Unix time, value, ...].
+    The feed calls ``poll()`` periodically to get a dictionary with all data that the web UI shows. The key "point" must
+    hold the latest sample for the UI's chart, as [Unix time, value, ...].
     """
 
     def __init__(self, poll: Callable[[], dict[str, Any]], troubles: ErrorTracker) -> None:

@@ -27,8 +27,8 @@ class Rows(Protocol):
 
     - ``render`` returns the complete view for a terminal.
     - ``line`` returns the status on one line, for line-by-line output.
-    - ``change_key`` returns the significant values of the status. Line-by-line output prints a new line only when this
-      result changes. Leave out values that differ at every poll.
+    - ``change_key`` returns a tuple of values from the status. Line-by-line output prints a new line only when this
+      tuple changes, so the tuple must not contain values that differ at every poll.
     """
 
     def render(self, status: dict[str, Any]) -> RenderableType: ...

@@ -58,10 +58,12 @@ def build_view(migration: Migration, actions: Actions) -> dict[str, Any]:
 
 
 def plan(migration: Migration, fence: str) -> dict[str, Any]:
-    """Return the output of ``cutover --dry-run``.
+    """Return the output of ``cutover --dry-run --fence FENCE``, where FENCE is the ``fence`` argument.
 
-    Raises MigrateError if ``fence`` is not a valid ``--fence`` value, or if the fence requires an option that is not
-    set. For example, the fence "none" requires ``--forward-writes``.
+    The ``--fence`` option selects how the cutover blocks writes to the source cluster.
+
+    Raises MigrateError if the value is invalid, or if the value requires an option that is not set. For example,
+    ``--fence none`` requires ``--forward-writes``.
     """
     return {**migration.switches.plan_cutover(CutoverOptions(fence=fence)), **migration.switches.find_clients(fence)}
 
