@@ -106,8 +106,8 @@ def peer_site(
 class WithBody:
     """Wraps an HTTP handler, and tells the server to read the request body for that handler.
 
-    By default, a request whose body exceeds ``body_limit`` fails with status 400. With ``rejects_large=False``, the
-    handler receives such a request, and ``request.body`` is None.
+    If the body is larger than ``body_limit``, the request fails with status 400 by default. With
+    ``rejects_large=False``, the wrapper calls the handler anyway, with ``request.body`` set to None.
     """
 
     body_limit = _LARGEST_BODY

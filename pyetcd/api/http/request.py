@@ -252,11 +252,12 @@ class GatewayRequest(http.Request):
         return self.method != b"HEAD" or bool(answer.body)
 
     def _connection(self, answer: Response, known: bool) -> str:
-        """Return the Connection header for the response ``answer``, or "" to omit the header.
+        """Return the value of a response's Connection header, or "" to omit the header.
 
         This method also decides whether the connection stays open after the response.
 
         Args:
+            answer: The response that is about to be sent.
             known: Whether the client can find the end of the response without waiting for the connection to close. If
                 false, an HTTP/1.0 connection is closed.
         """

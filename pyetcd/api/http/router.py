@@ -82,8 +82,8 @@ class HTTPRouter:
     Args:
         prefixes: Maps a path prefix such as ``/v3/`` to the handler for all paths under that prefix.
         certificate_names_used: A function that returns whether the server identifies users by the common name in their
-            client certificates. The JSON gateway cannot do that. If the function returns True, the router therefore
-            rejects a gateway request whose certificate has a common name.
+            client certificates. If so, the router rejects JSON gateway requests whose certificate has a common name,
+            because the gateway cannot authenticate a user by that name.
         controlled: Whether the router checks the Host header, adds CORS headers and responds to OPTIONS requests
             itself. This is false for the metrics port and the peer port.
     """

@@ -44,8 +44,8 @@ _COUNT_ONE: Final = b"\x20\x01"
 class KVService:
     """The KV service, which serves reads from the member's store and proposes writes to the Raft log.
 
-    The attribute ``observer`` is an optional ``CallObserver``. The service passes it the duration and the key count of
-    reads, so that it can report slow reads.
+    To have slow reads reported, set the attribute ``observer`` to a ``CallObserver``. That object receives the duration
+    and the key count of reads.
     """
 
     def __init__(

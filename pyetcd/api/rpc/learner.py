@@ -18,13 +18,13 @@ RANGE: Final = b"/etcdserverpb.KV/Range"
 
 
 def learner_interceptor(member: Member, method: Method, start: Start) -> Start:
-    """Return a handler for the gRPC method ``method`` that rejects requests while this member is a learner.
+    """Wrap ``start``, the handler of the gRPC method ``method``, with the restrictions for a learner.
 
-    ``start`` is the method's normal handler, which receives the requests that are not rejected.
+    While this member is a learner, the returned handler serves only Status, Snapshot and serializable Range requests,
+    and rejects all other requests.
 
-    A learner serves only Status, Snapshot and serializable Range requests.
-
-    A member that starts as a voter does not need this interceptor, because a voter never becomes a learner.
+    The server installs this interceptor only if the member starts as a learner, because a voter never becomes a
+    learner.
     """
     if method.path in LEARNER_METHODS:
         return start

@@ -60,10 +60,11 @@ def count_rejection(member: Member, error: EtcdError) -> None:
 
 
 def promote(member: Member, id: int, done: Done, call: WaitingCall, *, strict: bool, authorization: str = "") -> None:
-    """Promote the learner ``id`` to a voter. The callback ``done`` receives a MembershipResult or an EtcdError.
+    """Promote the learner with the member ID ``id`` to a voter.
 
-    ``call`` is the request that asked for the promotion. If this member is not the leader, it forwards the request to
-    the leader, together with the client's auth token ``authorization``.
+    The callback ``done`` receives a MembershipResult or an EtcdError. ``call`` is the client's pending request, and
+    ``authorization`` is the client's auth token. If this member is not the leader, it forwards the promotion and the
+    token to the leader.
     """
     if member.leader != member.id:
         headers = {"Authorization": authorization} if authorization else {}

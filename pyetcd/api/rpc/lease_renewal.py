@@ -60,8 +60,8 @@ class Renewal:
     def start(self) -> int:
         """Try to renew the lease. Return its TTL, or 0 if the lease does not exist.
 
-        If the renewal has to wait, return the constant ``LATER``. The constructor's ``done`` callback then receives the
-        result.
+        If the renewal cannot finish immediately, return the constant ``LATER`` instead of a TTL. The result then goes
+        to the ``done`` callback that was passed to the constructor.
 
         Raises NotPrimaryLessor if this member is not the leader that manages leases.
         """
@@ -90,7 +90,8 @@ class Renewal:
     def start_when_current(self) -> int:
         """Renew the lease after this member has applied all committed log entries.
 
-        The method always returns the constant ``LATER``. The constructor's ``done`` callback receives the result.
+        The method always returns the constant ``LATER``, which means that the result is not ready yet. The result goes
+        to the ``done`` callback that was passed to the constructor.
 
         Raises NotPrimaryLessor if this member is not the leader.
         """
@@ -136,10 +137,10 @@ class Renewal:
         self._resume(error)
 
     def _settled(self) -> None:
-        """Retry a renewal that was put on hold because its lease had expired.
+        """Retry the renewal of an expired lease.
 
-        This method runs once the lease has been revoked or this member has lost leadership. The retry then normally
-        reports that the lease does not exist, or that this member is no longer the leader.
+        The renewal has been waiting for one of two events: the lease is revoked, or this member loses leadership. The
+        retry therefore normally reports a missing lease or the loss of leadership.
         """
         self._resume(None)
 

@@ -170,8 +170,10 @@ class MaintenanceService:
     def _work(self, call: Call, steps: Iterator[Any], answer: Callable[[Call, Any], None], timings: Histogram) -> None:
         """Run a long computation without blocking the event loop, and then call ``answer(call, result)``.
 
-        ``steps`` is an iterator that yields None until it yields the result. The histogram ``timings`` records how long
-        the computation took. If the iterator raises an EtcdError, the request fails instead.
+        The iterator ``steps`` performs the computation. It yields None after each piece of work, and finally yields the
+        result. If the iterator raises an EtcdError, the request fails and ``answer`` is not called.
+
+        The histogram ``timings`` records how long the computation took.
         """
         run_in_slices(steps, self.member.soon, partial(self._done, call, answer, timings, self.member.now()), call)
 

@@ -33,7 +33,8 @@ class PasswordWorker:
 
     ``cost`` is the value of --bcrypt-cost, and the function ``random`` generates the salts.
 
-    If a request ends while its password is still queued, the password is skipped, and the caller gets no callback.
+    If a client's request ends while its job is still queued, the worker drops the job and does not call the job's
+    callback.
     """
 
     def __init__(self, worker: Worker, cost: int, random: RandomBytes) -> None:

@@ -49,8 +49,8 @@ def range_stream(guard: Guard, call: Call, body: bytes) -> None:
 def begin(guard: Guard, call: Call, r: Any, error: EtcdError | None) -> None:
     """Check the client's permissions, and start sending the response to the RangeStream request ``r``.
 
-    A linearizable request first waits for a read index. If that wait failed, ``error`` is the reason, and this function
-    only sends the error to the client.
+    For a linearizable request, the caller must first wait for a read index. If that wait fails, the caller passes the
+    failure as ``error``, and this function only sends that error to the client.
     """
     if error is None:
         try:
@@ -84,10 +84,10 @@ def count_field(count: int) -> bytes:
 
 
 def open_cursor(store: Store, q: Query) -> Cursor:
-    """Return the cursor from which the chunks of the range are read.
+    """Return a cursor that reads the results of the range query ``q`` in chunks.
 
-    Raises Compacted if ``q.revision`` has been compacted, and FutureRevision if that revision does not exist yet. If
-    ``q`` has a sort target, the first read from the cursor raises these errors instead.
+    Raises Compacted if ``q.revision`` has been compacted, and FutureRevision if that revision does not exist yet. For a
+    query with a sort target, these errors are delayed until the first read from the cursor.
     """
     return SortedChunks(store, q) if q.target else store.stream(q)
 

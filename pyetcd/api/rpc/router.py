@@ -43,12 +43,13 @@ class ServiceRouter:
         return start
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the copy of ``method`` that counts calls from clients with this request's API version.
+        """Return the Method object under which the metrics count this request.
 
-        The version is the ``client-api-version`` header in ``metadata``. If the header is missing, return ``method``
-        itself. The metrics report those calls under the version "unknown".
+        Each client API version has its own copy of ``method``, so that its calls are counted separately. The version
+        comes from the ``client-api-version`` header in ``metadata``.
 
-        At most MAX_API_VERSIONS versions get their own counters. Any further version also counts as "unknown".
+        If the header is missing, the result is ``method`` itself, which the metrics label as version "unknown". The
+        same applies to any new version after MAX_API_VERSIONS versions have been seen.
         """
         # The limit is needed because clients can send any string. The copies are cached, so counting by version adds no
         # cost per request.

@@ -1,8 +1,9 @@
-"""Describes a protobuf message type for JSON conversion.
+"""Schemas that describe protobuf message types for JSON conversion.
 
-A schema lists the fields in output order, and indexes them by number and by each accepted name.
+A schema lists a message's fields in output order. It can also look up a field by number or by any accepted JSON name.
+Each schema is built once, from the message's protobuf descriptor.
 
-Each schema is built once from the descriptor. etcd's messages use no floats, maps, groups or extensions.
+Schemas do not support floats, maps, groups or extensions, because etcd's messages do not use them.
 """
 
 from __future__ import annotations

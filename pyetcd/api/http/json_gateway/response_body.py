@@ -28,14 +28,13 @@ Soon = Callable[[Callable[[], object]], object]
 def send_error(
     writer: ResponseWriter, code: int, text: str, *, trailers: bool = False, by_service: bool = False
 ) -> None:
-    """Send the gRPC status ``code`` and the message ``text`` as a complete HTTP error response.
-
-    The response ends with an HTTP trailer only if ``trailers`` and ``by_service`` are both true.
+    """Send an HTTP error response for the gRPC status ``code`` and the message ``text``.
 
     Args:
-        trailers: Whether the client accepts trailers, according to its TE header. Such a client always receives a
-            streamed response.
-        by_service: Whether the error comes from a gRPC service instead of the gateway.
+        trailers: Whether the client accepts HTTP trailers, according to its TE header. If true, the response is
+            streamed.
+        by_service: Whether the error comes from a gRPC service instead of the gateway. If true, a streamed response
+            ends with a trailer.
     """
     status = HTTP_CODES.get(code, 500)
     headers = dict(JSON)

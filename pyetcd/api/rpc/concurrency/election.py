@@ -106,11 +106,11 @@ class ElectionService:
     def _with_leader(
         self, call: Call, r: election.ProclaimRequest | election.ResignRequest, then: Callable[[], object]
     ) -> None:
-        """Prepare the Proclaim or Resign request ``r``, and then call ``then()``.
+        """Make sure that the Proclaim or Resign request ``r`` has a leader with a lease, and run the callback ``then``.
 
-        If the field ``r.leader`` is missing, the request fails instead. If ``r.leader`` has no lease ID, the method
-        grants a lease and stores its ID in ``r.leader``. etcd also grants a lease in that case, because it opens a
-        client session.
+        If ``r.leader`` is missing, the request fails and the callback does not run. If ``r.leader`` has no lease ID,
+        the method grants a lease and stores its ID in ``r.leader``. This matches etcd, which opens a client session
+        with a new lease in that case.
         """
         if not r.HasField("leader"):
             fail_request(call, MISSING_LEADER)

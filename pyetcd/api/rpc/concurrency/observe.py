@@ -65,8 +65,8 @@ class LeaderObserver:
     def _candidate(self, response: rpc.WatchResponse) -> None:
         """Handle a watch response for the candidates' keys while the election has no leader.
 
-        The first key that is put belongs to the new leader. Report that leader to the client, and then watch the
-        leader's key.
+        The first PUT event identifies the new leader. The method reports that leader to the client, and then watches
+        the leader's key.
         """
         for event in response.events:
             if event.type != DELETE:
