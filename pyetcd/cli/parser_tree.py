@@ -1,7 +1,7 @@
-"""Joins the parsers of the commands into one tree, for help, shell completion and the documentation.
+"""Joins the parsers of all pyetcd commands into one tree, for help, shell completion and the documentation.
 
-The tree does not parse real command lines. The server reads its flags with etcd's syntax, and ``main`` imports only the
-command that it runs.
+pyetcd does not use this tree to parse a command line, for two reasons. Server flags follow etcd's syntax instead of
+argparse's syntax. Building the tree also imports every command, whereas ``main`` imports only the command that it runs.
 """
 
 from __future__ import annotations

@@ -16,7 +16,9 @@ SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 def on_shutdown(on_signal: Callable[[], object]) -> None:
-    """Make SIGTERM, SIGINT and SIGHUP call ``on_signal`` and then shut down the running member gracefully.
+    """Install a handler for SIGTERM, SIGINT and SIGHUP that shuts down the running member gracefully.
+
+    The handler calls ``on_signal()`` before the shutdown begins.
 
     A signal that the process ignores, such as SIGHUP under nohup, stays ignored.
 
@@ -38,8 +40,8 @@ def on_shutdown(on_signal: Callable[[], object]) -> None:
 def exit_on_next_signal() -> None:
     """Make the next shutdown signal terminate the process immediately.
 
-    This function replaces the handlers that ``on_shutdown`` installed. Those handlers have already reported any earlier
-    signal, so no signal is lost.
+    This function replaces the handlers that ``on_shutdown`` installed. An earlier signal is not lost, because those
+    handlers have already called their ``on_signal`` callback for it.
     """
     for number in SHUTDOWN_SIGNALS:
         if signal.getsignal(number) is not signal.SIG_IGN:

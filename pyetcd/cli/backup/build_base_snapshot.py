@@ -75,12 +75,12 @@ class BaseMaker:
 
 
 def make(storage: Storage, history: int, revision: int, timestamp: int, target: Path) -> int:
-    """Write a snapshot of the data at ``revision`` to ``target``, and return the snapshot's compact revision.
+    """Write a snapshot of the data at ``revision`` to the file ``target``, and return the snapshot's compact revision.
+
+    ``history`` is the number of the timeline that contains the revision. (A timeline is one sequence of revisions, and
+    an archive can hold several timelines.)
 
     The snapshot omits the old key versions that the source cluster had already compacted.
-
-    An archive can hold several numbered sequences of revisions, called timelines. The ``history`` argument is the
-    number of the timeline that contains ``revision``.
     """
     archive = Archive(storage)
     with open_restore_point(archive, archive.catalog.plan_restore(revision, history, timestamp)) as found:

@@ -30,7 +30,9 @@ ENTRY_BYTES = 200
 
 
 def show_history(args: argparse.Namespace) -> int:
-    """Print the matching changes, and return 1 if there are none.
+    """Run ``pyetcd backup history``, which prints the archived changes that match the command's options.
+
+    Return the exit status, which is 1 if no change matches and 0 otherwise.
 
     Raises BackupError if a time option is invalid, if the archive cannot be opened, or if a required file is corrupt or
     missing. Raises BrokenFile if a snapshot is not a valid bbolt database, and OSError if a file cannot be read.

@@ -53,11 +53,14 @@ class ArchivedKeys(NamedTuple):
 
 
 def recover(args: argparse.Namespace) -> int:
-    """Run the recovery. Return 1 if any key or object could not be recovered, and 0 otherwise.
+    """Recover the selected etcd keys or Kubernetes objects from an archive into a running cluster.
+
+    Return the exit status, which is 1 if any key or object could not be recovered, and 0 otherwise.
 
     Raises:
-        BackupError: If the selected data cannot be read from the archive, or if nothing matches the selection. Also if
-            the kubeconfig file is unusable, or if an error from the target prevents the whole recovery.
+        BackupError: If the selected data cannot be read from the archive, or if nothing matches the selection. Also
+            raised if the kubeconfig file is unusable, or if an error from the target cluster prevents the whole
+            recovery.
         SourceError: If the connection options are invalid, or if the target etcd cluster is unreachable.
         OSError: If a file cannot be read.
     """

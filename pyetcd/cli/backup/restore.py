@@ -16,7 +16,7 @@ USUAL_BUMP = 1_000_000_000
 
 
 def restore(args: argparse.Namespace) -> int:
-    """Write the snapshot file, and explain how to use it.
+    """Run ``pyetcd backup restore``: write a snapshot file from an archive, and print instructions for using the file.
 
     Raises:
         BackupError: If the options are invalid, or if the archive cannot restore the requested time or revision.

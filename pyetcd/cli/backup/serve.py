@@ -40,7 +40,9 @@ FAILED, BAD_USAGE = 1, 2
 
 
 def serve_restore_point(args: argparse.Namespace) -> int:
-    """Serve until a signal arrives, and then exit the process.
+    """Run ``pyetcd backup serve``, which serves an archive's data as of the requested time or revision.
+
+    The server runs until a shutdown signal arrives, and the process then exits.
 
     Raises BackupError if the archive cannot be opened or cannot restore the requested time or revision. Raises
     BrokenFile if the snapshot is not a valid database, and OSError if a file cannot be read.
@@ -114,7 +116,7 @@ def _load(archive: Archive, args: argparse.Namespace) -> tuple[int, MemoryState]
 
 
 def _config(args: argparse.Namespace) -> tuple[Config, Logger]:
-    """Return the configuration and logger of a single node.
+    """Return the pair (configuration, logger) for the temporary server that serves the restored data.
 
     Raises UsageError if a server flag cannot be parsed, and HelpRequested if the server flags include ``--help``.
     Raises FatalExit if the resulting configuration is invalid.

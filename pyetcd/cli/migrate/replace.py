@@ -62,8 +62,8 @@ def replace_members(arguments: Sequence[str]) -> int:
 def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord, towards: str) -> dict[str, Any]:
     """Return the program, the ``--run`` template and the server flags with which to start new members.
 
-    Each setting comes from the command line, or else from the state file. The state file has separate settings for the
-    migration and for the rollback, and ``towards`` selects between them.
+    Each setting comes from the command line, or else from the state file. The state file has separate settings for each
+    direction. The ``towards`` argument is the direction: TO_PYETCD for a migration, or TO_UPSTREAM for a rollback.
     """
     known = record.settings.get(towards, {})
     return {

@@ -29,8 +29,10 @@ MAX_HASHES = 5
 class RecordedHash(NamedTuple):
     """A HashKV result that the cluster reported during the backup.
 
-    An archive can hold several numbered sequences of revisions, called timelines (see backup/file_names.py). The
-    ``history`` field is the number of the timeline that contains the hashed revision.
+    Attributes:
+        history: The number of the timeline that contains the hashed revision. A timeline is one sequence of revisions,
+            and an archive can hold several timelines (see backup/file_names.py).
+        answer: The HashKV result.
     """
 
     history: int
