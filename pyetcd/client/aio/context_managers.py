@@ -299,8 +299,8 @@ class AsyncLock:
     def lost(self) -> asyncio.Event:
         """An event that is set when the lock is lost.
 
-        The lock is lost if no server can be reached before its lease expires, or if the client is closed.
-        Reading this property before any attempt to acquire the lock issues ``LockNotAcquiredWarning``.
+        The lock is lost if the client cannot reach any server before the lock's lease expires, or if the client is
+        closed. Reading this property before any attempt to acquire the lock issues ``LockNotAcquiredWarning``.
         """
         return self._locking.lost
 

@@ -46,9 +46,9 @@ class Tokens:
         return self._login is not None
 
     async def token(self, endpoint: str, seconds: float, rejected_token: str | None) -> str:
-        """Return the auth token, authenticating at ``endpoint`` if there is no usable token.
+        """Return the cached auth token. If there is no usable token, first authenticate at ``endpoint``.
 
-        ``rejected_token`` is the token that the server has just rejected, if any.
+        If the server has just rejected a token, pass it as ``rejected_token``, so that the cached copy is not reused.
 
         Raises CallFailed if the server rejects the authentication request. Raises NotSent, a subclass of CallFailed, if
         the server is unreachable or does not respond within ``seconds``.

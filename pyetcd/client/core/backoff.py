@@ -28,8 +28,8 @@ def backoff_delays(chance: Callable[[], float], longest: float = LONGEST) -> Ite
 class Outage:
     """Lets a client's requests wait together while no member responds.
 
-    One background task probes the members, so that the requests do not each retry. The task calls ``answers()``, an
-    async function that returns whether any member is usable.
+    Instead of each request retrying separately, one background task probes the members. The constructor's ``answers``
+    argument is the probe: an async function that returns whether any member is usable.
     """
 
     def __init__(self, transport: Transport, answers: Callable[[], Awaitable[bool]]) -> None:

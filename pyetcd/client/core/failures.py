@@ -110,10 +110,10 @@ def may_have_been_applied(failure: CallFailed) -> bool:
 
 
 def to_client_error(failure: CallFailed, writes: bool = False) -> errors.EtcdError:
-    """Convert a failed RPC to the EtcdError that the client raises, with the server's message.
+    """Convert a failed RPC to the EtcdError that the client raises. The error keeps the server's message.
 
-    ``writes`` is true for a write request. If a write got no response but may have been applied, the result is an
-    ``Unanswered`` exception.
+    Pass ``writes=True`` if the RPC was a write. If a write got no response but may have been applied, the result is the
+    EtcdError subclass ``Unanswered``.
     """
     known = KNOWN.get(failure.text) or _similar(failure.text)
     if failure.code not in NO_RESPONSE:

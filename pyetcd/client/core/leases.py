@@ -49,8 +49,8 @@ class Grant:
     async def open(self, ttl: int, *, patient: bool = False) -> None:
         """Ask the server to grant the lease. The server may grant a longer TTL than requested.
 
-        Background tasks pass ``patient=True`` to avoid repeated retries during an outage. A failed request is then
-        retried only after the client has found a member that responds.
+        If ``patient`` is true and all members are unavailable, retries pause until a member responds again. Background
+        tasks use this option.
 
         Raises EtcdError if the server rejects the request, or if no member responds within the client's timeout.
         """
@@ -67,8 +67,10 @@ class Grant:
     async def renew(self, within: float | None = None) -> None:
         """Reset the lease to its full TTL.
 
-        The ``within`` argument is a timeout in seconds for background renewals. Setting it overrides the client's
-        timeout. Setting it also delays retries during an outage until a member responds again.
+        Background renewals pass a timeout in seconds as ``within``, which has two effects:
+
+        - The value overrides the client's timeout.
+        - If all members are unavailable, retries pause until a member responds again.
 
         Raises LeaseLost if the lease no longer exists, and another EtcdError if the request fails.
         """

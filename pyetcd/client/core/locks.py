@@ -1,4 +1,8 @@
-"""A reusable distributed lock or election candidacy that only one local thread or task can hold at a time."""
+"""The logic of the client's distributed locks and leader elections. An election is a lock whose holder is the leader.
+
+A lock object can be acquired and released many times. Threads or tasks that share one lock object also exclude each
+other, through an in-process mutex.
+"""
 
 from __future__ import annotations
 
@@ -112,7 +116,8 @@ class ReusableLock(Generic[E]):
     async def take(self, wait: float | None, *, inside: bool = False) -> None:
         """Acquire the lock, waiting at most ``wait`` seconds.
 
-        The caller passes ``inside=True`` if a ``with`` block will release the lock on exit.
+        Pass ``inside=True`` when acquiring the lock for a ``with`` block. The ``close`` method then releases only the
+        lock on the server, and the block releases the in-process mutex on exit.
 
         Raises NotAcquired if the wait times out or ``close`` is called, and another EtcdError if a request fails.
         """

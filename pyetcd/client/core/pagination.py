@@ -49,8 +49,8 @@ class Selection(NamedTuple):
     def request(self, names: KeyCodec, prefix: Text) -> rpc.RangeRequest:
         """Return the Range request for the keys under ``prefix``.
 
-        The codec ``names`` prepends the client's namespace. For example, in the namespace "app/", the prefix "jobs/"
-        selects the keys under "app/jobs/".
+        The ``names`` argument is the KeyCodec that prepends the client's namespace to the prefix. For example, in the
+        namespace "app/", the prefix "jobs/" selects the keys under "app/jobs/".
 
         Raises ValueError if ``self.order`` is unknown or ``self.limit`` is out of range. Raises TypeError if
         ``self.limit`` is not an integer, or if ``prefix`` is neither a string nor a bytes-like object.

@@ -83,8 +83,8 @@ class RegisteredKey:
     async def _put(self, patient: bool) -> None:
         """Grant a new lease, and put the key with that lease. If the put fails, revoke the lease.
 
-        Background tasks pass ``patient=True`` to avoid repeated retries during an outage. A failed lease request is
-        then retried only after the client has found a member that responds.
+        If ``patient`` is true and all members are unavailable, retries of the lease request pause until a member
+        responds again. Background tasks use this option.
 
         Raises EtcdError if the server rejects either request, or if no member responds within the client's timeout.
         Raises ClientClosed if ``close`` was called before the put.

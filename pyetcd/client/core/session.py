@@ -87,7 +87,7 @@ class Session:
             request: The message to send.
             repeatable: If true, treat the request as safe to retry even if it is a write.
             within: A timeout in seconds that overrides the client's timeout.
-            patient: If true, do not retry during an outage until the client has found a member that responds.
+            patient: If true and all members are unavailable, pause the retries until a member responds again.
 
         Raises:
             OutcomeUnknown: If a write was sent and no response arrived.
@@ -237,10 +237,11 @@ class Session:
         return False
 
     def _attempt_timeout(self, end: float, repeatable: bool) -> float:
-        """Return the timeout in seconds for one attempt. ``end`` is the deadline for all attempts of the request.
+        """Return the timeout in seconds for one attempt to send a request.
 
-        If the request is safe to retry (``repeatable``) and there are several endpoints, the timeout is half of the
-        remaining time. The other half is left for a retry on another member.
+        The timeout is normally all the time that remains until the deadline ``end``. If the request is safe to retry
+        (``repeatable``) and there are several endpoints, the timeout is half of that time. The other half is left for a
+        retry on another member.
         """
         left = max(end - self.transport.now(), PAUSE)
         return left / 2 if repeatable and len(self.endpoints) > 1 else left

@@ -321,7 +321,9 @@ class TxnBuilder:
         self._otherwise: list[Operation] = []
 
     def when(self, *conditions: Condition) -> Self:
-        """Add conditions, all of which must hold. A transaction without conditions always runs ``then``.
+        """Add conditions, all of which must hold.
+
+        A transaction without conditions always runs the operations that were passed to ``then``.
 
         Args:
             *conditions: Comparisons of ``value``, ``version``, ``create_revision`` or ``mod_revision``.

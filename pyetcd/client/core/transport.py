@@ -75,10 +75,10 @@ class Transport(Protocol):
         """Start the coroutine as a background task, and return without waiting. Closing the client cancels the task."""
 
     async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
-        """Run ``work`` once for all concurrent callers with the same ``key``. Wait up to ``seconds`` for the result.
+        """Run ``work()`` once for all concurrent callers that pass the same ``key``, and return its result.
 
-        ``work`` keeps running if a caller is canceled or times out. Raises TimeoutError, or any exception from
-        ``work``.
+        Raises TimeoutError if the result is not ready within ``seconds``. If ``work()`` raises an exception, the
+        waiting callers receive that exception. The work continues even if a caller is canceled or times out.
         """
 
     def now(self) -> float:
