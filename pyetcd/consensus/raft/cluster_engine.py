@@ -125,10 +125,10 @@ class ClusterEngine:
         election_ticks: int = 10,
         pre_vote: bool = True,
     ) -> ClusterEngine:
-        """Create a multi-node engine that takes over from a single-node engine (the ``alone`` argument).
+        """Create a multi-node engine that replaces this member's single-node engine.
 
-        This member remains the leader in the same term, and no entry is appended. The caller must first apply all of
-        the single-node engine's log entries.
+        The ``alone`` argument is the single-node engine. The caller must first apply all of that engine's log entries.
+        This member remains the leader in the same term, and the switch appends no log entry.
         """
         term, last = alone.term, alone.last_index
         engine = cls(

@@ -11,12 +11,12 @@ _APART: Final = 2
 class EarlyElection:
     """Schedules elections after the leader's process has exited, without waiting for the election timeout.
 
-    To avoid a split vote, the voters take turns: A, B, C, A, B, C, and so on. They stop when there is a leader or a new
-    term.
+    To avoid a split vote, the voters start elections one after another, in the order A, B, C, A, B, C, and so on. The
+    sequence ends when the cluster has a leader or a new term.
 
-    The turns repeat because the first elections can fail. A member rejects vote requests while it believes that the old
-    leader is alive. A busy pyetcd member can be slow to notice the exit, and an upstream etcd member waits for a full
-    election timeout.
+    The sequence repeats because the first elections can fail. A member rejects vote requests while it believes that the
+    old leader is alive. A busy pyetcd member can be slow to notice the exit, and an upstream etcd member waits for a
+    full election timeout.
     """
 
     __slots__ = ("_every", "_term", "_ticks")
@@ -25,11 +25,11 @@ class EarlyElection:
         self._every = self._term = self._ticks = 0
 
     def begin(self, before: int, voters: int, term: int) -> None:
-        """Schedule this member's turns to start an election.
+        """Schedule the elections that this member starts. The voters start elections one after another, in rotation.
 
         Args:
-            before: The number of voters whose turn comes before this member's turn.
-            voters: The number of voters that take turns.
+            before: The number of voters that come before this member in the rotation.
+            voters: The number of voters in the rotation.
             term: The term of the leader that exited.
         """
         self._ticks = 1 + _APART * before

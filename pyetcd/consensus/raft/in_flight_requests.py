@@ -19,8 +19,8 @@ MAX_FORWARDED_BYTES: Final = 64 << 20
 class Requests:
     """Tracks the requests that this member has proposed, keyed by the data of their log entries.
 
-    The index of an entry cannot serve as the key, because the leader assigns the index later. The data of each entry is
-    unique, because the data contains a request ID.
+    The data is a unique key, because it contains a request ID. The log index cannot be the key, because the index is
+    not known yet when a request is proposed.
     """
 
     __slots__ = ("_latest", "_now", "_requests", "_term", "possibly_lost")
@@ -71,10 +71,10 @@ class Requests:
         self.possibly_lost, self._term = set(self._requests), term
 
     def lost(self, term: int) -> list[object]:
-        """Remove and return the requests that were lost when the previous leader exited.
+        """Remove and return the requests that can never be committed, because the leader that received them has exited.
 
-        ``term`` is the term of the latest committed entry. If that term is not later than the exited leader's term, the
-        requests could still be committed, so the result is empty.
+        ``term`` is the term of the latest committed entry. The requests count as lost only after an entry from a newer
+        term than the exited leader's term is committed. Until then, the result is empty.
         """
         # Once an entry of a later term is committed, no further entry of the exited leader's term can be committed.
         if term <= self._term:
