@@ -58,10 +58,10 @@ class Archive:
         self.catalog = Catalog(self.sizes, idle_marker, manifest)
 
     def _read_idle_marker(self) -> tuple[IdleMarker | None, bool]:
-        """Read ``latest.json``, which records the latest time at which the source cluster still had no new changes.
+        """Read ``latest.json``, and return ``(marker, has_manifest)``.
 
-        Return ``(marker, has_manifest)``. ``marker`` is None if the file is missing or corrupt. ``has_manifest`` is
-        true if the file's format shows that the archive must also have a manifest.
+        ``marker`` records until when the source cluster is known to have been idle. It is None if the file is missing
+        or corrupt. ``has_manifest`` is true if the file comes from a pyetcd version that also writes ``manifest.json``.
         """
         try:
             fields = decode_json(self.storage.read(LATEST), self.path_of(LATEST), set(IdleMarker._fields))

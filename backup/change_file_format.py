@@ -69,11 +69,15 @@ def iter_frames(data: bytes, header: bytes, name: str, start: int = 0) -> Iterat
 
 
 def decode_file(data: bytes, file: ChangeFile, name: str) -> Iterator[tuple[int, ArchiveBlock]]:
-    """Yield the end offset and the contents of each block of a change file.
+    """Decode the change file ``data``, and yield ``(end_offset, block)`` for each block.
 
-    Raises CorruptArchive if the file header is unknown, if a block is corrupt, or if revisions are missing between two
-    blocks. Also raises CorruptArchive if the blocks do not match the revisions and the end time in the file's name.
-    That check detects a file that was truncated between two blocks.
+    ``file`` has the revisions and the end time that the file's name promises. ``name`` is used in error messages.
+
+    Raises CorruptArchive in these cases:
+
+    - The file header is unknown, or a block is corrupt.
+    - Revisions are missing between two blocks.
+    - The blocks do not match ``file``, for example because the file was truncated between two blocks.
     """
     offset, reached, end_of_blocks = len(FILE_HEADER), file.first - 1, None
     for end, packed in iter_frames(data, FILE_HEADER, name):

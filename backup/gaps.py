@@ -95,13 +95,13 @@ def find_gaps(catalog: Catalog) -> list[Gap]:
 
 
 def _next_mark(run: list[ChangeFile], start: int) -> int:
-    """Return the end time of a gap in which the backup lagged behind the source cluster.
+    """Return the time at which the backup caught up after lagging behind the source cluster.
 
-    If the backup has not caught up yet, return the start time of the gap.
+    If the backup has not caught up yet, return the time at which the lag began.
 
     Args:
         run: A list of consecutive change files.
-        start: The index in ``run`` of the first file that was written during the gap.
+        start: The index in ``run`` of the first file that was written while the backup lagged.
     """
     # The times in the file names do not advance until the backup has caught up.
     since = run[start].since
@@ -162,10 +162,10 @@ def _at_the_ends(catalog: Catalog, breaks: list[Gap], ranges: list[RestorableRan
 
 
 def _damage(catalog: Catalog, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
-    """Return which kind of missing file held any of the revisions ``first`` to ``last``.
+    """Return a GapKind if any of the revisions ``first`` to ``last`` was lost because a file is missing.
 
-    The result is MISSING_CHANGES for a change file, MISSING_SNAPSHOT for a snapshot, or None if no such file is
-    missing. If both kinds are missing, the result is MISSING_CHANGES.
+    The result is MISSING_CHANGES if a missing change file held such a revision. Otherwise, the result is
+    MISSING_SNAPSHOT if a missing snapshot held such a revision, or else None.
 
     ``history`` is the timeline number of the revisions. ``breaks`` lists the known gaps between change files.
     """

@@ -50,10 +50,11 @@ class KeySelector(NamedTuple):
 class KeyIndex:
     """The index of one archive file, which lists the file's changes in order.
 
-    Each attribute of the changes, such as the key or the revision, is stored in its own sequence. A change has the same
-    position in every sequence. ``data`` is the contents of an index file, and ``path`` is its location.
+    The index is stored in columns: one sequence has the keys, another has the revisions, and so on. A change has the
+    same position in every sequence.
 
-    The constructor raises CorruptArchive if ``data`` has a wrong header, checksum or number of blocks.
+    ``data`` is the contents of an index file, and ``path`` is the file's location for error messages. The constructor
+    raises CorruptArchive if ``data`` has a wrong header, checksum or number of blocks.
     """
 
     def __init__(self, data: bytes, path: str) -> None:

@@ -227,10 +227,10 @@ class Catalog:
         yield from (RestorePlan(base, [], revision) for base in bases if base.oldest <= revision < base.revision)
 
     def _changes_between(self, base: BaseSnapshot, revision: int) -> list[ChangeFile] | None:
-        """Return the change files that lead from the snapshot ``base`` to ``revision``.
+        """Return the change files from the snapshot ``base`` up to ``revision``, or None if revisions are missing.
 
         The list also includes the next few files after ``revision``, because they may hold lease TTLs that the restore
-        needs. Return None if a revision in between is missing.
+        needs.
         """
         for run in self.runs:
             if run[0].history == base.history and run[0].first - 1 <= base.revision <= run[-1].last:
@@ -271,9 +271,9 @@ class Catalog:
         return found
 
     def _ranges_with_changes(self) -> Iterator[RestorableRange]:
-        """Yield the range of revisions and times that can be restored from each gapless sequence of change files.
+        """Yield one RestorableRange for each gapless sequence of change files.
 
-        Changes must be applied to a snapshot. A sequence is therefore skipped unless there is a snapshot within the
+        A restore must start from a snapshot. A sequence is therefore skipped if there is no snapshot within the
         sequence or immediately before it.
         """
         for run in self.runs:

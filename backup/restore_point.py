@@ -96,10 +96,14 @@ def open_with_fallback(
 ) -> Iterator[RestorePoint]:
     """Open the archived data at the revision ``wanted``, and yield it as a RestorePoint.
 
-    If a required file is corrupt or missing, the restore falls back to another snapshot, and calls the function
-    ``warn`` with a message for the user.
+    If a required file is corrupt or missing, the function tries to start from another snapshot. If that works, the
+    function passes a message for the user to the callback ``warn``.
 
-    Raises NotRestorable if the revision is not in the archive. Also raises the same errors as ``open_restore_point``.
+    Raises:
+        NotRestorable: If the revision is not in the archive.
+        CorruptArchive: If a required file is corrupt or lost, and no other snapshot can be used.
+        ArchiveFileMissing: If a file has disappeared since the archive was listed.
+        OSError: If a file cannot be read.
     """
     catalog = archive.catalog
     best, damage = catalog.plan_restore(*wanted), list[CorruptArchive]()
@@ -130,12 +134,14 @@ def open_with_fallback(
 
 @contextmanager
 def open_restore_point(archive: Archive, plan: RestorePlan, moment: int = 0) -> Iterator[RestorePoint]:
-    """Verify the snapshot and the change files that ``plan`` lists, and open them as a restore point.
+    """Verify the snapshot and the change files that ``plan`` lists, and yield their data as a RestorePoint.
 
-    If the timestamp ``moment`` is set, the restore point ignores the compactions that happened after that time.
+    ``moment`` is the time to restore to, or 0. The compactions after that time are ignored.
 
-    Raises CorruptArchive if a required file is corrupt, or if the manifest shows that a file with required lease data
-    was lost. Raises ArchiveFileMissing if a file in ``plan`` no longer exists, and OSError if a file cannot be read.
+    Raises:
+        CorruptArchive: If a required file is corrupt, or if the archive has lost a file with required lease data.
+        ArchiveFileMissing: If a file in ``plan`` no longer exists.
+        OSError: If a file cannot be read.
     """
     if lost := next(filter(plan.needs, archive.catalog.losses.empty_files), None):
         raise CorruptArchive(

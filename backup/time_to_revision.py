@@ -45,9 +45,9 @@ class ResolvedRevision(NamedTuple):
 
     Attributes:
         revision: The revision number.
-        history: The number of the timeline (a separate sequence of revisions, see file_names.py) to restore from. The
-            value 0 selects the newest timeline that has the revision.
-        moment: The time that was requested and then resolved to ``revision``, or 0 if no time was requested.
+        history: The number of the timeline to restore from, or 0 for the newest timeline that has the revision. A
+            timeline is a separate sequence of revisions (see file_names.py).
+        moment: If the user selected the revision by time, that time. Otherwise, 0.
     """
 
     revision: int

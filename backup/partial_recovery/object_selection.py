@@ -105,10 +105,10 @@ class ObjectSelector:
         self.unreadable: dict[str, str] = {}
 
     def select(self, query: ObjectQuery) -> list[ArchivedObject]:
-        """Return the objects that match ``query``, and the objects that those objects own.
+        """Return the objects that match ``query``, together with their dependents (the objects that they own).
 
-        The result also includes the Namespaces, CustomResourceDefinitions and PersistentVolumes that any of these
-        objects needs.
+        The result also includes any Namespaces, CustomResourceDefinitions and PersistentVolumes that the returned
+        objects need.
 
         Raises BackupError if ``query`` has a kind and a name, and more than one object matches.
         """

@@ -61,10 +61,13 @@ class ObjectRecovery:
         self._new_namespaces: set[str] = set()
 
     def run(self) -> Iterator[RecoveryOutcome]:
-        """Recover the objects, and yield the outcomes.
+        """Re-create the objects, and yield the outcome for each object.
 
-        Raises BackupError if the API server is unreachable or rejects the credentials. Also raises BackupError, before
-        any change, if a required namespace is being deleted or was being deleted at the selected time.
+        Raises BackupError in these cases:
+
+        - The API server is unreachable or rejects the credentials.
+        - A required namespace is being deleted, either in the running cluster or in the archived data. This is checked
+          before anything is changed.
         """
         self._check_namespaces()
         for archived in self._objects:

@@ -33,9 +33,10 @@ class ChangeBuffer:
     The most recent changes remain available from ``recent_changes`` after they are written to the archive.
 
     Args:
-        history: The number of the timeline (see file_names.py) that the revisions belong to.
+        history: The timeline number of the revisions. A timeline is a separate sequence of revisions (see
+            file_names.py).
         last: The last revision that is already archived. The buffer starts with the next revision.
-        opening: The mark at which the next change file starts.
+        opening: The time and the revision at which the next change file starts.
         recent: If a backup is resuming, the most recent archived changes as serialized WatchResponses.
     """
 
@@ -90,7 +91,7 @@ class ChangeBuffer:
             self._earlier, self._has_all_recent = [], False
 
     def remember_earlier(self, events: Iterable[Event], last: int) -> None:
-        """Make ``recent_changes`` include changes from a snapshot, because a new buffer has no changes of its own yet.
+        """Give a new buffer the newest changes of a snapshot, so that ``recent_changes`` has changes to return.
 
         Args:
             events: The newest changes in the snapshot.

@@ -19,8 +19,8 @@ WATCH_SECONDS = 30.0
 class SourceGuard:
     """Detects whether the source cluster was restored from an older backup.
 
-    A restored cluster reuses revision numbers for different changes, so those changes must not be added to ``buffer``.
-    A restore always interrupts a watch, so the caller must call ``check`` before opening each watch.
+    A restored cluster reuses revision numbers for different changes, so the backup must not mix the new changes with
+    the old ones. A restore always interrupts a watch, so the caller must call ``check`` before opening each watch.
 
     Attributes:
         is_confirmed: A threading.Event that is set while a restore is ruled out. The caller sets it after ``check``
@@ -87,8 +87,8 @@ class SourceGuard:
     def check_position(self) -> None:
         """Raise TimelineChanged if the source cluster's revision and Raft index show that the cluster was restored.
 
-        The two signs are a revision that has decreased, and a revision that has grown more than the Raft index. The
-        check reads no past changes, so it also works if the restored cluster has been compacted.
+        The cluster counts as restored if its revision has decreased, or if its revision has increased by more than its
+        Raft index has. The check reads no past changes, so it also works if the restored cluster has been compacted.
         """
         known, last = self.position, self._buffer.last
         header = self._source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header

@@ -35,10 +35,9 @@ class RecordingClock:
             self._jump_is_lasting_at: int | None = None
 
     def continue_from(self, timestamp: int) -> bool:
-        """Keep this clock from reporting a time before ``timestamp``, unless ``timestamp`` is too far in the future.
+        """Keep this clock from reporting any time before ``timestamp``, and return True.
 
-        Return False if ``timestamp`` was ignored because it is more than TOLERANCE_MILLISECONDS ahead, and True
-        otherwise.
+        If ``timestamp`` is more than TOLERANCE_MILLISECONDS in the future, change nothing and return False.
         """
         if timestamp > self() + TOLERANCE_MILLISECONDS:
             return False

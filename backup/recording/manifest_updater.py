@@ -20,12 +20,12 @@ SAVE_SECONDS = 30.0
 
 
 class ManifestUpdater:
-    """Maintains the manifest, which records the files that the archive must contain.
+    """Maintains the manifest, which lists the files that the archive must contain.
 
-    A file stays in the manifest until the file is deleted because it is older than the retention period.
+    A file is added only after it appears in a listing of the archive, so the manifest never names a file that has not
+    been uploaded. A file is removed from the manifest when it expires.
 
-    The manifest is built from listings of the archive, so it never names a file that has not been uploaded. The
-    constructor and the methods raise BackupError or OSError.
+    The constructor and the methods raise BackupError or OSError if the archive cannot be read or written.
     """
 
     def __init__(self, storage: Storage) -> None:
@@ -46,8 +46,10 @@ class ManifestUpdater:
     def refresh(self, source: SourcePosition | None = None, *, is_stopped: bool = False) -> dict[str, int]:
         """List the archive, add any new files to the in-memory manifest, and return the size of each file by name.
 
-        ``source`` and ``is_stopped`` are stored in the Manifest fields of the same names. If ``source`` is None, that
-        field is unchanged.
+        Args:
+            source: The source cluster's Raft index and revision, to store in the manifest. None keeps the stored
+                values.
+            is_stopped: Whether the manifest should record that the backup has shut down cleanly.
         """
         with self._lock:
             require_metadata(self._storage)
@@ -121,10 +123,10 @@ def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> b
 
 
 def _names(catalog: Catalog, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
-    """Return the names that the manifest lists individually, because its revision ranges do not cover these files.
+    """Return the names of the snapshots, of the change files that hold no revisions, and of the files in ``lost``.
 
-    These are the snapshots and the change files that hold no revisions. The missing files in ``lost`` are included too,
-    so that the manifest keeps reporting their loss.
+    The manifest lists these files by name, whereas it lists all other change files as ranges of revisions. ``lost``
+    holds missing files, which stay in the manifest so that their loss is still reported.
     """
     files = [*catalog.bases, *(each for each in catalog.changes if each.last < each.first), *lost]
     return frozenset(each.name for each in files)

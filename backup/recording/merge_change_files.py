@@ -93,7 +93,7 @@ def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[Chang
 def is_unmerged(changes: ChangeFile, size: int) -> bool:
     """Return whether a change file is waiting to be merged, which means that it is small and covers only a few seconds.
 
-    The result is always False for a file whose name starts with ``late_``, because such files are never merged.
+    A file whose changes have unknown times (``changes.late``) is never merged, so the result for that file is False.
     """
     return changes.until - changes.since <= SECOND_MILLISECONDS and size <= SECOND_BYTES and not changes.late
 

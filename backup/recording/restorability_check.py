@@ -78,8 +78,9 @@ class Auditor:
     def verify_files(self) -> None:
         """Verify the checksums of the files that are needed to restore the newest revision.
 
-        Corrupt files are only remembered, and the next call to ``check_listing`` reports them. Raises BackupError if
-        the archive cannot be opened, and OSError if a file cannot be read.
+        This method does not raise an error for a corrupt file. The next call to ``check_listing`` reports that file.
+
+        Raises BackupError if the archive cannot be opened, and OSError if a file cannot be read.
         """
         archive = Archive(self._storage)
         history, revision = archive.catalog.newest
@@ -138,10 +139,10 @@ def _can_restore(catalog: Catalog, base: BaseSnapshot, written: ChangeFile | Non
 
 
 class _Paced(Supervised):
-    """A background thread that repeats a task. To limit CPU usage, a longer run is followed by a longer pause.
+    """A background thread that repeats a task, with a pause after each run.
 
-    ``least`` and ``most`` are the shortest and the longest pause in seconds. A failed task is retried within a few
-    seconds.
+    To limit CPU usage, the pause is proportional to the time that the task took. ``least`` and ``most`` are the
+    shortest and the longest pause in seconds. A failed task is retried within a few seconds.
     """
 
     def __init__(self, name: str, step: Callable[[], object], recorder: Recorder, least: float, most: float) -> None:

@@ -41,7 +41,7 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
 
     Args:
         storage: The archive's storage.
-        before: The new snapshot holds the data from just before this Unix time in milliseconds.
+        before: A Unix time in milliseconds. The new snapshot includes no changes from after this time.
         auth: The source cluster's current authentication state (see ``BaseSnapshot.auth``), or None if it is unknown.
         make_base: The function that builds the snapshot.
 
@@ -79,13 +79,13 @@ def apply_retention(
     Args:
         storage: The archive's storage.
         oldest: The earliest time that must stay restorable, as Unix time in milliseconds.
-        leeway: Nothing is deleted until the archive reaches back more than this many milliseconds before ``oldest``.
+        leeway: A margin in milliseconds. Nothing is deleted unless the archive begins before ``oldest - leeway``.
         make_base: The function that builds the snapshot.
         manifest_updater: The archive's ManifestUpdater. By default, a new one is created.
         pause_writes: A context manager that pauses the backup's writes. It is used only on a full disk, to keep the
             freed space available for the new snapshot.
-        current_time: A file with a later timestamp is assumed to come from a wrong clock. Such a file expires together
-            with the files that follow it.
+        current_time: The current Unix time in milliseconds. The function ignores file timestamps in the future, because
+            they come from a wrong clock. Such a file is deleted once a file that follows it expires.
 
     Raises:
         BackupError: If the archive cannot be opened, if a required snapshot is corrupt or missing, or if ``make_base``
@@ -153,10 +153,10 @@ class _Cleanup:
         self._make_base = make_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
-        """Delete the files that are older than ``start``, without building a new snapshot.
+        """Delete the files from before the revision and the time in ``start``, without building a new snapshot.
 
-        ``start`` only specifies a revision and a time, and need not exist as a file. Afterward, restores are possible
-        only from the oldest remaining snapshot onward, even if earlier change files remain.
+        The snapshot that ``start`` describes need not exist. Afterward, the earliest possible restore is at the oldest
+        remaining snapshot, even if earlier change files remain.
 
         Nothing is deleted if the archive would lose its last snapshot. If the oldest remaining snapshot is corrupt, the
         method deletes nothing and raises CorruptArchive.
@@ -201,11 +201,14 @@ class _Cleanup:
     def _replace_start_on_full_disk(
         self, start: BaseSnapshot, pause_writes: AbstractContextManager[object], disk_full: OSError
     ) -> None:
-        """Make room on a full disk by deleting the expired files, and then store the archive's new first snapshot.
+        """Replace the expired files with a new snapshot when the disk is too full to hold both.
+
+        The method builds the snapshot in a temporary directory, deletes the expired files, and then copies the snapshot
+        into the archive.
 
         Args:
             start: The revision and the time of the snapshot to build.
-            pause_writes: A context manager that pauses the backup's writes, so that they do not use the freed space.
+            pause_writes: A context manager that keeps the backup from writing, and thus from using the freed space.
             disk_full: The error to raise if deleting the expired files would not free enough space.
         """
         storage = self._archive.storage

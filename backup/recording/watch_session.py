@@ -89,8 +89,8 @@ class Session:
 
     Attributes:
         base: The snapshot that the recorded changes apply to, or None until a snapshot has been downloaded.
-        settled_auth: The value of ``base.auth`` if ``base`` is known to have the cluster's current users and roles.
-            Otherwise, None.
+        settled_auth: The cluster's authentication state, encoded as in ``BaseSnapshot.auth``. The value is None unless
+            the snapshot ``base`` is known to have the cluster's current users and roles.
         restorable_until: If the archive is damaged, the latest time that can still be restored. The value is None if
             the archive is intact, or once a new snapshot has been downloaded.
     """
@@ -147,10 +147,10 @@ class Session:
         self.base = self.settled_auth = None
 
     def _step(self, action: Callable[[], object]) -> None:
-        """Wait up to POLL_SECONDS for confirmation that the source cluster was not restored, and then call ``action``.
+        """Call ``action`` once ``self.guard`` has confirmed that the source cluster was not restored from a backup.
 
-        ``action`` is skipped if the wait times out or the session has ended. If ``action`` raises TimelineChanged, the
-        session ends.
+        If there is no confirmation within POLL_SECONDS, or if the session has ended, ``action`` is not called. If
+        ``action`` raises TimelineChanged, the session ends.
         """
         if self.guard.is_confirmed.wait(POLL_SECONDS) and not self.ending:
             try:

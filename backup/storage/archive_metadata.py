@@ -126,7 +126,11 @@ def lock_archive(storage: Storage, cluster: int, key: bytes = b"") -> Iterator[A
 
     If the location is empty, a new archive is created for the cluster ID ``cluster``.
 
-    Raises ArchiveInUse if another process holds the lock. Also raises the same errors as ``check_archive_matches``.
+    Raises:
+        ArchiveInUse: If another process holds the lock.
+        ArchiveMismatch: If the location holds unrelated files, another cluster's archive or an unsupported format.
+        CorruptArchive: If ``archive.json`` is corrupt or is missing from an existing archive.
+        EncryptionKeyError: If ``key`` does not match the archive.
     """
     check_archive_matches(storage, cluster, key)
     with storage.locked():
@@ -144,10 +148,14 @@ def _create_archive(storage: Storage, cluster: int, key: bytes) -> ArchiveMetada
 
 
 def check_archive_matches(storage: Storage, cluster: int | None, key: bytes) -> ArchiveMetadata | None:
-    """Return the archive's metadata after checking it against the encryption key and, if known, the cluster ID.
+    """Check that the archive matches ``key`` and ``cluster``, and return its metadata, or None for an empty location.
 
-    Raises ArchiveMismatch if the archive belongs to another cluster, and EncryptionKeyError if ``key`` does not match
-    the archive. Also raises the same errors as ``read_metadata``.
+    ``cluster`` is the source cluster's ID. Pass None to accept an archive of any cluster.
+
+    Raises:
+        ArchiveMismatch: If the location holds unrelated files, another cluster's archive or an unsupported format.
+        CorruptArchive: If ``archive.json`` is corrupt or is missing from an existing archive.
+        EncryptionKeyError: If the encryption key ``key`` does not match the archive.
     """
     record = read_metadata(storage)
     if record is None:

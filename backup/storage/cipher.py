@@ -61,9 +61,9 @@ class Cipher:
     def decrypt_range(
         self, name: str, read: Callable[[int, int], bytes], start: int, size: int, location: object
     ) -> bytes:
-        """Decrypt only the chunks that contain a range of a file.
+        """Return ``size`` bytes of a file's plaintext from the offset ``start``, without decrypting the entire file.
 
-        ``read`` returns the encrypted bytes for an offset and a size.
+        The method calls ``read(offset, size)`` to get the encrypted chunks that it needs.
 
         Raises CorruptArchive if one of those chunks was modified or truncated, or if the file was renamed.
         """

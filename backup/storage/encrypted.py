@@ -71,8 +71,10 @@ class EncryptedStorage(StorageWrapper):
 def with_decryption(storage: Storage, key: bytes, local: DirectoryStorage) -> Storage:
     """Return a wrapper that decrypts ``storage``, or return ``storage`` itself if the archive is not encrypted.
 
-    Raises EncryptionKeyError if ``key`` does not match the archive. Also raises the same errors as
-    ``require_metadata``.
+    Raises:
+        ArchiveMismatch: If ``storage`` holds no archive, or if the archive has an unsupported format.
+        CorruptArchive: If ``archive.json`` is corrupt or is missing from an existing archive.
+        EncryptionKeyError: If ``key`` does not match the archive.
     """
     cipher = create_cipher(storage, require_metadata(storage), key)
     return EncryptedStorage(storage, cipher, local) if cipher else storage

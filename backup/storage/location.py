@@ -97,13 +97,17 @@ class ArchiveLocation:
     ) -> Iterator[Writable]:
         """Lock the archive for the duration of a ``with`` block, and yield the storage objects to write to.
 
-        Raises ArchiveInUse if another process holds the lock. Also raises the same errors as ``check_matches``.
-
         Args:
             cluster: The ID of the cluster that is being backed up.
             limit: The size limit of the local upload queue in bytes.
             errors: The tracker to which failed uploads are reported.
             on_lock_lost: Called if this process loses its lock on a bucket.
+
+        Raises:
+            ArchiveInUse: If another process holds the lock.
+            ArchiveMismatch: If the location holds unrelated files, another cluster's archive or an unsupported format.
+            CorruptArchive: If ``archive.json`` is corrupt or is missing from an existing archive.
+            EncryptionKeyError: If the encryption key does not match the archive.
         """
         with self._lock_archive(cluster):
             archive = self.readable()

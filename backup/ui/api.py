@@ -120,10 +120,10 @@ class ArchiveAPI:
         }
 
     def keys(self, params: Params) -> dict[str, Any]:
-        """Return a page of the keys that existed at the selected revision.
+        """Return a page of the keys that existed at the revision that the request selects (see ``_select_position``).
 
-        If the request has a ``since`` parameter, return the keys that changed between that revision and the selected
-        revision instead. ``since`` is encoded like ``Step.number``.
+        The optional ``since`` parameter selects a second revision, encoded as in ``Step.number``. The page then lists
+        the keys that changed between the two revisions instead.
         """
         step, position = self._select_position(params)
         if params.get("since"):

@@ -164,9 +164,9 @@ class ArchiveView:
     def moment_of(self, step: Step) -> tuple[int, bool]:
         """Return ``(time, is_exact)`` for the change at the archive position ``step``.
 
-        For a change in a change file, the time is when the backup received the change, and ``is_exact`` is true. For a
-        change that is only in a snapshot, ``is_exact`` is false, and the time is the snapshot's time (0 for the
-        archive's first snapshot).
+        - If a change file has the change, the time is when the backup received the change, and ``is_exact`` is true.
+        - If only a snapshot has the change, the time is when the snapshot was taken, and ``is_exact`` is false. For the
+          archive's first snapshot, the time is 0, which means "before the archive began".
         """
         file = self.segments_until(step)[-1].file
         if isinstance(file, BaseSnapshot):

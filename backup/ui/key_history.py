@@ -42,8 +42,8 @@ class Version(NamedTuple):
     """One version of a key in the archive.
 
     Attributes:
-        step: The earliest timeline and revision at which the archive can show this version. This is normally
-            ``revision``, but is later if the version is known only from a compacted snapshot.
+        step: The first archive position (timeline and revision) at which this version can be shown. The position is
+            normally at ``revision``. It is later if the version is known only from a compacted snapshot.
         revision: The revision that wrote or deleted the key.
         file: The snapshot or change file in which the version was found.
     """

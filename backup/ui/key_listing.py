@@ -1,4 +1,6 @@
-"""List the keys that existed at an archived revision, in pages and grouped into folders at each slash.
+"""List the keys that existed at an archived revision, one page at a time.
+
+The listing groups keys into folders, with the slash as the separator.
 
 Revision numbers can repeat in an archive, so this module identifies a revision by a Step, which also holds a timeline
 number (see ``archive_queries.Step``).
