@@ -23,8 +23,8 @@ R = TypeVar("R")
 class Run:
     """The context of one run of the Kubernetes test scenario: an etcd server and a control plane that uses it.
 
-    The scenario runs once for each etcd implementation, and the lines that ``say`` prints must match between the runs.
-    The values passed to ``measure`` are only reported.
+    The scenario runs once for each etcd implementation. A check calls ``say()`` to print a result that must be the same
+    in all runs. A check calls ``measure()`` to report a number that may differ between runs.
     """
 
     store: Store

@@ -94,21 +94,23 @@ class Player:
             self._send_or_postpone(exchange)
 
     def _owns(self, exchange: DecodedCall, revision: int) -> bool:
-        """Return whether the recorded write ``exchange`` would create revision ``revision`` if it were replayed now.
+        """Return whether replaying the write ``exchange`` now would make the recorded changes of ``revision``.
 
-        The result is False only for a LeaseRevoke request that would delete different keys than it did in the
-        recording.
+        Only a LeaseRevoke request is checked, because its lease may now have different keys than in the recording. For
+        any other request, the result is True.
         """
         if exchange.rpc != "Lease.LeaseRevoke":
             return True
         return self._leases.keys(exchange.request.ID) == self._timeline.deleted_keys(revision)
 
     def _send_or_postpone(self, exchange: DecodedCall) -> None:
-        """Send a recorded request that does not advance the revision, such as a read, or postpone the request.
+        """Replay a recorded request that creates no revision, such as a read.
 
-        If the server under test has the leases and lock holders that the recorded response needs, send the request now.
-        Otherwise, postpone the request if it may have run at a later revision in the recording. A request that can be
-        neither sent nor postponed is counted as undecided.
+        The recorded response can depend on leases and lock holders. There are three cases:
+
+        - If the server under test has those leases and lock holders, the request is sent now.
+        - If not, and the request may have run at a later revision in the recording, the request is postponed.
+        - Otherwise, the request is not sent, and the report counts it as "undecided".
         """
         if self._requests.prepare(exchange):
             if exchange.rpc == "KV.Compact" and exchange.request.revision > self._state.compacted:

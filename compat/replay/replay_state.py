@@ -39,11 +39,12 @@ class ReplayState:
     has_lost_values: bool = False
 
     def excuse(self, differences: list[Difference]) -> list[Difference] | Undecided:
-        """Return ``differences`` without the differences that the replay itself has caused.
+        """Return ``differences``, leaving out those that the replay itself has caused.
 
-        If the server under test rejects a write, the replay retries the write with empty values. From then on, this
-        method removes the differences that are empty values or hashes. If that removes every difference, the method
-        returns an Undecided, which counts as neither a match nor a mismatch.
+        If the server under test rejects a write, the replay retries the write with empty values. Once that has
+        happened, an unexpectedly empty value or a different hash is not the server's fault, and is left out.
+
+        If every difference is left out, the method returns an Undecided, which is neither a match nor a mismatch.
         """
         if not (differences and self.has_lost_values):
             return differences

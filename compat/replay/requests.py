@@ -58,10 +58,10 @@ class Requests:
         return not (exchange.rpc in infer_cluster_state.WAITING_RPCS and is_success) or self._holds_lock(exchange)
 
     def can_wait(self, exchange: DecodedCall) -> bool:
-        """Return whether the replay may postpone this request until a later revision.
+        """Return whether the replay may postpone the recorded request ``exchange``.
 
-        Postponing is allowed if the recorded server may have executed the request at a revision that the server under
-        test has not reached yet.
+        The result is true if, in the recording, the request may have run at a revision that the replay has not reached
+        yet.
         """
         return self._state.revision < min(self._timeline.last, self._timeline.latest_possible(exchange.call.time))
 
@@ -80,8 +80,8 @@ class Requests:
     def play(self, exchange: DecodedCall, revision: int) -> Verdict:
         """Send a recorded request to the server under test, and compare the response with the recorded response.
 
-        The caller must call ``prepare`` first. The header of the new response is compared with ``revision`` instead of
-        with the recorded revision.
+        The caller must call ``prepare`` first. ``revision`` is the revision that the new response must have in its
+        header. It can differ from the recorded revision.
 
         Return the list of differences, which is empty if the responses match. If the responses cannot be compared,
         return an Undecided that gives the reason.

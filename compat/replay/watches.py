@@ -72,7 +72,11 @@ class _Stream:
         self.call.send(request.SerializeToString())
 
     def silence(self) -> list[Difference]:
-        """Return the differences that describe a missing response: the stream's error status, or "no response"."""
+        """Return the mismatch to report when the server under test has not sent an expected watch response.
+
+        The result is a list of Difference objects. If the stream has failed, the list reports the stream's error
+        status. Otherwise, the list reports "no response".
+        """
         status = self.call.status
         return status_differences(OK, status if status and status != OK else Status("no response"))
 

@@ -136,9 +136,10 @@ def _may_own(exchange: DecodedCall, history: History) -> bool:
 
 
 def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
-    """Return the replay position of a request that failed in the recording or that reported a missing lease.
+    """Return the point in the replay at which to send a recorded request that failed or that found no lease.
 
-    If the request raced with a compaction or a write, its correct response is unknown, and the result is Undecided.
+    If the request raced with a compaction or a write, its correct response is unknown. The function then returns an
+    Undecided.
     """
     # An error response contains no revision, so the position is inferred from the request's timing and error message.
     error, began, ended = exchange.call.error, exchange.call.began, exchange.call.time

@@ -126,10 +126,10 @@ class Timeline:
         return self._database.execute("INSERT OR IGNORE INTO compactions VALUES (?, ?, ?)", row).rowcount > 0
 
     def steps_for_poll(self, poll: Poll) -> list[Step]:
-        """Return the replay steps for what the recorder found in one poll of the cluster.
+        """Return the replay steps for ``poll``, which is the result of one periodic check of the recorded cluster.
 
-        The result has a LeasesEnded step if leases have ended, and a Compaction step if the poll found a new
-        compaction. ``order_compactions`` may later move the Compaction step.
+        The list has a LeasesEnded step if leases have ended, and a Compaction step if there was a new compaction.
+        ``order_compactions`` may later move the Compaction step.
         """
         previous, self._previous_poll = self._previous_poll, poll
         if previous and 0 < previous.auth_revision < poll.auth_revision:
