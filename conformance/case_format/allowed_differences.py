@@ -39,10 +39,10 @@ class AllowedDifference:
     def permits(self, old: int, new: int, live: bool) -> bool:
         """Return whether the actual number ``new`` is close enough to the expected number ``old``.
 
-        If ``self.how`` is ``up to N less``, ``new`` may be up to N below ``old``. Otherwise, the numbers must be equal.
+        The numbers must be equal, unless this rule's ``how`` field has the form "up to N less". In that case, ``new``
+        may be up to N below ``old``. If ``live`` is true, ``new`` may also be up to N above ``old``.
 
-        Pass ``live=True`` if ``old`` comes from a running server instead of a recording. ``new`` may then also be up to
-        N above ``old``.
+        Pass ``live=True`` if ``old`` comes from a running server instead of a recording.
         """
         slack = int(self.how.split()[2]) if self.how.startswith("up to ") else 0
         return (-slack if live else 0) <= old - new <= slack

@@ -122,8 +122,7 @@ def _enable(g: RequestGenerator) -> Lines:
 def members(g: RequestGenerator) -> Lines:
     """Generate a step that kills a member, restarts a member, or transfers leadership.
 
-    None of these three steps is generated while authentication is enabled. The reason is that a restarted member could
-    lose auth tokens.
+    While authentication is enabled, the function generates nothing, because a restarted member could lose auth tokens.
     """
     world = g.world
     if world.auth:

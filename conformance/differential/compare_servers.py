@@ -87,9 +87,10 @@ class SideBySideRunner:
     def _mapping_to_reference(self) -> NumberMapping:
         """Return a mapping that makes the responses of the server under test comparable with the reference server's.
 
-        - IDs and counters, such as the member ID and the revision, are normalized as in test case files. ``step``
-          normalizes the reference server's responses in the same way.
-        - The value of each script variable, such as a lease ID, becomes the reference server's value of that variable.
+        - IDs and counters, such as the member ID and the revision, are normalized as in test case files. The ``step()``
+          method normalizes the reference server's responses in the same way.
+        - A value that the script has saved in a variable, such as a lease ID, is replaced with the value that the
+          reference server returned.
         """
         numbers = self._endpoint.numbers
         for name, variable in numbers.variables.items():

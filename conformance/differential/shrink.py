@@ -39,10 +39,11 @@ def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: in
 
 
 def _tail(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> tuple[Blocks, int]:
-    """Try to shorten the script ``blocks`` to its last blocks, plus the earlier blocks that open streams.
+    """Try to reproduce the difference between the servers with only the end of a test script.
 
-    The arguments are the same as for ``shrink``. Return the script and the number of attempts that are left. The script
-    is unchanged if no shorter version made the servers respond differently.
+    The shortened script also keeps every block that opens a stream. The arguments are the same as for ``shrink``.
+
+    Return ``(script, attempts_left)``. If the end alone does not reproduce the difference, the script is unchanged.
     """
     # The end of a script is often enough to reproduce a difference, so trying the end first saves time.
     opening = [block for block in blocks if block[0].startswith("open ")]

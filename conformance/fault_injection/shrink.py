@@ -14,10 +14,11 @@ from .sandbox.provisioning import Requirement
 def minimize_plan(plan: Plan, reproduces: Callable[[Plan], bool]) -> Plan:
     """Return simpler test settings that still reproduce a violation.
 
-    These reductions are tried one after another: fewer faults, no fault, no background load, one member, and fewer
+    These simplifications are tried one after another: fewer faults, no fault, no background load, one member, and fewer
     clients and keys.
 
-    Each reduction is kept if ``reproduces`` still reports the violation.
+    The callback ``reproduces`` runs the test with the simplified settings, and returns whether the violation occurred.
+    If so, the simplification is kept.
     """
     plan = _fewer_faults(plan, reproduces)
     for step in (_no_fault, _no_load, _one_member, _few_clients):

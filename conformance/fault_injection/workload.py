@@ -110,11 +110,11 @@ class Workload:
             yield
 
     def read_history(self) -> int:
-        """Read the store's revision history up to now, and return the newest revision.
+        """Write a marker key, add all events up to that write to the saved history, and return the write's revision.
 
         Raises:
             NotReady: If a member has exited, or the cluster does not serve requests within the recovery timeout.
-            Violated: If the cluster serves requests, but no watch delivers the newest revision within READ_SECONDS.
+            Violated: If the cluster serves requests, but no watch delivers the write within READ_SECONDS.
         """
         return self.read_to(self._write_mark())
 

@@ -14,7 +14,7 @@ Result = TypeVar("Result")
 def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
     """Check that the report files given with ``--json``, ``--junit`` and ``--html`` are writable.
 
-    ``more`` lists further options to check, by their argparse names, such as ``"json_summary"``.
+    To check other options too, pass their argparse names, such as ``"json_summary"``, as extra arguments.
 
     The function creates any file that is missing. Raises OSError if a file cannot be opened for writing.
     """
@@ -26,7 +26,7 @@ def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
 def write_reports(arguments: argparse.Namespace, result: Result, **writers: Callable[[Result], str]) -> None:
     """Write ``result`` to each report file that the command line specifies. The file name ``-`` means stdout.
 
-    ``writers`` maps each command-line option to the function that formats its report. For example,
+    Each extra keyword argument names a command-line option and gives the function that formats its report. For example,
     ``json=write_json`` handles ``--json``.
     """
     for flag, writer in writers.items():

@@ -189,10 +189,11 @@ class Watcher:
         self._call: grpc.Future | None = None
 
     def expect(self, log: dict[int, tuple[ObservedEvent, ...]]) -> None:
-        """Make the watcher wait up to OWED_SECONDS for its events in ``log``, the store's complete revision history.
+        """Tell the watcher which events it must still receive, and give it OWED_SECONDS to receive them.
 
-        Without this call, the watcher stops at the first progress response for the workload's final revision. An event
-        that arrives after that response would then be reported as lost.
+        ``log`` is the store's complete revision history. Without this call, the watcher stops at the first progress
+        response for the workload's final revision. An event that arrives after that response would then be reported as
+        lost.
         """
         self._expected_revision = max(
             (at for at, events in log.items() if any(map(self.watched.wants, events))), default=0

@@ -36,7 +36,8 @@ LINEARIZABLE_METHODS = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange"
 def is_served_locally(step: Step) -> bool:
     """Return whether a member might respond to the step's request from its local state, without asking the leader.
 
-    The result is False only for a range, put, delete or non-empty transaction that is not serializable.
+    The result is False only for requests that are known to be linearizable. These are ranges, puts, deletes and
+    non-empty transactions, provided that they do not use the ``serializable`` option.
     """
     is_empty = step.method == "KV.Txn" and "request_" not in step.request
     # A request that is given as raw bytes is not decoded here, so it might be serializable.

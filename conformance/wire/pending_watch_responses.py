@@ -23,8 +23,8 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
     """Return the messages that are pending on the watch stream ``call``.
 
     The function sends a progress request, and collects the messages that arrive before the progress response. If there
-    is no response, the function calls ``roundtrip`` and tries again. It gives up after SILENT_POLLS requests in a row
-    that are followed by no message at all.
+    is no response, the function calls ``roundtrip`` and repeats the request. If the stream ends, or stays silent for
+    SILENT_POLLS requests in a row, the function returns the messages that it has collected.
 
     ``roundtrip`` must send an unrelated RPC, to confirm that the server is responsive.
     """
@@ -48,10 +48,10 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
 def next_response(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
     """Return the next serialized message of the watch stream ``call``, or None if none arrives in ``timeout`` seconds.
 
-    The function skips up to ``call.unanswered`` progress responses. Those are delayed responses to requests that
-    ``settle`` sent, and are not part of the test case.
+    The ``settle`` function may have left progress requests unanswered, and ``call.unanswered`` counts them. Their
+    responses are not part of the test case, so this function skips that many progress responses.
 
-    If ``or_late`` is true and no other message arrives, the function returns the last skipped response after all.
+    If ``or_late`` is true and only skipped responses arrive, the function returns the last of them instead of None.
     """
     late = None
     while (body := call.next(timeout)) is not None and call.unanswered and is_progress(body):

@@ -101,10 +101,10 @@ def call_rpc(
     seconds: float = 10,
     none_if: Container[grpc.StatusCode] = (),
 ) -> Answer:
-    """Send a unary request, and return the response as a message of the class ``kind``.
+    """Send a unary request, and return the response. ``kind`` is the message class of the response.
 
-    ``none_if`` lists the status codes that mean "no result". For those codes, the function returns an empty message of
-    that class. Any other failure raises grpc.RpcError.
+    If the request fails with a status code that is in ``none_if``, the function returns an empty response. Any other
+    failure raises grpc.RpcError.
     """
     metadata = [("token", token)] if token else []
     call = channel.unary_unary("/etcdserverpb." + path)

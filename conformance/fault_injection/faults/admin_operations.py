@@ -77,7 +77,7 @@ def _token(node: Node, user: str) -> str:
 def _retry_request(
     target: FaultTarget, path: str, request: Message, *, user: str = "", done: str = "already exist"
 ) -> None:
-    """Send a request to a member other than the target member, and retry on failure.
+    """Send a request to one of the members that the fault does not affect, and retry on failure.
 
     An error counts as success if its message contains the string passed as ``done``. Such an error shows that an
     earlier attempt was applied and its response was lost.

@@ -37,8 +37,8 @@ def compact_at_a_delete(target: FaultTarget) -> None:
 def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
     """Delete a key, compact at the deletion's revision, and crash the target member before the compaction finishes.
 
-    After restarting the member, the function starts a watch at the deletion's revision. The watch checks at the end of
-    the round include that watch.
+    After restarting the member, the function starts a watch at the deletion's revision. The events that this watch
+    receives are checked at the end of the test round.
     """
     with target.crowd.silent():
         target.crowd.leases.revoke_all(target.node)
@@ -57,7 +57,7 @@ def _fill_a_batch(target: FaultTarget, but: int) -> None:
     etcd compacts revisions in batches of a fixed size, and sleeps after each full batch. The sleep gives the caller
     time to kill the member before the compaction finishes.
 
-    The argument ``but`` is the number of revisions that the caller will still write before it compacts.
+    If the caller will write N more revisions before it compacts, it must pass ``but=N`` to leave room for them.
     """
     compacted = target.compact(target.crowd.read_history(), physical=True)
     request = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=compacted)

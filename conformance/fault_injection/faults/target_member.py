@@ -35,7 +35,7 @@ class FaultTarget:
         time.sleep(self.random.uniform(shortest, longest))
 
     def start(self, *nodes: Node, told: int = 0) -> None:
-        """Start the members ``nodes``, and check that none of them has lost an acknowledged write.
+        """Start the given members, and check that none of them has lost an acknowledged write.
 
         Each member must reach the highest revision that the workload's clients have seen. If the caller has made a
         write of its own, the caller must pass the revision of that write as ``told``.

@@ -18,9 +18,10 @@ TRIAL_NETWORK = "ip link add try0 type bridge && ip link add try1 type veth peer
 def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
     """Replace this process with ``python -m module``, running in new Linux namespaces.
 
-    Pass ``network=True`` to also get a network namespace on machines that allow one.
+    If this process already runs in those namespaces, or if the machine does not allow namespaces, the function returns
+    instead.
 
-    The function returns only if this process is already the replacement, or if the machine does not allow namespaces.
+    Pass ``network=True`` to also get a network namespace on machines that allow one.
     """
     if has_private_namespace("mounts"):
         signal.signal(signal.SIGTERM, signal.default_int_handler)  # PID 1 would otherwise ignore the signal

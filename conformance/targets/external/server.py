@@ -88,11 +88,11 @@ class ExternalServer:
             )
 
     def sent(self, step: Step) -> str:
-        """Note the request in ``step`` so that the cleanup can undo it. The caller must do this before sending it.
+        """Remember the request in ``step`` for the cleanup. The caller must do this before sending the request.
 
-        Return a warning for the user if the request blocks other clients, for example by enabling authentication. The
-        warning has the etcdctl command that unblocks them. Return "" for other requests, and instead of repeating the
-        last warning for the same RPC.
+        Some requests block other clients, for example by enabling authentication. For such a request, return a warning
+        with the etcdctl command that unblocks the clients. Return "" if the request blocks nobody, or if the warning
+        would repeat the last warning for this RPC.
         """
         self._created.note(step)
         if "authenticate" not in step.method.lower():

@@ -36,8 +36,8 @@ class StepSelection:
 def filter_steps(case: Case, survey: Survey) -> StepSelection:
     """Return the steps of a test case that are safe to send to the already running server that ``survey`` describes.
 
-    If later steps do not depend on an unsafe step, only the unsafe step is left out. Otherwise, the entire case is
-    skipped. The result also gives the reasons.
+    An unsafe step is left out. If later steps depend on the unsafe step, the entire case is skipped instead. The
+    returned StepSelection also says why each step, or the entire case, was skipped.
     """
     selection = StepSelection([])
     for step in case.steps:
@@ -56,11 +56,11 @@ def filter_steps(case: Case, survey: Survey) -> StepSelection:
 def _without_effect(step: Step) -> bool:
     """Return whether ``step`` can be skipped without changing the results of later steps.
 
-    The function decides from the step's expected response. Only these steps can be skipped:
+    The result is true for two kinds of steps:
 
-    - An HTTP request that etcd rejects.
-    - A gRPC request that etcd rejects, or whose RPC has no effect on later steps. However, a step that saves part of
-      its response in a variable cannot be skipped.
+    - An HTTP request that is expected to fail.
+    - A gRPC request that is expected to fail or whose RPC has no effect on later steps. The step must also not save any
+      part of its response in a variable.
     """
     if step.verb is StepKind.HTTP:
         responses = step.outcome.answers if step.outcome is not None else ()
