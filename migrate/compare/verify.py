@@ -1,4 +1,4 @@
-"""Verify that the mirror matches the source in its hashes, keys, leases, users and roles.
+"""Verify that the mirror and the source cluster have the same hashes, keys, leases, users and roles.
 
 The file DATA_DIR/migrate/verify.json holds the progress of a running verification, or the result of the last
 verification. A cutover runs only if that file has a successful result.

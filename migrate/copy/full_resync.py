@@ -19,8 +19,8 @@ RETRY_INTERVAL_SECONDS = 10.0  # retry delay, which is long because a copy puts 
 class Recopy:
     """A background task that replaces the data of a running member with a new copy of the source cluster.
 
-    The task calls ``copy`` to build the new copy. It then calls ``start_again``, which must make the process restart
-    with the new data.
+    The task calls two functions that are passed to the constructor. First, ``copy()`` copies the source cluster. Then
+    ``start_again()`` must make the process restart with the new data.
     """
 
     def __init__(self, copy: Callable[[], object], start_again: Callable[[], object], troubles: ErrorTracker) -> None:

@@ -126,13 +126,11 @@ class Preparation:
     def _verify_source(self) -> None:
         """Check that the endpoints still belong to the source cluster that is recorded in the state file.
 
-        If the check fails in one of these cases, the migration starts over with the cluster that is now at the
-        endpoints:
+        A failed check normally raises WrongCluster. In two cases, the migration instead starts over and copies the
+        cluster that is now at the endpoints:
 
         - ``--overwrite`` is set.
-        - The initial copy is unfinished, and the check failed only because the cluster could not be identified.
-
-        Raises WrongCluster if the check fails in any other case.
+        - The cluster cannot be identified, and the initial copy has not finished yet.
         """
         first_copy = not self._has_member()
         try:

@@ -120,9 +120,10 @@ class CutoverCoordinator:
         return rollback_preconditions(self._journal.state, self.replication, max_lag)
 
     def _wait_for_conditions(self, conditions: Callable[[], list[Condition]]) -> None:
-        """Poll the health of both clusters, and wait up to SETTLE_SECONDS while preconditions are temporarily unmet.
+        """Wait up to SETTLE_SECONDS for the preconditions of an operation, such as a cutover, to be met.
 
-        ``conditions`` is a function that checks the preconditions. The method does not raise if they stay unmet.
+        ``conditions`` is a function that checks the preconditions. The wait ends at once if an unmet precondition is
+        one that waiting cannot fix. The method raises no error for unmet preconditions.
         """
         if self.replication is None:
             return

@@ -39,10 +39,10 @@ BOOT = Path("/proc/sys/kernel/random/boot_id")
 
 
 class PrimaryLease:
-    """The lease that the primary keeps renewing in the old cluster, to show that it is running.
+    """A lease in the migration's source cluster that shows that the primary is running.
 
-    The primary is the process that accepts writes after the cutover. A process that starts on a copy of the primary's
-    data directory computes the same lease ID, and refuses to start while the lease is being renewed.
+    The primary is the process that accepts writes after the cutover. It keeps renewing the lease. A process that starts
+    on a copy of the primary's data directory computes the same lease ID, sees the renewals, and refuses to start.
     """
 
     def __init__(self, source: ClusterClient, journal: Journal) -> None:
@@ -53,18 +53,19 @@ class PrimaryLease:
 
     @property
     def lease(self) -> int:
-        """The lease ID, or 0 if the state file does not record a migration lock.
+        """The ID of the lease that the primary renews, or 0 if the state file does not record a migration lock.
 
-        The migration lock is a key in the old cluster that keeps other migrations from cutting over. The lease ID is
-        derived from that key's value.
+        The migration lock is a key in the source cluster that keeps other migrations from cutting over. The ID is
+        computed from that key's value, but the key is not attached to the lease.
         """
         return primary_lease_id(self.journal.get("claim"))
 
     def begin(self) -> None:
         """Check at startup that no other process is accepting writes with a copy of this data directory.
 
-        Raises MigrateError if this member is about to accept writes while another process is renewing the lease. If the
-        old cluster is unreachable, the check passes.
+        Such a process would be renewing the primary's lease in the source cluster. Raises MigrateError if that lease is
+        being renewed and this member is about to accept writes too. If the source cluster is unreachable, the check
+        passes.
         """
         home = self._home()
         takes_writes = self.journal.state is State.REVERSING
@@ -108,9 +109,9 @@ class PrimaryLease:
                 cluster.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.lease), rpc.LeaseRevokeResponse.FromString)
 
     def _short_timeout_client(self) -> ClusterClient:
-        """Return a client that sends requests to the old cluster and times out after TIMEOUT_SECONDS.
+        """Return a client for the migration's source cluster, with a request timeout of TIMEOUT_SECONDS.
 
-        Raises WrongCluster if the current endpoint belongs to a different cluster, or if its cluster cannot be
+        Raises WrongCluster if the source's endpoint now belongs to a different cluster or to a cluster that cannot be
         identified.
         """
         self.source.identity.check_still_same()

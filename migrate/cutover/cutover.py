@@ -223,8 +223,10 @@ class Cutover:
     def _hash(self, last: int) -> dict[str, Any]:
         """Compare the hashes of both clusters at revision ``last`` while writes are paused, and return the result.
 
-        If the earlier comparison in ``_hash_early`` took more than HASH_SECONDS, return its result instead, to keep the
-        pause short. Raises MigrateError if the hashes differ.
+        ``_hash_early`` has already compared the hashes once, before the pause. If that took more than HASH_SECONDS,
+        this method keeps the pause short by returning the earlier result instead of comparing again.
+
+        Raises MigrateError if the hashes differ.
         """
         if self.early["seconds"] > HASH_SECONDS:
             # Reusing the earlier result is safe. Since that comparison, the mirror has checked that each replicated

@@ -43,8 +43,8 @@ def promote(member: FencedMember, journal: Journal, report: dict[str, Any], lock
     The caller must stop replication first. The function saves ``report`` in the state file, and from then on the
     cutover cannot be undone.
 
-    If the member then fails to start accepting writes, the function raises the error. With a ``lock``, that last step
-    is retried in the background instead.
+    Enabling writes can fail. If ``lock`` is given, ``lock.finish`` retries that step in the background. If ``lock`` is
+    None, the function raises the error.
     """
 
     def accept_writes() -> None:
@@ -73,10 +73,9 @@ def state_condition(state: State, *, has_copy: bool) -> Condition:
 
 
 def source_condition(source: ClusterClient, journal: Journal) -> Condition:
-    """Check that the source cluster is unavailable, and return the result.
+    """Check the precondition of a forced cutover. The returned Condition is met if the source cluster is unavailable.
 
-    A forced cutover requires this, because it does not block writes to the source. If the source still worked, both
-    clusters would accept writes.
+    A forced cutover does not block writes to the source. If the source still worked, both clusters would accept writes.
     """
     with ThreadPoolExecutor() as pool:
         problems = list(pool.map(partial(_endpoint_problem, source, journal), source.endpoints))
@@ -111,8 +110,8 @@ def loss_report(journal: Journal, revision: int, source_revision: int = 0, synce
     """Build the report of a forced cutover. The report's ``warnings`` field says which writes the mirror may lack.
 
     Args:
-        journal: The state file, which may also record ``source_revision`` and ``synced_at``. For each of the two, the
-            report uses the larger of the recorded value and the argument.
+        journal: The migration's state file. If the file has a newer value for ``source_revision`` or ``synced_at``, the
+            report uses that value.
         revision: The mirror's revision.
         source_revision: The source's last known revision.
         synced_at: The Unix time at which the mirror was last in sync with the source.
