@@ -97,10 +97,10 @@ def _key_kind(method: str) -> str:
 
 
 def _load(kind: str, public: bytes, private: bytes) -> tuple[Any, Any]:
-    """Parse the PEM data ``private`` and ``public``, and return the private key and the public key.
+    """Parse a key pair from PEM data, and return ``(private_key, public_key)``.
 
-    The returned private key is None if ``private`` is empty. Raises BadTokenOptions if both arguments are empty, or if
-    the two keys do not form a key pair.
+    If the argument ``private`` is empty, ``private_key`` is None. If the argument ``public`` is empty, the public key
+    is derived from the private key. Raises BadTokenOptions if both arguments are empty, or if the keys do not match.
     """
     secret = _load_private(kind, private) if private else None
     given_public_key = _load_public(kind, public) if public else None

@@ -1,4 +1,6 @@
-"""JSON Web Tokens (JWT). The provider is stateless, because a token contains the user and the auth revision.
+"""Issues and verifies JSON Web Tokens (JWT) for authentication.
+
+A token contains the user name and the auth revision, so the server does not need to remember the tokens it issues.
 
 The claims are the same as etcd's: ``username``, ``revision`` and ``exp`` (docs/protocol/auth.md#jwt). Each token is
 verified once and its claims are cached, because verifying a public-key signature would cost more than the request.

@@ -142,8 +142,8 @@ def check_grant(r: rpc.AuthRoleGrantPermissionRequest) -> None:
 def grant(role: authpb.Role, perm: authpb.Permission) -> None:
     """Add a permission to a role. If the role already has a permission on the same range, change its type instead.
 
-    As in etcd, a role can still end up with two permissions on the same range. If several permissions have the same
-    start key, only the first of them is checked for a match.
+    As in etcd, this function compares ``perm`` only with the role's first permission that has the same start key. A
+    role can therefore end up with two permissions on the same range.
     """
     known = role.keyPermission
     at = bisect_left(known, perm.key, key=_key)

@@ -27,16 +27,18 @@ def quorum(voters: int) -> int:
 
 
 def check_addition(membership: Membership, new: MemberInfo, active_for: ActiveFor) -> None:
-    """Raise an error if adding the member ``new`` would put the quorum at risk.
+    """Raise an error if adding a member would put the quorum at risk.
 
-    If the cluster has only one voter and that voter has started, the addition is always allowed.
+    If the cluster has only one voter and that voter has started, the addition is always allowed. Otherwise, the checks
+    use the quorum that the cluster would need with one more voter.
 
     Args:
-        active_for: A function that returns the seconds for which a member has been reachable.
+        new: The member to add.
+        active_for: A function that returns how many seconds a member has been reachable.
 
     Raises:
-        NotEnoughStarted: If the new member is a voter, and too few voters have started for the new quorum.
-        UnhealthyCluster: If too few voters are connected for the quorum of a cluster with one more voter.
+        NotEnoughStarted: If the new member is a voter, and fewer than a quorum of the voters have started.
+        UnhealthyCluster: If the cluster has several voters, and fewer than a quorum of them are connected.
     """
     voters = _voters(membership)
     if len(voters) == 1 and voters[0].name:
@@ -50,8 +52,8 @@ def check_addition(membership: Membership, new: MemberInfo, active_for: ActiveFo
 def check_removal(membership: Membership, member_id: int, active_for: ActiveFor, *, strict: bool) -> None:
     """Raise NotEnoughStarted or UnhealthyCluster if removing the member ``member_id`` would put the quorum at risk.
 
-    A learner can always be removed, and the last voter can never be removed. If ``strict`` is true, the removal of any
-    other voter must pass two checks:
+    A learner can always be removed. Removing the last voter always raises NotEnoughStarted. If ``strict`` is true, the
+    removal of any other voter must pass two checks:
 
     - A quorum of the remaining voters must have started. Otherwise, NotEnoughStarted is raised.
     - A quorum of the remaining voters must be connected. Otherwise, UnhealthyCluster is raised. This check is skipped

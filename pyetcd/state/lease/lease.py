@@ -85,10 +85,11 @@ class Lease:
         return LeaseState.RUNNING if now < self.deadline else LeaseState.EXPIRED
 
     def remaining(self, now: float) -> int:
-        """Return the whole seconds until the lease expires, rounded down.
+        """Return the remaining TTL in whole seconds.
 
-        An exact number of seconds is also reduced by one. For example, a 10-second lease reports 9 at the instant of
-        its grant. etcd reports the same, because a little time always passes before etcd computes the remaining TTL.
+        The result is rounded down, and exactly N seconds count as N - 1. For example, a 10-second lease reports 9 at
+        the instant of its grant. etcd also reports 9, because a little time passes before etcd computes the remaining
+        TTL.
         """
         left = self.deadline - now
         return ceil(left) - 1 if left > 0 else int(left)
@@ -124,8 +125,10 @@ def spread_deadlines(leases: Collection[Lease], now: float, extend: float, rate:
     docs/protocol/lease.md#times-after-a-leader-change.
 
     Args:
-        extend: The extra seconds that the new leader has already given every lease. Any delay comes on top of them.
-        rate: The maximum number of revocations per second. If the number of leases is lower, no lease is delayed.
+        extend: The grace period in seconds that the new leader has given every lease. A delayed lease keeps this grace
+            period.
+        rate: The maximum number of revocations per second. If there are fewer than ``rate`` leases in total, no lease
+            is delayed.
     """
     if len(leases) < rate:
         return

@@ -264,8 +264,8 @@ class Lessor:
     def has_checkpoint(self, id: int) -> bool:
         """Return whether this member is the leader and the lease ``id`` has a stored or proposed checkpoint.
 
-        A checkpoint saves the lease's remaining TTL on every member. Before the leader can renew a lease that has a
-        checkpoint, the leader must reset the checkpoint through the Raft log.
+        A checkpoint is a copy of the lease's remaining TTL that every member stores. If the result is True, the caller
+        must clear the checkpoint through the Raft log before renewing the lease.
         """
         # A checkpoint that is only proposed counts too, because the next leader may still apply it. A stored checkpoint
         # counts even if checkpoints are disabled on this member.
@@ -273,14 +273,14 @@ class Lessor:
         return self.primary and lease is not None and (lease.checkpointed > 0 or lease.proposed_checkpoint > 0)
 
     def checkpoints_overwritten(self, id: int, serial: int) -> None:
-        """Record that the checkpoint (the saved remaining TTL) of the lease ``id`` has been cleared.
+        """Forget that the leader has proposed a checkpoint (a saved remaining TTL) for the lease ``id``.
 
-        Before the leader renews a lease that has a checkpoint, the leader proposes a log entry that clears the
-        checkpoint. Otherwise, a new leader would restart the lease from the outdated TTL. Call this method when that
-        log entry has been applied.
+        Before renewing a lease, the leader clears the lease's checkpoint through the Raft log, so that a new leader
+        cannot restart the lease from an outdated TTL. The caller must call this method once that log entry is applied.
 
-        As ``serial``, pass the value that ``self.checkpoint_serial`` had when the entry was proposed. If the leader has
-        since proposed a new checkpoint for the lease, this method does nothing.
+        Args:
+            serial: The value of ``self.checkpoint_serial`` when the log entry was proposed. If the leader has proposed
+                a newer checkpoint for the lease since then, this method does nothing.
         """
         lease = self._leases.get(id)
         if lease is not None and lease.proposed_checkpoint <= serial:
@@ -362,9 +362,11 @@ class Lessor:
     # -- restart ----------------------------------------------------------------------------------------------
 
     def load(self, attachments: Iterable[tuple[bytes, int]] = ()) -> None:
-        """Load all leases from the backend. ``attachments`` has a ``(key, lease ID)`` pair for each key with a lease.
+        """Load all leases from the backend. No lease expires until this member becomes the leader (``promote``).
 
-        No lease expires until ``promote`` is called. An attachment to a lease that does not exist is ignored.
+        Args:
+            attachments: A ``(key, lease ID)`` pair for each key that has a lease. A pair is ignored if its lease does
+                not exist.
         """
         for lease in list(self._leases.values()):
             lease.deadline = inf

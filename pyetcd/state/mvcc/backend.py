@@ -53,9 +53,9 @@ class EarlyBatch(Protocol):
         """Return the value of ``key`` from this batch or else from the backend, or None if the key is in neither."""
 
     def write(self) -> bool:
-        """Pass the batch's unwritten rows to the backend. Backend reads do not see the rows until ``join`` is called.
+        """Write the rows that were added since the last write. Backend reads do not see the rows yet.
 
-        Return False if the backend cannot accept more rows yet. The caller must then call this method again later.
+        If the backend cannot accept more rows at the moment, return False. The caller must then try again later.
         """
 
     def join(self) -> None:

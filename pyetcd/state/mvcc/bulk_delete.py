@@ -4,8 +4,8 @@ In a benchmark that puts 2,000 keys and then deletes them (`make micro`), the to
 deletion and 11 µs with individual deletions.
 
 The functions whose names end in ``_steps`` are generators that yield periodically. Readers must never see a partial
-deletion, so run these functions on ``RevisionDraft.store`` (incremental_write.py). That Store is a working copy whose
-changes stay invisible until the revision is complete.
+deletion, so the caller must run these generators on a working copy of the store. incremental_write.py provides such a
+copy as ``RevisionDraft.store``.
 """
 
 from __future__ import annotations
@@ -102,11 +102,12 @@ def erase_keys(index: Index, keys: Iterable[bytes], main: int) -> Deletions:
 
 
 def erase_keys_steps(index: Index, keys: Iterable[bytes], deleted: Deletions) -> Iterator[None]:
-    """Delete keys as ``erase_keys`` does, but yield periodically so that other requests can run.
+    """Delete existing keys, given in any order, and yield periodically so that other requests can run.
 
-    The keys must be deleted in ascending order, but sorting a million keys in one step would block the event loop. This
-    function therefore groups the keys by the tree leaf that holds them, and sorts each group separately.
+    The changes are appended to the argument ``deleted`` in ascending key order.
     """
+    # Sorting a million keys at once would block the event loop. Group the keys by the tree leaf that holds them, and
+    # sort each group separately.
     firsts = index.live.firsts
     by_leaf: defaultdict[int, list[bytes]] = defaultdict(list)
     for at, key in enumerate(keys, start=1):
@@ -140,10 +141,12 @@ def _erase_names(index: Index, names: list[bytes], deleted: Deletions) -> None:
 def _write_tombstones(
     index: Index, keys: list[bytes], revs: list[int], prevs: list[bytes], sub: int, deleted: Deletions
 ) -> None:
-    """Write a tombstone for each key in ``keys``, and append the changes to ``deleted``.
+    """Write a tombstone for each key. The keys must all be in one tree leaf.
 
-    The keys must all be in one tree leaf. The lists ``revs`` and ``prevs`` hold the revision and the encoded KeyValue
-    that each key had before the deletion.
+    Args:
+        revs: The revision of each key before the deletion.
+        prevs: The encoded KeyValue of each key before the deletion.
+        deleted: The changes of the delete operation so far. This function appends one change per key.
     """
     history, count, main = index.history, len(keys), deleted.main
     sub += len(deleted)

@@ -1,16 +1,17 @@
 """Compacts the store, and removes the old revisions in the background (docs/protocol/kv.md#compact).
 
-Readers see the compaction immediately. The removal of the old revisions runs in short steps and has two phases. The
-first phase scans the history's list of changes, and removes the old revisions from the in-memory index. The second
-phase deletes those revisions from the backend in batches, and computes the hash of the store.
+Readers see the compaction immediately. If a read of an old revision is already in progress, the removal waits until
+that read has finished.
+
+The caller drives the removal by calling ``Compaction.step`` repeatedly, and must also commit the backend. The removal
+has two phases:
+
+1. Remove the old revisions from the in-memory index.
+2. Delete the same revisions from the backend in batches, and compute the hash of the store.
 
 The meta key ``scheduledCompactRev`` is written before the removal begins, and ``finishedCompactRev`` is written with
-the last batch. If the server restarts between those two writes, the removal starts again. ``Compaction.step`` does not
-call ``Backend.commit``, so the code that runs the steps must do so. Batches reach the disk in order, so restarting the
-removal is safe no matter how many batches were written.
-
-If a read of an old revision is in progress when the compaction is requested, the removal waits until that read has
-finished.
+the last batch. If the server restarts between those two writes, the removal starts again. Batches reach the disk in
+order, so starting again is safe no matter how many batches were written.
 """
 
 from __future__ import annotations
@@ -103,9 +104,9 @@ class Compaction:
 
     @property
     def in_backend(self) -> bool:
-        """True if the compaction has reached its second phase, which deletes the old revisions from the backend.
+        """True once the compaction has finished with the in-memory index and has moved on to the backend.
 
-        The first phase removes the old revisions from the index. In the second phase, each step deletes one batch.
+        From then on, each call to ``step`` deletes one batch of old revisions from the backend.
         """
         return self._previous is None and self._hasher is not None
 

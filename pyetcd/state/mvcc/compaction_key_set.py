@@ -45,13 +45,13 @@ class RevisionKeySet:
             yield from part
 
     def forget(self, keys: Iterable[bytes], last: bytes) -> None:
-        """Free the memory of keys that a compaction has deleted from the backend.
+        """Drop keys from this set to free memory, after a compaction has deleted their rows from the backend.
 
-        Some of the keys may stay in the set until a later call.
+        A key may remain in the set until a later call.
 
         Args:
-            keys: The backend keys that the compaction has just deleted.
-            last: The backend key up to which the compaction has finished deleting.
+            keys: The backend keys of the rows that were just deleted.
+            last: The backend key that the compaction has reached. No row before this key remains to be deleted.
         """
         # Keys with the same prefix form a shard, and only whole shards are freed. The shard that contains ``last`` is
         # kept, because it may contain keys that have not been deleted yet.

@@ -31,11 +31,12 @@ Rows = Callable[[str], Iterable[tuple[bytes, bytes]]]
 
 
 class HashResult(NamedTuple):
-    """A hash and the revisions that it covers.
+    """A HashKV checksum and the revisions that it covers.
 
-    The hash covers the store up to ``hash_revision``. For a hash that a HashKV request computed, ``compact_revision``
-    is the store's compact revision at that time. For a hash that a compaction computed, ``compact_revision`` is the
-    revision of the previous compaction.
+    Attributes:
+        compact_revision: The store's compact revision when the checksum was computed. If a compaction computed the
+            checksum, this is the revision of the compaction before that one.
+        hash_revision: The newest revision that the checksum covers.
     """
 
     hash: int
@@ -62,8 +63,8 @@ class HashCache:
     def find(self, revision: int) -> HashResult | None:
         """Return the hash that was cached by the compaction at exactly ``revision``, or None if there is no such hash.
 
-        Revision 0 is not translated to the current revision. This reproduces a quirk of etcd: after a compaction at
-        revision 0, a HashKV request for revision 0 returns the hash from that compaction instead of the current hash.
+        Here, 0 means revision 0 and not the current revision. As in etcd, a compaction at revision 0 therefore makes
+        later HashKV requests for revision 0 return the cached hash instead of the current hash.
         """
         return next((r for r in self.results if r.hash_revision == revision), None)
 
@@ -72,9 +73,10 @@ class Hasher:
     """Computes the HashKV checksum of backend rows, which the caller passes to ``feed`` in ascending order.
 
     Args:
-        compact_revision: The revision of the previous compaction. Tombstones at exactly this revision are left out of
-            the checksum. Rows after this revision are always included.
-        skip: Sets with the backend keys of further rows to leave out. These are rows that a compaction removes.
+        compact_revision: The revision of the previous compaction. The checksum omits tombstones at exactly this
+            revision, and includes every row after this revision.
+        skip: A list of sets of backend keys. The checksum omits the rows with these keys, because a compaction removes
+            those rows.
     """
 
     __slots__ = ("_compacted", "_lower", "_skip", "crc")
@@ -132,15 +134,15 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
-    """Return the backend keys of the rows that the HashKV checksum at ``revision`` leaves out, as a list of sets.
+    """Find the backend rows that the HashKV checksum at ``revision`` omits, and yield periodically while searching.
 
-    The argument ``compacted`` is the store's compact revision. A row is left out in two cases:
+    The argument ``compacted`` is the store's compact revision. Two kinds of rows are omitted:
 
-    - The row is no newer than the compact revision, and is obsolete at ``revision``. A row is obsolete unless it holds
-      the value that its key had at that revision (see ``kept``).
-    - A running compaction has removed the row from the index but not yet from the backend.
+    - Rows at or before the compact revision, except for rows that hold a key's value as of ``revision``.
+    - Rows that a running compaction has removed from the index but not yet from the backend.
 
-    As in etcd, the list is empty if the store has never been compacted, or if no key had a value at ``revision``.
+    Return the backend keys of those rows as a list of sets. As in etcd, the list is empty if the store has never been
+    compacted, or if no key had a value at ``revision``.
     """
     skip = RevisionKeySet()
     if compacted < 0:
@@ -167,13 +169,13 @@ def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def kept(index: Index, key: bytes, revision: int) -> int:
-    """Return the packed revision of the put that gave ``key`` the value that it had at ``revision``.
+    """Return the packed revision of the put that wrote the value of ``key`` as of ``revision``.
 
-    Return 0 if the key did not exist at ``revision``. As in etcd's HashKV, also return 0 if the transaction at
-    ``revision`` deleted the key and then put it again.
+    Return 0 in two cases:
 
-    HashKV uses the result to decide which of the key's rows are obsolete. Unlike a real compaction, HashKV treats a
-    tombstone at exactly ``revision`` as obsolete.
+    - The key did not exist at ``revision``. This includes a key that was deleted at exactly ``revision``. A real
+      compaction keeps that tombstone, but HashKV does not.
+    - The transaction at ``revision`` deleted the key and then put it again. etcd's HashKV treats such a key as missing.
     """
     rev = index.live.revision_of(key)
     if not 0 < rev < after(revision):
@@ -186,11 +188,9 @@ def kept(index: Index, key: bytes, revision: int) -> int:
 
 
 def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
-    """Return whether any key existed at ``revision``, even if the key has been deleted since.
+    """Return whether any key existed at ``revision``. This generator yields periodically before it returns the result.
 
-    A key does not count if the transaction at ``revision`` deleted the key and then put it again.
-
-    This generator yields periodically, and the result is the generator's return value.
+    If the transaction at ``revision`` deleted a key and then put it again, that key counts as missing, as in etcd.
     """
     if (yield from live_at(index, revision - 1)):
         return True

@@ -129,8 +129,8 @@ class History:
     def draft(self) -> History:
         """Return a History for a large write that readers must not see yet (incremental_write.py).
 
-        Only the set of deleted keys is copied (copy-on-write). The two History objects share the earlier revisions and
-        the list of changes, so additions to either of those are visible in both objects.
+        The new History has its own copy-on-write set of deleted keys. It shares ``revs``, ``changed_revs`` and
+        ``changed_keys`` with this History, so anything added to those attributes appears in both objects.
         """
         draft = History.__new__(History)
         draft.revs, draft.changed_revs, draft.changed_keys = self.revs, self.changed_revs, self.changed_keys
@@ -156,10 +156,10 @@ class History:
         return revs[i - 1]
 
     def position_after(self, revision: int) -> int:
-        """Return the position of the first change after ``revision`` in the list of changes.
+        """Return the position of the first change after ``revision``.
 
-        Positions count from the first change that the list ever held. Unlike a list index, a position stays valid when
-        a compaction removes changes from the front of the list.
+        The history numbers its changes consecutively, and a position is such a number. A position stays valid when a
+        compaction removes older changes.
         """
         return self.trimmed + bisect_left(self.changed_revs, after(revision))
 

@@ -26,8 +26,8 @@ class Index:
     Attributes:
         revision: The store's current revision, which is the revision of the last change, or 1 for an empty store.
         compact_revision: The revision of the last compaction, or -1 if there was none.
-        dropping: The backend keys of the rows that running compactions have removed from the index but not yet from the
-            backend. The list has one set per compaction, oldest first.
+        dropping: One set for each running compaction, oldest first. Each set has the backend keys of the rows that are
+            already gone from the index but are still in the backend.
         drafting: True while a large write is being applied over several event loop iterations (incremental_write.py).
             No other write is allowed during that time.
         generation: The number of times that a snapshot has replaced the contents.

@@ -29,10 +29,10 @@ Position = tuple[int, int]
 
 
 class Leaf:
-    """A leaf of the tree. Three parallel lists hold its sorted keys, their encoded KeyValues and their revisions.
+    """A leaf of the key tree. Three parallel lists hold its sorted keys, their encoded KeyValues and their revisions.
 
-    Leaves are copy-on-write. If the attribute ``shared`` is nonzero, a query result or another tree uses the leaf's
-    data. Call ``LiveTree.own`` before you modify such a leaf.
+    If the attribute ``shared`` is nonzero, a query result or another tree also uses the leaf's data. Before modifying
+    such a leaf, the caller must get a private copy from ``LiveTree.own``.
     """
 
     __slots__ = ("framed", "keys", "revs", "shared")
@@ -200,10 +200,10 @@ class LiveTree:
         return place if self.position(last) == place and (j == len(keys) or keys[j] != last) else None
 
     def insert_all(self, place: Position, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
-        """Insert consecutive new keys, in ascending order, at the position ``place`` in one leaf.
+        """Insert new keys into one leaf. The keys must be sorted, and no existing key may lie between them.
 
-        The leaf is split at most once. The caller must therefore pass no more keys than fit in half a leaf (``FULL //
-        2``).
+        The argument ``place`` is the insertion point, as ``(leaf index, index within the leaf)``. The caller must pass
+        at most ``FULL // 2`` keys (half a leaf), because this method splits the leaf at most once.
         """
         i, j = place
         leaf = self.leaves[i]

@@ -85,8 +85,8 @@ class _EarlyBatch:
 class MemoryBackend:
     """A Backend that keeps all buckets in memory.
 
-    With ``crashable=True``, the backend keeps an undo log, so that a test can simulate a power loss. ``crash(n)`` keeps
-    the first ``n`` commits since the last ``flush``, and undoes all later commits.
+    With ``crashable=True``, a test can simulate a power loss by calling ``crash(n)``. The oldest ``n`` unflushed
+    commits survive, and all later writes are undone.
     """
 
     def __init__(self, *, crashable: bool = False) -> None:

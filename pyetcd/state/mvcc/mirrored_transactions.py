@@ -21,16 +21,18 @@ SLICE: Final = 200
 
 
 def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[list[Change], list[bytes]]:
-    """Replicate one revision of another store (the source) into ``store``.
+    """Apply one revision of another store (the source) to ``store``.
 
-    ``main`` is the revision number, and becomes the current revision of ``store``. ``events`` are the events of that
-    revision in sub-revision order.
+    Args:
+        main: The revision number, which becomes the current revision of ``store``. Revision numbers may be skipped.
+        events: The revision's events in the source, in sub-revision order.
 
-    Return the applied changes, and the keys for which ``store`` has diverged from the source. A key has diverged if a
-    put produces a KeyValue that differs from the event's KeyValue, or if a delete does not find the key.
+    Returns:
+        ``(changes, diverged_keys)``. ``changes`` lists the applied changes. A key is in ``diverged_keys`` if a put
+            produced a different KeyValue than in the source, or if a delete did not find the key.
 
-    ``main`` may be more than one revision ahead of the store. Raises ValueError if ``main`` is not after the store's
-    revision.
+    Raises:
+        ValueError: If ``main`` is not after the current revision of ``store``.
     """
     changes: list[Change] = []
     different: list[bytes] = []
@@ -51,8 +53,8 @@ def replay_steps(
         events: The revision's events in the source.
         changes: A list to which this function appends each applied Change. If a key changes twice, the ``prev``
             attribute of both changes holds the key's state before the revision.
-        different: A list to which this function appends each key whose event has a different outcome than in the
-            source.
+        different: A list to which this function appends each key that has diverged from the source. A key has diverged
+            if a put produces a different KeyValue, or if a delete does not find the key.
     """
     if main <= store.revision:
         raise ValueError(f"cannot replay revision {main}: it is not after the current revision {store.revision}")

@@ -136,7 +136,8 @@ def _gather(
 ) -> Generator[None, None, tuple[list[bytes], int]]:
     """Collect the entries from ``source`` that pass the query's filters, yielding periodically.
 
-    Return the collected entries and the number of entries that were read before filtering.
+    Return ``(entries, seen)``, where ``seen`` counts all entries that were read, whether or not they passed the
+    filters.
 
     Args:
         wanted: The number of entries after which to stop reading, or 0 to read all entries.
@@ -183,12 +184,13 @@ def exclusive_end(key: bytes, end: bytes) -> bytes | None:
 
 
 def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int = PIECE) -> Iterator[list[Entry]]:
-    """Yield the keys that existed in [key, end) at ``revision``, in ascending order and in batches that may be empty.
+    """Yield one entry for each key that existed in [key, end) at ``revision``, in key order and in batches.
 
-    Each key is represented by its encoded KeyValue, or by the packed revision under which the backend stores that
-    KeyValue.
+    An entry is either the key's encoded KeyValue (bytes), or the packed revision (int) at which to look up that
+    KeyValue in the backend. A batch may be empty.
 
-    The argument ``piece`` is the size of the first batch. Pass a small number for a query with a small limit.
+    Args:
+        piece: The size of the first batch. Pass a small number for a query with a small limit.
     """
     while end is None or key < end:
         live, dead = index.live, index.history.dead
@@ -210,10 +212,11 @@ def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int 
 
 
 def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revision: int) -> list[Entry]:
-    """Look up a small group of keys at ``revision``, and return their entries in key order.
+    """Look up a small group of keys as of ``revision``, and return one entry per key, in key order.
 
-    The group consists of the existing keys at the indexes [a, b) of tree leaf ``i``, plus the deleted keys in
-    ``dead_keys``. Keys that did not exist at ``revision`` are omitted.
+    The group consists of the keys at the indexes [a, b) of tree leaf ``i``, plus the deleted keys in ``dead_keys``.
+    Keys that did not exist at ``revision`` are omitted. An entry is either an encoded KeyValue, or the packed revision
+    at which to look up that KeyValue in the backend.
     """
     leaf, bound, at = index.live.leaves[i], after(revision), index.history.at
     keys = leaf.keys[a:b]

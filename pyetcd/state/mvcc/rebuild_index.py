@@ -28,7 +28,8 @@ BATCH: Final = 2000  # rows per batch; few enough to fit the CPU cache and to le
 def load(index: Index, columns: tuple[int, Iterator[Rows]] | None = None) -> int | None:
     """Fill the new, empty ``index`` with all revisions in its backend.
 
-    To read the rows from another source, pass ``columns`` in the form that ``Backend.columns`` returns.
+    If the argument ``columns`` is given, the rows are read from that argument instead of from the backend. It must
+    have the same form as the result of ``Backend.columns``.
 
     If the backend has an unfinished compaction, return the compaction's revision. Otherwise, return None.
     """
@@ -115,15 +116,17 @@ class _Loader:
                 self._add_repeated(newest, key, at, rev)
 
     def _add_repeated(self, newest: dict[bytes, int], key: bytes, at: int, rev: int) -> None:
-        """Load one row, whose key may already have appeared in an earlier row.
+        """Process one row of the backend's ``key`` bucket. An earlier row may have the same key.
 
-        If the key has an earlier row, the revision of that earlier row moves to the history.
+        If the row replaces an earlier value of the key, record that value's revision in the index of old revisions
+        (``self._history``).
 
         Args:
-            newest: Maps each existing key to the number of its newest row. This method updates the dict.
+            newest: Maps each existing key to the index of its newest row in ``self.revs``. This method updates the
+                dict.
             key: The key that the row puts or deletes.
-            at: The number of the row.
-            rev: The packed revision of the row.
+            at: The index of this row in ``self.revs``.
+            rev: The packed revision of this row.
         """
         # The earlier row can be in the same batch as this row.
         old = newest.get(key, at)

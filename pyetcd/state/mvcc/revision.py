@@ -30,9 +30,9 @@ def sub_revision(packed: int) -> int:
 
 
 def after(main: int) -> int:
-    """Return the packed integer that separates the changes up to revision ``main`` from all later changes.
+    """Return the smallest packed revision whose main revision is greater than ``main``.
 
-    For a packed revision ``rev``, ``rev < after(main)`` means that the change happened at or before ``main``.
+    A change with the packed revision ``rev`` happened at or before ``main`` exactly if ``rev < after(main)``.
     """
     return main + 1 << MAIN_SHIFT
 

@@ -103,10 +103,10 @@ class Store(Index):
 
         Use this method instead of ``Store.changes`` if one revision may be too large to read in one step.
 
-        The result is ``(revisions, next_sub)``, where ``revisions`` is a list of ``(revision, changes)`` pairs. If
-        ``next_sub`` is not 0, the last revision may be incomplete. To read the rest, pass that revision as ``start``
-        and ``next_sub`` as ``sub``. Do not compute ``sub`` by counting changes, because compaction leaves gaps between
-        sub-revisions.
+        The result is ``(revisions, next_sub)``. ``revisions`` is a list of ``(revision, changes)`` pairs. If
+        ``next_sub`` is not 0, the last revision in the list may be incomplete. To read the rest, call this method again
+        with ``start`` set to that revision and ``sub=next_sub``. The caller must not compute ``sub`` by counting
+        changes, because compaction leaves gaps between sub-revisions.
 
         Args:
             limit_revisions: The maximum number of revisions to return.

@@ -19,16 +19,17 @@ PART_BYTES: Final = 8 << 20
 def changes(
     index: Index, start: int, end: int, limit: int, with_prev: bool, sub: int = 0, max_changes: int = 0
 ) -> tuple[list[tuple[int, list[Change]]], int]:
-    """Read the changes in the revision range [start, end) from the backend, and return ``(revisions, next_sub)``.
-
-    ``revisions`` is a list of ``(revision, changes)`` pairs. If the read stopped inside a revision, ``next_sub`` is the
-    sub-revision at which to continue. Otherwise, ``next_sub`` is 0.
+    """Read the changes in the revision range [start, end) from the backend.
 
     Args:
         limit: The maximum number of revisions to return.
         with_prev: Whether to read each key's previous value into ``Change.prev``.
-        sub: The first sub-revision to read in the revision ``start``.
-        max_changes: The maximum number of changes to return, or 0 to read only whole revisions.
+        sub: The sub-revision at which to begin within the first revision.
+        max_changes: The maximum number of changes to return. If it is 0, the read never stops inside a revision.
+
+    Returns:
+        ``(revisions, next_sub)``. ``revisions`` is a list of ``(revision, changes)`` pairs. If the last revision in the
+            list may be incomplete, ``next_sub`` is the sub-revision at which to continue. Otherwise, it is 0.
     """
     if start < index.compact_revision:
         raise Compacted

@@ -1,8 +1,7 @@
-"""Scans the revision history once (a history pass) for a set of watchers that are behind the current revision.
+"""Scans the revision history to send lagging watchers the events that they have missed.
 
-The scan builds one response at a time for each watcher. A watcher's response is sent as soon as it has 1000 revisions.
-The responses of all watchers are sent when their total size exceeds a limit, or when the scan reaches the current
-revision.
+The scan buffers each watcher's events, and sends them as one response once they cover 1000 revisions. If the buffers
+together exceed a size limit, or if the scan reaches the current revision, all buffers are sent.
 
 A revision is never split across responses. A revision with very many changes is read in parts and sent as its own
 response.
@@ -58,9 +57,10 @@ class _Batch:
 
 
 class HistoryPass:
-    """One scan of the revision history, which sends a group of lagging watchers the events that they have missed.
+    """One scan of the revision history. The scan sends missed events to a group of lagging watchers.
 
-    The attribute ``near`` is True if the watchers were nearly caught up when the scan started (see ``catch_up.NEAR``).
+    Attributes:
+        near: True if the watchers were at most ``catch_up.NEAR`` revisions behind when the scan started.
     """
 
     __slots__ = (
@@ -138,10 +138,9 @@ class HistoryPass:
         return not self._batches
 
     def _adapt(self, work: int) -> None:
-        """Adjust the number of revisions that each step of the scan reads, so that the steps stay short.
+        """Adjust how many revisions the scan reads at a time, so that the scan does not block the event loop.
 
-        ``work`` is an estimate of the cost of the last step. The cost is higher if the values are large or there are
-        many watchers.
+        The argument ``work`` is the estimated cost of the previous read. Large values and many watchers raise the cost.
         """
         if work > SLICE_WORK:
             self._slice = max(1, self._slice // 2)
@@ -151,14 +150,14 @@ class HistoryPass:
     # -- a revision in parts ------------------------------------------------------------------------------------
 
     def _read_on(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
-        """Continue with a revision that is too large to read in one step, and that an earlier step began to read.
+        """Process the next part of a large revision, which the scan reads in several parts.
 
-        Once the revision is complete, send each watcher one response with the revision's events.
+        After the last part, send each watcher one response with the revision's events.
 
         Args:
-            history: The ``(revision, changes)`` pairs that were just read from the store. This method removes the pair
-                of the large revision from the list. The caller must handle the remaining pairs.
-            sub: The sub-revision at which the next read must resume, or 0 if the last pair is a complete revision.
+            history: The ``(revision, changes)`` pairs that were just read from the store. This method removes the large
+                revision from the front of the list, and leaves the other revisions to the caller.
+            sub: The sub-revision at which the next read must resume, or 0 if the read ended with a complete revision.
         """
         # The scan's cursor stays at the large revision until that revision is complete.
         if history and history[0][0] == self._cursor:

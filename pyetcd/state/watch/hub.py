@@ -204,11 +204,11 @@ class WatchHub(Registry):
     def replaced(self, known: int) -> None:
         """Make the watchers catch up after a snapshot from the leader has replaced the store.
 
-        Pass the store's last revision before the snapshot as ``known``. The watchers read all later revisions from the
-        snapshot's history, so the snapshot must contain a later state of the same cluster.
+        The watchers read their missed events from the snapshot's history, so the snapshot must contain a later state of
+        the same cluster. If ``notify_steps`` was still delivering a large revision, the caller must not resume it.
 
-        If the hub was in the middle of delivering a large revision (``notify_steps``), the caller must not resume that
-        delivery.
+        Args:
+            known: The store's last revision before the snapshot was installed.
         """
         self.flush()
         first = self._first_undelivered(known)
@@ -240,10 +240,11 @@ class WatchHub(Registry):
     # -- catching up ------------------------------------------------------------------------------------------
 
     def sync_step(self, now: float) -> float | None:
-        """Run one short step of catch-up, in which lagging watchers receive the events that they missed.
+        """Send lagging watchers some of the events that they have missed, without blocking the event loop.
 
-        Return the seconds until the next step is due, or None if there is no work at present. A watcher that is waiting
-        for a slow client does not count as work. When there is work again, the hub calls the ``wake`` callback.
+        Return the number of seconds after which to call this method again. If no watcher can make progress, for example
+        because the clients are not reading, return None. The hub then calls the ``wake`` function that was passed to
+        ``connect`` as soon as there is more to send.
         """
         return self.catch_up.step(now)
 

@@ -3,8 +3,8 @@
 The events are collected in steps, and then sent to each watcher as one response. Between the steps, clients may send
 requests on the same streams, and watchers may be added or canceled.
 
-If a watcher is created or finishes catching up between the steps, this module sends it nothing. Such a watcher either
-starts at a later revision, or reads this revision from the history.
+Only watchers that were up to date when the delivery began receive the revision this way. Any other watcher either
+starts at a later revision, or reads this revision from the store's history.
 """
 
 from __future__ import annotations

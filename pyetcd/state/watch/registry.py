@@ -1,4 +1,6 @@
-"""The state that all watchers of a member share: the store, the up-to-date watchers and callbacks into the server.
+"""The state that all watchers of a member share.
+
+The state consists of the store, the set of up-to-date watchers, and the server's callbacks.
 
 hub.py uses this state for live events, catch_up.py for lagging watchers, and large_revision_delivery.py for very large
 revisions.
@@ -31,9 +33,9 @@ class WatchedStore(Protocol):
     ) -> tuple[list[tuple[int, list[Change]]], int]:
         """Return the changes in the revision range [start, end), stopping inside a revision if necessary.
 
-        The result is ``(revisions, next_sub)``, where ``revisions`` is an ascending list of ``(revision, changes)``
-        pairs. If ``next_sub`` is not 0, the last revision may be incomplete. To read the rest, pass that revision as
-        ``start`` and ``next_sub`` as ``sub``.
+        The result is ``(revisions, next_sub)``. ``revisions`` is an ascending list of ``(revision, changes)`` pairs. If
+        ``next_sub`` is not 0, the last revision in the list may be incomplete. To read the rest, call this method again
+        with ``start`` set to that revision and ``sub=next_sub``.
 
         Args:
             start: The first revision to read, which must not be before the compact revision.
@@ -126,8 +128,8 @@ class Registry:
     def cancel_with_reason(self, watcher: Watcher, reason: str) -> None:
         """Cancel a watcher, and send ``reason`` to its client.
 
-        This method does not stop the delivery of events. The caller must already have removed the watcher from
-        ``self.synced``, or from its history scan if the watcher was catching up.
+        The caller must first stop the delivery of events to the watcher. An up-to-date watcher must be removed from
+        ``self.synced``, and a lagging watcher must be removed from the HistoryPass that sends it past events.
         """
         del watcher.stream.watchers[watcher.id]
         watcher.state = WatcherState.CANCELED
