@@ -43,8 +43,9 @@ class DataDirectory:
     def __init__(self, path: str, wal_dir: str = "", member: str = "") -> None:
         """Open and lock the data directory ``path``.
 
-        The argument ``member`` overrides the location of the server's files, which is normally ``PATH/member``. The
-        import of etcd data (server/datadir/import_etcd.py) uses this argument.
+        Args:
+            member: The directory for the server's files, if it is not ``<path>/member``. server/datadir/import_etcd.py
+                sets this argument when it imports etcd data.
         """
         self.path = path
         self._name = member or os.path.join(path, "member")

@@ -61,10 +61,9 @@ def recover(
 
 
 def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
-    """Raise CorruptWal if the WAL continues from a leader's snapshot that is newer than the database.
+    """Raise CorruptWal if the WAL depends on a snapshot from the leader that is missing from the database.
 
-    The WAL does not have the entries that the snapshot covers, so replaying the WAL cannot bring the database up to
-    date.
+    Replaying the WAL cannot repair such a database, because the WAL lacks the entries that the snapshot covers.
     """
     for snapshot in contents.snapshots:
         if applied < snapshot.index <= contents.hard_state.commit and (
@@ -79,8 +78,8 @@ def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
 def check_nothing_committed_after(path: str, offset: int, last_index: int) -> None:
     """Raise CorruptWal if truncating a WAL segment at ``offset`` would discard a committed entry.
 
-    Recovery calls this function before it removes a record that a crash seems to have left incomplete. A lost disk
-    sector in the middle of the WAL can look the same, and truncating there could discard acknowledged writes.
+    Recovery calls this function before it truncates a record that appears to be left incomplete by a crash. The real
+    cause could be a lost disk sector in the middle of the WAL, with acknowledged writes after it.
 
     Args:
         path: The WAL segment.

@@ -273,7 +273,7 @@ class RocksBackend:
         return True
 
     def _join_early(self, rows: dict[bytes, bytes], size: int) -> None:
-        """Make the next commit complete a large batch whose earlier parts are already in RocksDB.
+        """Add the rest of a large batch to the next commit. The earlier parts of the batch are already in RocksDB.
 
         Args:
             rows: The rows of the batch that are not written yet.
@@ -358,10 +358,11 @@ class RocksBackend:
         self._close_files()
 
     def retire(self, unused: Callable[[], object]) -> None:
-        """Close a replaced database, and call the function ``unused`` once the database files are no longer needed.
+        """Close this database after it has been replaced.
 
-        The files are needed for as long as a reader holds a RocksSnapshot of this database. The function may be called
-        on any thread.
+        Args:
+            unused: A callback that reports that the database files can be removed. It runs once no reader holds a
+                RocksSnapshot of this database, and may run on any thread.
         """
         self.abandon()
         finalizer: Any = weakref.finalize(self._in_use, unused)

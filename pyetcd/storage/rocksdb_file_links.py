@@ -17,12 +17,17 @@ _ATTEMPTS: Final = 20
 
 
 class LinkedDirectory:
-    """A temporary directory with a symbolic link to each file in the directory ``original``.
+    """A temporary directory with symbolic links to the files of another directory.
 
-    The file whose name is ``leave_out`` gets no link. The attribute ``path`` is the path of the temporary directory.
-    The caller may create new files in that directory, and must call ``close`` to remove it.
+    The caller may create new files in the temporary directory, and must call ``close`` to remove it. The constructor
+    raises OSError if the links cannot be created.
 
-    The constructor raises OSError if the links cannot be created.
+    Args:
+        original: The directory whose files are linked.
+        leave_out: The name of one file that gets no link.
+
+    Attributes:
+        path: The path of the temporary directory.
     """
 
     def __init__(self, original: str, leave_out: str) -> None:
@@ -43,8 +48,8 @@ def link_tables(source: str, target: str) -> None:
     The table files are hard-linked instead of copied. The copy can also contain unused table files, such as the
     unfinished output of a compaction.
 
-    If RocksDB adds or removes tables in the meantime, the function tries again. Raises OSError if no attempt succeeds
-    or if a file operation fails.
+    If RocksDB adds or removes a table while the links are being created, the function tries again. Raises OSError if no
+    attempt succeeds or if a file operation fails.
     """
     # RocksDB lists its tables in a manifest file, and removes a table only after it has recorded the removal in the
     # manifest. If the manifest is the same before and after the tables are linked, the copy therefore has every table

@@ -133,10 +133,10 @@ class TableDirectory:
         shutil.rmtree(self._passing, ignore_errors=True)
 
     def _read_list(self, head: bytes) -> bytes:
-        """Parse the list of file names and sizes at the start of the transfer, and return the bytes after the list.
+        """Parse the list of file names and sizes with which a snapshot begins, and return the bytes after the list.
 
-        ``head`` is all data that has been received so far. If the list is still incomplete, save ``head`` for the next
-        call and return no bytes.
+        The argument ``head`` holds all bytes received so far. If the list is still incomplete, keep those bytes for the
+        next call and return b"".
         """
         size = int.from_bytes(head[:8])
         if len(head) >= 8 and size > _LONGEST_LIST:

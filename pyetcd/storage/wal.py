@@ -60,8 +60,8 @@ class WriteAheadLog:
 
     Args:
         worker: The thread that performs writes in the background, in order.
-        soon: A function like ``loop.call_soon``. It schedules a write's ``done`` callback if the write was not passed
-            to ``worker``.
+        soon: A function like ``loop.call_soon``. The WAL uses it to report the outcome of a write that did not run on
+            the worker thread.
         now: A function that returns the time in seconds. It is used to detect a slow disk.
     """
 
@@ -126,11 +126,11 @@ class WriteAheadLog:
     def save(self, ready: Ready, done: Done) -> bool:
         """Write the Raft entries in ``ready.entries``, followed by the hard state in ``ready.hard_state``.
 
-        Return True if the caller can continue at once. In that case, the data is already synced, or ``ready.must_sync``
-        is false and the data is only buffered. The callback ``done`` is not called.
+        If the result is True, the caller can continue at once, and the callback ``done`` is never called. If
+        ``ready.must_sync`` is true, the data is already synced. Otherwise, the data may be only buffered.
 
-        Return False if the caller must wait for ``done``, which runs later on the event loop. ``done`` receives None on
-        success and a DiskFailure on failure. After a failure, the WAL accepts no more writes.
+        If the result is False, the caller must wait for ``done``, which runs later on the event loop. ``done`` receives
+        None on success and a DiskFailure on failure. After a failure, the WAL accepts no more writes.
         """
         pending = self._pending
         if ready.entries:
@@ -201,8 +201,8 @@ class WriteAheadLog:
     def _note_state(self, entries: Sequence[Entry]) -> None:
         """Queue a record of the Raft hard state, to be written after ``entries`` in the same WAL write.
 
-        If the commit index includes any of ``entries``, the record stores the index just before those entries instead.
-        For example, with entries 10 to 20 and a commit index of 15, the record stores 9. The next synced write stores
+        The record does not mark entries of the same write as committed, unless the commit index is 1. For example, with
+        entries 10 to 20 and a commit index of 15, the record stores the commit index 9. The next synced write stores
         the actual commit index.
         """
         # Crash recovery treats a commit index in the WAL as proof that the entries up to that index were completely

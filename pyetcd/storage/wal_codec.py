@@ -231,12 +231,12 @@ class RecordDecoder:
 
         ``start`` is the offset just after the record's length field, and ``end`` is the offset of the record's end.
 
-        The record can be torn only if one of these conditions is true. etcd checks only the first two conditions.
+        A torn record shows at least one of these signs. etcd looks only for the first two.
 
-        - In at least one disk sector, all of the record's bytes are zero.
+        - The part of the record in one disk sector consists only of zeros.
         - The file ends inside the record.
-        - The file has only zeros from the last byte of the record's protobuf message onward. A complete message never
-          ends in a zero byte.
+        - The last byte of the record's protobuf message is zero, and so is the rest of the file. A complete message
+          never ends in a zero byte.
         """
         data = self.data
         edges = [start, *range((start // _SECTOR + 1) * _SECTOR, min(end, len(data)), _SECTOR), min(end, len(data))]

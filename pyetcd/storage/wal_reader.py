@@ -79,13 +79,15 @@ class SnapshotRecord:
 
 @dataclass(slots=True)
 class WalContents:
-    """The Raft log that a WAL contains, and the position of the next write.
+    """The Raft log that was read from a WAL, and the information needed to append to that WAL.
 
     Attributes:
+        segments: The segment files that were read. Older segment files may have been skipped.
+        tail_offset: The offset in the last segment file at which to write the next record.
         base_index: The log index just before the first item of ``entries``. This is normally the last applied index.
         entries: All entries after ``base_index``, in order.
-        earlier: Up to EARLIER_ENTRIES older entries, in order and ending at ``base_index``. These entries come only
-            from the segments in ``segments``.
+        earlier: Up to EARLIER_ENTRIES older entries, in order and ending at ``base_index``. Entries in skipped segment
+            files are not included.
     """
 
     segments: list[Segment]
@@ -155,9 +157,9 @@ def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
 
     Args:
         directory: The WAL directory.
-        after: The index after which the returned entries begin.
+        after: The log index just before the first entry to return.
         applied: The index of the last entry that was applied to the database. If the member has installed a leader's
-            snapshot with an index above ``after``, the returned entries begin after ``applied`` instead.
+            snapshot whose index is above ``after``, only entries above ``applied`` are returned.
 
     Raises:
         CorruptWal: If a record is corrupt, or if a required segment or entry is missing.
@@ -240,14 +242,12 @@ class LogReplay:
             contents.earlier = list(self._earlier)
 
     def _precedes_imported_leftovers(self, snapshot: SnapshotRecord) -> bool:
-        """Return whether the entries after ``snapshot`` are stale entries from an imported etcd WAL.
+        """Return whether the entries after ``snapshot`` are stale entries that the caller may drop.
 
-        When an etcd follower installs a snapshot, the follower discards its Raft log, but the discarded entries remain
-        in its WAL files. A data directory that an earlier pyetcd version imported from etcd can still contain those
-        entries.
+        Stale entries come from etcd. When an etcd follower installs a snapshot, the follower discards its Raft log but
+        leaves the entries in its WAL files. Earlier pyetcd versions kept those entries when they imported such a WAL.
 
-        The caller may drop the entries only if the result is True. Other entries may have been acknowledged to a
-        client.
+        If the result is False, the caller must keep the entries, because they may have been acknowledged to a client.
         """
         # Stale entries come directly after the snapshot, are uncommitted, and have a lower term than the snapshot.
         contents = self.contents

@@ -41,7 +41,9 @@ def check_unlocked(directory: str) -> None:
 
 
 def repair(torn: TornTail, files: Files) -> None:
-    """Remove the incomplete last record that ``torn`` reports, by truncating the segment file ``torn.path``.
+    """Truncate a WAL segment file to remove its incomplete last record.
+
+    The argument ``torn`` is the TornTail exception that gives the file's path and the record's offset.
 
     The original file is first copied to ``<name>.broken``. Raises WalLocked if another process has the WAL open,
     because that process may still be writing the record.
@@ -155,10 +157,12 @@ class SegmentWriter:
         self.files.sync_directory(self.directory)
 
     def release(self, index: int, keep: int, all_segments: list[Segment]) -> list[Segment]:
-        """Close the segments that end before the entry ``index``, and delete the oldest of their files.
+        """Close the segments that end before the log index ``index``, and delete surplus segment files.
 
-        Files are deleted only until the WAL has ``keep`` segment files left. ``keep`` is the value of --max-wals, and 0
-        disables the deletion. Return the segments whose files were deleted.
+        Only closed segments are deleted, oldest first. Return the deleted segments.
+
+        Args:
+            keep: The minimum number of segment files to keep (--max-wals), or 0 to keep all files.
         """
         while len(self._open) > 1 and self._open[1][0].index <= index:
             os.close(self._open.popleft()[1])

@@ -12,8 +12,7 @@ class BadNode(Exception):
 def leaf_rows(data: bytes, count: int, flags: int) -> list[Row]:
     """Decode the ``count`` rows of a leaf page. ``data`` is the page without its header.
 
-    Raises BadNode if a row's header (a bbolt element) is invalid, or if its flags field does not equal the argument
-    ``flags``.
+    Raises BadNode if the header of a row (a bbolt element) is invalid, or has flags other than the expected ``flags``.
     """
     _check_count(data, count)
     rows = []

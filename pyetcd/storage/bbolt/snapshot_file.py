@@ -56,7 +56,7 @@ def check_digest(path: str) -> None:
 
 
 def read_status(path: str) -> SnapshotStatus:
-    """Verify the entire file, including every revision, and return its status.
+    """Verify the snapshot file at ``path``, and return its hash, revision, key count, size and storage version.
 
     Raises BrokenFile if the file is not a valid bbolt database or has an invalid row in its ``key`` bucket. Raises
     OSError if the file cannot be read.

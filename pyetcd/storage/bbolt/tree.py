@@ -122,8 +122,8 @@ class _Level:
     def rest(self) -> list[list[Child]]:
         """Return the last one or two branch nodes of this level, each as a list of children.
 
-        Call this method after the last child has been added. If the last node would have too few children, it takes a
-        child from the preceding node or is merged with that node.
+        The caller must have added all children. If the last node has too few children, this method moves one child over
+        from the preceding node, or merges the two nodes.
         """
         if self._full is None:
             return [self._children]

@@ -118,8 +118,10 @@ class _Walk:
 def small(rows: Iterable[Row]) -> tuple[bytes | None, Iterable[Row]]:
     """Encode a bucket for inline storage in its parent's page, if the bucket is small enough.
 
-    Return ``(encoded_bucket, ())`` for a small bucket, and ``(None, all_rows)`` for a larger bucket. Use ``all_rows``
-    instead of the argument ``rows``, which may have been partly consumed.
+    If the bucket is small enough, return ``(encoded_bucket, ())``.
+
+    Otherwise, return ``(None, all_rows)``, where ``all_rows`` iterates over the whole bucket. The caller must use
+    ``all_rows`` from then on, because this function may have consumed part of ``rows``.
     """
     source = iter(rows)
     head: list[Row] = []
