@@ -15,9 +15,12 @@ class ExistingEtcd(AnyEtcd):
 
     Each instance has a unique key prefix in the attribute ``prefix``, and ``close`` deletes the keys under that prefix.
 
-    Some attributes of ``Etcd``, such as ``faults``, need a server inside the test process. If a test uses such an
-    attribute, this class passes the attribute's name to the constructor argument ``refused``, a function that must
-    raise an exception.
+    Some attributes of ``Etcd``, such as ``faults``, need a server inside the test process and are not supported.
+
+    Args:
+        url: The client URL of the existing server.
+        refused: A function that is called with the attribute's name when a test uses an unsupported attribute. The
+            function must raise an exception.
     """
 
     def __init__(self, url: str, refused: Callable[[str], NoReturn]) -> None:

@@ -118,7 +118,9 @@ class Etcd(AnyEtcd):
         return self
 
     def launch(self) -> None:
-        """Start the server without waiting for it. A cluster member serves clients once a quorum is running.
+        """Start the server, but do not wait until it serves clients.
+
+        In a multi-node cluster, a member cannot serve clients until a quorum of the members is running.
 
         Raises:
             NotReady: If the server fails to start. The server is then stopped.
@@ -247,10 +249,10 @@ class Etcd(AnyEtcd):
         return self._run(advance(self._running, seconds))
 
     def tell_ended(self, leases: Collection[int]) -> None:
-        """Notify this member's clients that ``leases`` have expired.
+        """Notify this member's clients that the leases with the given IDs have expired.
 
-        Each keepalive stream that renews one of the leases receives a response with a TTL of 0. Call this method after
-        ``move_time``, which does not notify clients.
+        Each keepalive stream that renews one of the leases receives a response with a TTL of 0. Use this method with
+        the IDs that ``move_time`` returns, because ``move_time`` expires leases without notifying clients.
         """
         self._run(tell_ended(self._running, leases))
 

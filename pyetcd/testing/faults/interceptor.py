@@ -75,10 +75,11 @@ def lose_answer(cut: Callable[[], object]) -> Act:
 class _Cutter:
     """A hook that resets the connection at the end of a call, so that the client receives no response.
 
-    Store the hook in ``call.observed``. The transport then calls the hook's ``ended`` method when the call ends.
+    The caller must assign the hook to the call's ``observed`` attribute. When the call ends, the transport runs the
+    hook's ``ended`` method.
 
     Args:
-        before: The previous value of ``call.observed``. If it is not None, its ``ended`` method is also called.
+        before: The hook that this hook replaces, or None. The replaced hook is still told when the call ends.
         cut: A function that resets the connection.
     """
 
