@@ -107,10 +107,14 @@ class Recording:
                     yield _end(time, first)
 
     def changes(self) -> Iterator[ChangeRecord]:
-        """Yield the records of cluster changes, which start after the revision ``manifest.revision``.
+        """Yield the recorded changes to the cluster, beginning with the revision ``manifest.revision + 1``.
 
-        Each record holds the key changes of one revision, the result of one poll of the cluster, or the final hash of
-        the data. The last record is always an ``End`` record.
+        Each record is one of the following:
+
+        - The key changes of one revision.
+        - A ``Poll``, with the cluster's leases, compact revision and auth revision.
+        - A ``FinalHash`` of the data.
+        - An ``End``, which is always the last record.
         """
         last = self.manifest.revision
         with self._checked(block_format.CHANGES_FILE):

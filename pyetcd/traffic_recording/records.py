@@ -109,10 +109,11 @@ class Revision(NamedTuple):
 class Poll(NamedTuple):
     """The result of one poll, in which the recorder reads the cluster's leases, compact revision and auth revision.
 
-    The recorder has to poll for these values, because a watch reports only changes to keys. The poll started at
-    ``began`` and ended at ``time``.
+    The recorder has to poll for these values, because a watch reports only changes to keys.
 
     Attributes:
+        time: The time at which the poll ended.
+        began: The time at which the poll started.
         revision: The cluster's revision before the other values were read.
         compacted: The revision of the latest compaction, or 0.
         auth_revision: The revision of the auth store, or 0 if the server does not report it.

@@ -24,8 +24,9 @@ def needs_redaction(path: str) -> bool:
 def redact(path: str, body: bytes, *, is_response: bool) -> bytes:
     """Return the encoded message ``body`` with its passwords and tokens replaced by a placeholder.
 
-    ``path`` names the RPC. Call this function only if ``needs_redaction(path)`` is true. The result is empty if the
-    message is malformed, or belongs to the Snapshot RPC or to an unknown RPC.
+    The argument ``path`` is the gRPC method path. The caller must first check that ``needs_redaction(path)`` is true.
+
+    Return b"" for a malformed message, for a message of the Snapshot RPC, and for a message of an unknown RPC.
     """
     if path not in _WITH_SECRETS:
         return b""

@@ -114,8 +114,9 @@ class RecordingWriter:
     def close(self, reason: str, *, complete: bool = True) -> None:
         """Write the remaining records and sync the files. This method blocks on disk I/O, but raises no exception.
 
-        ``reason`` says why the recording ended. Pass ``complete=False`` if the cause was a failure. If the writer has
-        already stopped on its own, its own reason is kept, unless this call reports the first failure.
+        The argument ``reason`` says why the recording ended. Pass ``complete=False`` if the cause was a failure. If the
+        writer had already stopped by itself, the recording keeps the earlier reason, except that a failure replaces a
+        reason that was not a failure.
 
         If ``start`` has not succeeded, this method writes nothing and deletes the files, so that the directory can be
         used again.
@@ -214,8 +215,8 @@ class RecordingWriter:
 class _File:
     """One open file of a recording, which is written in blocks of records.
 
-    The writer discards a block if the size limit is reached, the disk is too slow or a write fails. The writer then
-    also discards all later blocks for this file.
+    RecordingWriter discards a block if the size limit is reached, the disk is too slow or a write fails. After one
+    block is discarded, all later blocks for the same file are discarded too.
     """
 
     def __init__(self, path: Path, encoder: BlockEncoder) -> None:
