@@ -34,8 +34,8 @@ class ObservedCall:
 
     Attributes:
         began: The time at which the call started, on the event loop's clock.
-        message: The request, or None for a bidirectional stream. The request is normally encoded as bytes. It is a
-            parsed message if the call is measured only because it turned out to be slow.
+        message: The request, or None for a bidirectional stream. The request is bytes if the call was measured from its
+            start. It is a parsed message if measuring began later, when the call turned out to be slow.
         count: The number of keys that a range request found, or -1 if the number is unknown.
     """
 
@@ -64,7 +64,7 @@ class CallObserver:
     The reports go to the CallListener objects that were registered with ``add()``. A call is measured in these cases:
 
     - The call's handler was wrapped with ``intercept()``.
-    - The handler of a read passes ``counted()`` a duration above ``slow_threshold`` seconds.
+    - The call is a read that takes longer than ``slow_threshold`` seconds, and its handler calls ``counted()``.
     - The call is passed to ``adopt()``. The server does this for slow writes.
     """
 

@@ -334,10 +334,10 @@ def _acknowledge(state: ConnectionState) -> None:
 def _start_complete(state: ConnectionState) -> None:
     """Start the unary calls whose request message has arrived, even if the client has not ended the stream.
 
-    A call whose headers were refused, for example because the method is unknown, fails instead.
+    If a call's headers were refused, for example because the method is unknown, fail that call instead of starting it.
 
-    The caller must first parse all received bytes, as gRPC-Go does. An END_STREAM flag that arrived together with the
-    request then takes effect before the call starts.
+    The caller must parse all received bytes before calling this function, as gRPC-Go does. Otherwise, a call could
+    start before the server has seen an END_STREAM flag that has already arrived.
     """
     whole, state.complete_calls = state.complete_calls, []
     for call in whole:

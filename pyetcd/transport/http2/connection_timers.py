@@ -41,7 +41,8 @@ def age(state: ConnectionState) -> None:
 
     The client may reset a long-lived stream without being rate-limited.
 
-    Once the time ``state.aging_at`` has been reached, the caller must call this function before parsing more data.
+    This function sets ``state.aging_at`` to the time at which it must run again. From that time on, the caller must
+    call this function before parsing any more data.
     """
     # Runs are at least LONG_LIVED_SECONDS apart, so the streams that were open at the previous run are old enough. The
     # newer streams were all opened before aging_at, because later data triggers a run before it is parsed. Those

@@ -46,8 +46,8 @@ _PING_HEAD: Final = FRAME.pack(8 << 8 | PING, 0, 0)
 def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
     """Handle a WINDOW_UPDATE frame and the PING frame after it in one step, at the offset ``at`` in ``buffer``.
 
-    This is a fast path for gRPC-Go clients, which send this pair of frames with each request that follows a response,
-    to estimate the bandwidth. Neither frame counts against the rate limits.
+    This is a fast path for gRPC-Go clients. To estimate the bandwidth, such a client sends these two frames along with
+    its next request whenever it has received a response. Neither frame counts against the rate limits.
 
     Return False if the fast path does not apply. The caller must then handle the frames separately.
     """

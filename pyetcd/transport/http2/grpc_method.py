@@ -104,13 +104,13 @@ class Router(Protocol):
     def admit(self, metadata: Metadata, method: Method) -> tuple[int, str] | None:
         """Return None if a call may start, or the ``(status code, message)`` with which to reject the call.
 
-        The transport normally caches the result for later calls with the same headers. The exception is a call with the
-        header ``hasleader: true``, because its result depends on whether the cluster currently has a leader.
+        The transport caches the result for later calls with the same headers. The result is not cached if the call has
+        the header ``hasleader: true``, because the cluster can lose its leader at any time.
         """
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the Method object in whose counters a call to ``method`` must be counted.
+        """Return the copy of ``method`` that holds the metrics counters for a call with this ``metadata``.
 
-        The metrics count calls separately for each value of the ``client-api-version`` header in ``metadata``. Each
-        value therefore has its own copy of ``method``.
+        Each value of the ``client-api-version`` header has its own copy, because the metrics count each value
+        separately.
         """

@@ -102,7 +102,7 @@ class BlockAssembly:
         self._rest = block[at:]
 
     def _field(self, block: bytes, at: int) -> int:
-        """Read the integer with which an HPACK field begins, and return the offset after that integer.
+        """Parse the integer at the start of an HPACK field, and return the offset after that integer.
 
         The method also sets ``self._strings`` to the number of strings that follow the integer. The number is 2 for a
         name and a value, 1 for only a value, and otherwise 0.

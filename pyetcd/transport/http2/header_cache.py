@@ -19,8 +19,8 @@ _LONG_BLOCK: Final = 64 * 1024
 class HeadCache:
     """A cache of the decoded and validated request header blocks of one connection.
 
-    When HPACK's dynamic table changes, the same bytes can decode to different fields. Such a change therefore
-    invalidates the cache ``blocks``.
+    The cache of encoded header blocks is cleared whenever HPACK's dynamic table changes, because the same bytes can
+    then decode to different fields.
     """
 
     def __init__(self, resolver: RequestResolver) -> None:

@@ -160,8 +160,8 @@ def _open(state: ConnectionState, stream: int, head: RequestHead, timeout: float
 def _record_content_length(state: ConnectionState, stream: int, length: int) -> None:
     """Record a stream's content-length in ``state.lengths``.
 
-    If a stream is closed before its whole body has arrived, its entry can stay in ``state.lengths``. This function
-    removes such stale entries when too many have accumulated.
+    This function also removes the entries of closed streams once too many have accumulated. Such an entry is left
+    behind if a stream closes before its whole body has arrived.
     """
     lengths = state.lengths
     lengths[stream] = length

@@ -138,9 +138,9 @@ class HeaderDecoder:
     def decode(self, block: bytes) -> tuple[Field, ...]:
         """Decode a header block and return its fields in order.
 
-        The value of grpc-timeout differs on every call, so it is stored in the attribute ``timeout`` and left out of
-        the result. The caller can therefore use the result as a cache key. As an exception, grpc-timeout stays in the
-        result if the client sent the whole field as an index into the HPACK table.
+        A literal grpc-timeout field is left out of the result, and its value is stored in the attribute ``timeout``.
+        That value differs on every call, and would make the result useless as a cache key. If the client sends
+        grpc-timeout as a fully indexed field, the field stays in the result.
 
         A malformed block causes the connection error COMPRESSION_ERROR.
         """
@@ -190,14 +190,13 @@ class HeaderDecoder:
 
         The field is appended to ``fields``, except that the value of grpc-timeout is stored in ``self.timeout``.
 
-        The low bits of the field's first byte hold the table index of the header name (RFC 7541 §5.1 and §6.2). The
-        caller has already examined that byte, and describes it with these arguments.
+        The low bits of the field's first byte hold the table index of the header name (RFC 7541 §5.1 and §6.2).
 
         Args:
-            prefix: The number of index bits, which is 4 or 6. If it is 6, the field is also added to the dynamic table.
-            full: The largest value that fits in the index bits, which is 15 or 63.
-            index: The value of the index bits. If the value is 0, the name follows as a string. If the value equals
-                ``full``, the index continues in the next bytes.
+            prefix: The number of those low bits, 4 or 6. A field with 6 bits is also added to the dynamic table.
+            full: The value with all of those bits set, 15 or 63.
+            index: The actual value of those bits. If it is 0, the name follows as a string. If all bits are set, the
+                index continues in the next bytes.
         """
         if index == 0:
             name, position = _string(block, position + 1)

@@ -139,8 +139,8 @@ class TokenBucket:
     def spend(self, now: float, work: int = 0, cost: int = 1) -> None:
         """Take ``cost`` tokens from the bucket. Raises HTTP2ConnectionError if not enough tokens are left.
 
-        ``work`` is the total number of requests and response DATA frames on the connection so far. The bucket gains
-        tokens both over time and as ``work`` grows, so a busy client may send more frames.
+        The argument ``work`` counts all requests and response DATA frames on the connection so far. The bucket gains
+        tokens for each of those, and also over time, so a busy client may send more frames.
         """
         self._tokens -= cost
         if self._tokens >= 0:

@@ -98,8 +98,8 @@ class RequestResolver:
         Args:
             fields: The header fields, normally without grpc-timeout. The caller parses that header separately, because
                 its value differs on every call.
-            timeout: A grpc-timeout value that the caller failed to parse, or None. Passing such a value rejects the
-                request.
+            timeout: Normally None. If the caller could not parse grpc-timeout, it passes the invalid value here, and
+                the request is rejected.
         """
         head = RequestHead()
         try:

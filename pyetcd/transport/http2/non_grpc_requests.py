@@ -1,4 +1,4 @@
-"""Serves plain HTTP and gRPC on the same HTTP/2 connection, as a TLS port does (docs/protocol/grpc.md).
+"""Serves plain HTTP and gRPC on the same HTTP/2 connection. TLS ports need this (docs/protocol/grpc.md).
 
 A PlainStream handles each request that does not have a gRPC content-type. The PlainStream wraps a GrpcCall object, so
 flow control, limits and stream resets work as they do for gRPC.
@@ -52,8 +52,8 @@ class PlainStream:
     def held(self) -> int:
         """The number of bytes of this request's body that have been received so far.
 
-        These bytes count against the connection's memory limit. The request's handler must enforce any limit on the
-        size of a single body.
+        These bytes count against the memory limit of the whole connection. This class does not limit the size of an
+        individual body, so the request's handler must do that.
         """
         return len(self._piece) + self._given
 

@@ -62,7 +62,7 @@ class RequestHead:
     - ``refusal`` is a gRPC status code and message with which the call fails once all received bytes have been parsed.
 
     If none of these attributes is set, the request is accepted, and the attribute ``handler`` is the Method that serves
-    it. The attribute ``direct`` is true if connection.py may open the call on its fast path.
+    it. If the attribute ``direct`` is true, connection.py may use its fast path for HEADERS frames to open the call.
     """
 
     __slots__ = (

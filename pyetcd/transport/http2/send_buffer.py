@@ -34,8 +34,8 @@ class Compressor:
     """Compresses the queued response messages of one call incrementally.
 
     Attributes:
-        held: The number of bytes that the compressor buffers, both compressed and uncompressed. A message from
-            ``add_rope`` is counted only in its compressed form.
+        held: The number of buffered bytes, both compressed and uncompressed. For a message that comes from an iterator
+            (``add_rope``), only the compressed bytes count.
         done: The compressed data that is ready to send. The caller removes the byte strings from this list.
     """
 
@@ -149,8 +149,7 @@ class SendBuffer:
     def take(self, limit: int) -> list[Piece]:
         """Remove and return up to ``limit`` bytes from the front of the buffer, as a list of byte strings and views.
 
-        If the response is read from an iterator, raises ValueError if the iterator yields more or fewer bytes than the
-        response's declared size.
+        Raises ValueError if the response comes from an iterator that yields more or fewer bytes than the declared size.
         """
         parts: list[Piece] = []
         chunks = self.chunks

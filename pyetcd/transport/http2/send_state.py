@@ -149,8 +149,8 @@ class Output:
         the next write (``_burst``). ``room`` is 0 while the transport is paused. Call this method whenever a limit
         changes, and whenever the transport pauses or resumes.
 
-        Queuing data reduces ``room`` but not the two limits. The caller must therefore first bring both limits up to
-        date. The number of bytes that were queued since the last call is ``_granted - room``.
+        Queuing data reduces only ``room``. Before calling this method, the caller must therefore account for the newly
+        queued bytes (``_granted - room``) in ``_window`` and ``_burst``.
         """
         room = self._burst if self._burst < self._window else self._window
         self._granted = self.room = room if room > 0 and self.writable else 0

@@ -138,8 +138,8 @@ class PathSocket(socket.socket):
     def remove_file(self) -> None:
         """Remove the socket file, unless another server has replaced it.
 
-        The caller must call this method before closing the socket. The method identifies the file by its inode number,
-        and the file system may reuse that number once the socket is closed.
+        The caller must call this method before closing the socket. Once the socket is closed, another server's file can
+        get the same inode number, and this method would remove that file by mistake.
         """
         path = self.getsockname()
         with suppress(FileNotFoundError):

@@ -32,8 +32,8 @@ def listen_on(
         new_connection: Creates the HTTP/2 ``Connection`` object for each unencrypted gRPC client. Pass None if the port
             does not serve unencrypted gRPC.
         http_factory: An IProtocolFactory for HTTP/1.1 connections, or None if HTTP/1.1 is not served.
-        greeting: How to choose between gRPC and HTTP/1.1 for an unencrypted connection. By default, the connection's
-            first bytes decide.
+        greeting: The rule that selects gRPC or HTTP/1.1 for an unencrypted connection. By default, the protocol is
+            detected from the connection's first bytes.
         secured: The TLS options of the port, or None if the port does not serve TLS.
     """
     name = format_peer(listening.getsockname())

@@ -86,10 +86,14 @@ class TLSTransport(Protocol):
             self.readConnectionLost()
 
     def _read_on(self, first: bytes) -> tuple[bytes, bool]:
-        """Decrypt the remaining buffered TLS records, and return ``(data, ended)``.
+        """Decrypt the remaining buffered TLS records.
 
-        ``first`` is the data that the caller has already decrypted, and ``data`` is ``first`` plus the newly decrypted
-        bytes. ``ended`` is true if the peer has closed the TLS session or a TLS error has occurred.
+        Args:
+            first: The bytes that the caller has already decrypted.
+
+        Returns:
+            ``(data, ended)``. ``data`` is ``first`` followed by the newly decrypted bytes. ``ended`` is true if the
+                peer has closed the TLS session or a TLS error has occurred.
         """
         pieces, incoming = [first], self._incoming
         try:

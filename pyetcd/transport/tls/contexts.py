@@ -114,10 +114,10 @@ def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
 
 @contextmanager
 def _normalized_file(path: str) -> Iterator[str]:
-    """Yield the path of a file that has the PEM blocks of ``path`` in the strict format that OpenSSL requires.
+    """A context manager that provides the PEM file ``path`` in the strict format that OpenSSL requires.
 
-    If the original file is formatted differently, a reformatted copy is used. The copy is kept in memory if the
-    operating system supports in-memory files.
+    If the file already has that format, yield ``path``. Otherwise, yield the path of a temporary, reformatted copy. The
+    copy is kept in memory if the operating system supports in-memory files.
     """
     content = read_file(path)
     normalized = b"".join(text for _, text in blocks(content))

@@ -91,11 +91,15 @@ class Security:
     def check_client(
         self, tls: ssl.SSLObject, address: str, done: Callable[[Certificate | ClientRejected | None], None]
     ) -> None:
-        """Decide whether to accept a client after its TLS handshake, and pass the result to the callback ``done``.
+        """Decide whether to accept a client after its TLS handshake.
 
-        The result is a ClientRejected if the client is rejected. For an accepted client, the result is the client's
-        certificate, or None if no certificate was requested or presented. If the check needs a DNS lookup, the callback
-        is called after this method has returned.
+        The callback ``done`` receives one of three values:
+
+        - A ClientRejected exception, if the client is rejected.
+        - The client's certificate, if the client is accepted with a certificate.
+        - None, if the client is accepted and no certificate was requested or presented.
+
+        If the check needs a DNS lookup, the callback runs after this method has returned.
         """
         leaf = tls.getpeercert(binary_form=True) if self._info.demands_certificate else None
         if leaf is None:

@@ -143,8 +143,8 @@ class LoopReactor(AsyncioSelectorReactor):
 class GlobalReactor(LoopReactor):
     """An asyncio-based reactor that any Twisted application can install as its global reactor.
 
-    Unlike LoopReactor, this reactor uses asyncio's transports only for plain TCP. All other connections use Twisted's
-    transports, because an application may need features that asyncio's transports lack, such as passing file
+    Plain TCP connections use asyncio's transports, as in LoopReactor. Unlike in LoopReactor, all other connections use
+    Twisted's transports. An application may need features that asyncio's transports lack, such as passing file
     descriptors over a Unix socket.
 
     As Twisted's interfaces require, ``seconds()`` returns the Unix time, and uncaught exceptions go to Twisted's log.
@@ -200,8 +200,8 @@ class GlobalReactor(LoopReactor):
     def resolve_host(self, host: str) -> Deferred[list[str]]:
         """Return a Deferred that fires with the IPv4 and IPv6 addresses of ``host``.
 
-        If the application has installed its own resolver, ``connectTCP`` resolves host names only to IPv4 addresses. To
-        support IPv6 as well, resolve the name with this method, and pass an address to ``connectTCP``.
+        Use this method to reach IPv6 hosts when the application has installed its own resolver. In that case,
+        ``connectTCP`` looks up only IPv4 addresses, so pass it an address from this method instead of a host name.
         """
         lookup = Deferred.fromFuture(self.loop.create_task(self._names.addresses(host)))
         return lookup.addErrback(_raise_twisted_cancellation)
