@@ -1,8 +1,7 @@
 """MkDocs hooks for ``make docs``.
 
-The Markdown files can be read in a Git checkout without building the site. These hooks add what only the site needs:
-the command and flag references, which are generated from the help texts, and the pages that are stored outside
-``docs/``.
+The hooks generate the command and flag references from the help texts, and add the pages that are stored outside
+``docs/``. The other Markdown files can be read in a Git checkout without building the site.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ since been deleted into the next wheel.
 usage: python -m tools.wheel DIR
 
 The command prints the paths of two wheels. The first wheel is built from the source archive and works with all Python
-versions. The second wheel is compiled for the current Python version. If pip can install either wheel, it prefers the
+versions. The second wheel is compiled for the current Python version. When both wheels are compatible, pip prefers the
 compiled wheel. The command fails if the Raft extension cannot be built.
 """
 
