@@ -79,10 +79,10 @@ class EarlyAppends:
             self._step(message)
 
     def _check_gap(self) -> None:
-        """Check whether the gap between the end of the Raft log and the buffered appends is closing.
+        """Decide whether to keep waiting for the missing append messages that precede the buffered messages.
 
-        If an append with a lower index has been buffered since the last check, schedule another check. Otherwise, stop
-        waiting and pass all buffered appends to Raft.
+        If the lowest buffered index has decreased since the last check, the missing messages are still arriving, so
+        schedule another check. Otherwise, stop waiting and pass all buffered messages to Raft.
         """
         lowest = min(self._waiting, default=None)
         if lowest is not None and self._lowest is not None and lowest < self._lowest:

@@ -47,9 +47,10 @@ class Raft(Protocol):
         """Begin receiving a snapshot, and return the writer that stores the snapshot's database.
 
         ``message`` is the Raft message (MsgSnap) that precedes the database. Once the database is on disk, the
-        transport calls the method ``received`` with that message.
+        transport passes that message to ``Raft.received``.
 
-        To reject the snapshot, raise OSError. The transport sends the text of the exception to the sender.
+        An implementation rejects the snapshot by raising OSError. The transport sends the text of the exception to the
+        sender.
         """
 
     def process_ended(self, id: int) -> object:

@@ -84,12 +84,11 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
 def _head(ends: bytes, term: int) -> bytes:
     """Return the start of an encoded append message (MsgApp), up to and including the tag of its ``index`` field.
 
-    The decoder uses the result to complete a message that the sender wrote without these fields.
+    A sender can omit the start of an append message from the stream. The decoder uses this function to restore it.
 
     Args:
         ends: The encoded fields for the message type, the recipient ID and the sender ID.
-        term: The value for both the ``term`` field and the ``logTerm`` field. Pass the term of the previous append on
-            the stream.
+        term: The term of the previous append on the stream. It is used for both the ``term`` and ``logTerm`` fields.
     """
     return b"%b\x20%b\x28%b\x30" % (ends, varint(term), varint(term))
 
