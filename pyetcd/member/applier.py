@@ -92,9 +92,8 @@ class Applier:
     Attributes:
         header: The object that builds response headers from the last applied entry.
         term: The term of the last entry that this process has applied completely, or 0 before the first entry.
-        replaying: True while the member replays the WAL, from startup until there is a leader. The replay does not
-            yield to the event loop, because no other work is waiting. If the backend fails during the replay, startup
-            is aborted.
+        replaying: True from startup until there is a leader. During that time, the applier replays the WAL. It does not
+            pause for other work, because no other work is waiting. A backend failure during the replay aborts startup.
     """
 
     def __init__(

@@ -53,10 +53,11 @@ class CommitBroadcaster:
         self._waits = False
 
     def proposed(self) -> None:
-        """Record that this member has submitted more proposals.
+        """Record that this member has just submitted proposals to Raft.
 
-        A proposal that comes right after a commit suggests that a client is writing in a loop. After the next commit,
-        the broadcaster then waits briefly for another write, whose append message can carry the commit index.
+        If the previous commit was less than WAIT seconds ago, a client is probably writing in a loop. The broadcaster
+        may then delay its next commit notification, so that the append message of the client's next write can carry the
+        commit index.
         """
         self._is_followed = self._loop.now() < self._committed_at + WAIT
 

@@ -38,8 +38,9 @@ class Wal(Protocol):
     def save(self, ready: Ready, done: Callable[[BaseException | None], object]) -> bool:
         """Write the entries and the hard state of a Ready batch to the WAL, and sync them if the batch requires it.
 
-        If the caller can continue immediately, return True and do not call ``done``. Otherwise, return False and call
-        ``done`` later on the event loop, with None on success or with the error.
+        The result is True if the caller does not have to wait for the disk. The callback ``done`` is not called in that
+        case. If the result is False, ``done`` is called later on the event loop, and receives None on success or the
+        error on failure.
         """
 
 

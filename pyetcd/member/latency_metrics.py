@@ -80,9 +80,9 @@ class RequestTimings:
     gRPC services measure the other durations, such as those of reads and snapshots.
 
     Attributes:
-        warning: The threshold in seconds for logging a read or the application of an entry as slow
-            (--warning-apply-duration).
-        patience: The threshold in seconds for a slow proposal, measured from its arrival to its response.
+        warning: The value of --warning-apply-duration in seconds. If serving a read or applying an entry takes longer,
+            the request is logged as slow.
+        patience: The time in seconds after which a proposal counts as slow, measured from its arrival to its response.
         on_slow_answer: The callback that receives each slow proposal.
     """
 

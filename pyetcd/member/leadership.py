@@ -147,11 +147,11 @@ class Leadership:
         return leader
 
     def applied(self, term: int) -> None:
-        """Resume whatever was waiting for log entries to be applied. ``term`` is the term of the last applied entry.
+        """Handle newly applied log entries. ``term`` is the term of the last applied entry.
 
-        A new leader becomes the primary lessor (the member that renews and expires leases) once it has applied an entry
-        of its own term. A member that is already the primary lessor serves the lease requests that no longer have to
-        wait.
+        If this member is a new leader and ``term`` is its own term, it becomes the primary lessor, which is the member
+        that renews and expires leases. If this member is already the primary lessor, it serves the lease requests that
+        were waiting for those entries.
         """
         if not self.is_primary:
             if self._is_ready_to_lead(term):
@@ -161,11 +161,11 @@ class Leadership:
         self.awaits_applier = bool(self._waiters) if self.is_primary else self.term != 0
 
     def leader_refuses_connections(self) -> None:
-        """Record that an election will start before the election timeout, because the leader refuses connections.
+        """Record that the leader refuses connections, so an election will start before the election timeout has passed.
 
-        The leader's process has usually exited in that case. If a firewall is the cause, however, the old leader is
-        still renewing leases. So if this member wins the early election, it also extends every lease by the part of the
-        election timeout that was skipped.
+        If this member wins that early election, it adds the skipped part of the timeout to every lease. The reason is
+        that the old leader may still be renewing leases. Its process has usually exited, but a firewall can also refuse
+        connections.
         """
         self._regular_election_at = self._loop.now() + self._limits.election_timeout
 
@@ -193,8 +193,8 @@ class Leadership:
     def _lease_extension(self) -> float:
         """Return the number of seconds that a new leader adds to every lease.
 
-        The extension covers renewals that the previous leader may still acknowledge. An upstream etcd leader keeps
-        renewing leases for two election timeouts after it is cut off from the cluster.
+        The extra time is needed because the previous leader may still be acknowledging renewals. If that leader runs
+        upstream etcd, it keeps renewing leases for two election timeouts after it is cut off from the cluster.
         """
         # A regular election starts after the first of the two timeouts, so one timeout remains. An early election (fast
         # failover) starts sooner, so also add the rest of the first timeout.
@@ -231,14 +231,14 @@ class Leadership:
         self._revoker.stop()
 
     def _lease_time_limit(self) -> float:
-        """Return the latest expiry time, on the event loop's clock, for which this leader may revoke a lease.
+        """Return the cutoff time for revoking leases. This leader may revoke only leases that expired by that time.
 
-        The result is the earlier of two times:
+        The cutoff time is on the event loop's clock, and is the earlier of two times:
 
         - The time until which this member is certain to be the leader (``self.confirmed_until``). After that time,
           another member may be the leader and may be renewing leases.
         - The arrival time of the oldest lease request that is still waiting, if any. That request may be a renewal that
-          arrived in time.
+          arrived before its lease expired.
         """
         waiters = self._waiters
         return min(self.confirmed_until, waiters[0].since) if waiters else self.confirmed_until
@@ -272,14 +272,16 @@ class Leadership:
         self._wait(Waiter(action, call, self._loop.now(), False))
 
     def when_current(self, action: Action, call: WaitingCall | None) -> None:
-        """Run ``action`` once a quorum has confirmed this leader and every entry committed so far is applied.
+        """Start waiting for a quorum to confirm this member's leadership, and for all committed entries to be applied.
 
-        ``call`` is the client request that is waiting, if any. The argument of ``action`` is one of these values:
+        When the wait ends, the callback ``action`` receives one of these values:
 
         - None on success.
         - NotPrimaryLessor if this member steps down first.
         - Timeout if no quorum responds within the request timeout.
         - ApplyWaitTimeout if a quorum responds, but the entries are not applied within the request timeout.
+
+        ``call`` is the client request that is waiting, if any.
 
         If this member is not currently the primary lessor (the leader that manages leases), this method raises
         NotPrimaryLessor and never runs ``action``.

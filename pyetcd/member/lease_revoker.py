@@ -36,8 +36,8 @@ class LeaseRevoker:
     def __init__(self, lessor: Lessor, propose: Propose, loop: Loop, limit: Callable[[], float] = _no_limit) -> None:
         """Create a revoker for the leases in ``lessor``.
 
-        The function ``limit`` returns a time on the event loop's clock, which may be in the past. A lease whose
-        deadline is after that time is not revoked yet, because a renewal of the lease may still succeed.
+        ``limit`` is a function that returns a cutoff time on the event loop's clock. The revoker revokes only leases
+        that expired by the cutoff time, because a renewal of any other lease may still succeed.
         """
         self._limit = limit
         self.lessor = lessor
@@ -73,10 +73,10 @@ class LeaseRevoker:
         self.loop.soon(partial(self.loop.soon, partial(self._all_read, self.loop.now())))
 
     def _all_read(self, timestamp: float) -> None:
-        """Let leases with deadlines up to ``timestamp`` expire, and poll for expired leases if a poll is due.
+        """Record that the server has read all lease renewals that arrived by ``timestamp``.
 
-        The caller must ensure that the server has read every renewal that arrived by ``timestamp``. If the
-        constructor's ``limit`` function returns an earlier time, this method uses that time instead.
+        Leases can then expire up to ``timestamp``, but not past the cutoff time that ``self._limit`` returns. Every
+        PERIOD seconds, this method also looks for expired leases and proposes their revocation.
         """
         if self._cancel is None:
             return

@@ -89,10 +89,13 @@ class Reads:
             """The read fails when a leader is elected, or else at its deadline."""
 
     def answered(self, states: Iterable[ReadState]) -> None:
-        """Handle the results of ReadIndex requests, which must be in nondecreasing order of read index.
+        """Handle Raft's responses to ReadIndex requests.
 
-        If a result belongs to a client's read, the read now waits for that index to be applied. If a result belongs to
-        a check of this member's leadership (a QuorumCheck), this method runs the check's callback.
+        ``states`` holds ``(request, read index)`` pairs, and must be sorted by read index. There are two kinds of
+        request:
+
+        - A client's read (Read) starts waiting for its read index to be applied.
+        - A check of this member's leadership (QuorumCheck) is complete, so this method runs the check's callback.
         """
         for read, index in states:
             if not isinstance(read, Read):

@@ -107,14 +107,16 @@ class Member:
     # -- reading ------------------------------------------------------------------------------------------------
 
     def linearizable(self, action: Callable[[EtcdError | None], object], call: WaitingCall | None = None) -> None:
-        """Run ``action`` once this member has applied every entry that is already committed.
+        """Call ``action`` when it is safe to do a linearizable read.
+
+        A read is safe once this member has applied every entry that was committed before this call. The caller must do
+        the whole read inside ``action``.
 
         ``action`` receives None, or the error that prevents the read. ``call`` is the client request that is waiting,
         if any.
 
         In a multi-node cluster, ``action`` runs after this method returns. On a single node, ``action`` runs
-        immediately, because a single node applies entries as soon as they are committed. The caller must therefore do
-        the whole read inside ``action``.
+        immediately, because a single node applies entries as soon as they are committed.
         """
         if self.reads is None:
             action(self.availability.read_error)
@@ -431,9 +433,10 @@ class Member:
     def _submit_in_cluster(self, engine: Engine, has_own: bool) -> None:
         """Submit the waiting proposals to Raft, including those that other members have forwarded.
 
-        ``has_own`` tells whether this member has waiting proposals of its own.
+        If Raft is still replicating earlier proposals, this method may leave the new proposals waiting so that they
+        form a larger batch (proposal_pacing.py).
 
-        While the previous batch is being replicated, the proposals may be held for the next batch (proposal_pacing.py).
+        ``has_own`` is true if any of the waiting proposals originated on this member.
         """
         engine.holds_forwarded = not self._pacer.admits(engine.is_replicating)
         if has_own and not engine.holds_forwarded:

@@ -1,12 +1,9 @@
-"""Delays new proposals while the previous batch is being replicated, so that the proposals can share one batch.
+"""Delays new proposals while Raft is replicating earlier proposals, so that the new proposals form one batch.
 
 Larger batches are more efficient, because even the smallest batch costs every member a WAL sync and several messages.
 
-A proposal is submitted without delay in two cases:
-
-- No batch is being replicated.
-- The network between the members is slow. The network delay dominates in such a cluster, and waiting would only add
-  latency.
+If the network between the members is slow, proposals are not delayed. The network delay dominates in such a cluster,
+and waiting would only add latency.
 """
 
 from __future__ import annotations
@@ -30,8 +27,8 @@ class ProposalPacer:
         wake: A callback that runs when the maximum wait is over. The member must then call ``admits()`` again.
 
     Attributes:
-        is_near: Whether the network is known to be fast. The value becomes True when a batch is replicated within
-            MAX_WAIT seconds under the current leader. While the value is False, proposals never wait.
+        is_near: True if the network is fast, which means that the current leader has replicated a batch within MAX_WAIT
+            seconds. Proposals are delayed only while this attribute is True.
     """
 
     def __init__(self, loop: EventLoop, wake: Callable[[], object]) -> None:

@@ -28,8 +28,8 @@ class Consensus:
         engine: The current engine.
         leader: The ID of the current leader, or 0 if there is no leader.
         vote: The ID of the member that this member voted for in the current term, if known.
-        successor: The pending replacement of the engine, or None. The replacement waits until all earlier proposals
-            have been applied.
+        successor: A pending request to replace the engine, or None. The member replaces the engine once all earlier
+            proposals have been applied.
     """
 
     __slots__ = ("engine", "leader", "successor", "vote")
