@@ -27,10 +27,9 @@ def member_id(peer_urls: Iterable[str], token: str) -> int:
 
 
 def added_member_id(peer_urls: Iterable[str], unix_seconds: int) -> int:
-    """Return the ID of a member that is added at run time.
+    """Return the ID of a member that is added to a running cluster.
 
-    The ID is a hash of the member's peer URLs and the current time. The ID of an initial member is computed from the
-    cluster token instead of the time.
+    The ID is a hash of the member's peer URLs and the current time, ``unix_seconds``.
     """
     return _first_eight("".join(sorted(peer_urls)).encode() + str(unix_seconds).encode())
 

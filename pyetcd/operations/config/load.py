@@ -73,7 +73,8 @@ def load_config(
 def _from_file(path: str, instead: Logger | None) -> tuple[Settings, Logger]:
     """Read and validate the configuration file at ``path``, and return ``(settings, logger)``.
 
-    By default, the logger is built from the file's log settings. To use another logger, pass it as the second argument.
+    If the argument ``instead`` is a logger, that logger is used and returned. If the argument is None, a new logger is
+    built from the file's log settings.
     """
     settings = read_config_file(path)
     log = instead or build_logger(settings)

@@ -43,11 +43,12 @@ _TYPES = {Kind.UNARY: "unary", Kind.SERVER_STREAM: "server_stream", Kind.BIDI: "
 
 
 class _Sum:
-    """The total counters of one gRPC method.
+    """The request and message counters of one gRPC method, summed over all client API versions.
 
-    The router counts requests separately for each value of the ``client-api-version`` header, and this class adds up
-    those counts. As in gRPC's Prometheus interceptor, a failed unary call counts as one sent message, and the end of a
-    client's stream counts as one received message.
+    The server keeps separate counters for each value of the ``client-api-version`` header, and this class adds them up.
+
+    Messages are counted as in gRPC's Prometheus interceptor. A failed unary call counts as one sent message, and the
+    end of a client's stream counts as one received message.
     """
 
     def __init__(self) -> None:

@@ -24,10 +24,10 @@ _QUICK_READ: Final = 0.001
 
 
 def times_every_call(config: Config) -> bool:
-    """Return whether the server must time every request, including single-key reads, which it normally only samples.
+    """Return whether the server must measure the duration of every request.
 
-    Timing every request is necessary if --warning-apply-duration or --warning-unary-request-duration is so low that a
-    single-key read can exceed it.
+    Normally, the server times only a sample of the single-key reads, because they are fast. The result is True if
+    --warning-apply-duration or --warning-unary-request-duration is so low that even such a read could count as slow.
     """
     return min(config.warning_apply_duration, config.warning_unary_request_duration) < _QUICK_READ
 
@@ -37,8 +37,8 @@ class RequestObservers:
 
     Attributes:
         calls: The object that receives finished requests and passes them on to the log, the histograms and the tracer.
-        paths: The paths of the gRPC methods for which every request must be passed to ``calls``. For other methods,
-            only slow requests are passed.
+        paths: A set of gRPC method paths. The server must report every request for these methods to ``self.calls``. For
+            other methods, the server reports only slow requests.
     """
 
     def __init__(
