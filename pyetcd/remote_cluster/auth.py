@@ -1,6 +1,6 @@
 """Query a cluster's authentication status: whether authentication is enabled, and the auth revision.
 
-The auth revision is available in two places, and each has drawbacks:
+The auth revision can be read from a member's metrics or with the AuthStatus RPC. Both ways have drawbacks:
 
 - A member's metrics can be outdated.
 - The AuthStatus RPC adds an entry to the Raft log, even though the RPC only reads. That entry crashes etcd 3.4.0 to
@@ -123,10 +123,12 @@ def has_root_role(source: ClusterClient) -> bool:
 
 
 def _read(source: ClusterClient, known: AuthStatus | None) -> tuple[AuthStatus | None, int]:
-    """Read the cluster's authentication status, and return ``(status, entries)``.
+    """Read the cluster's authentication status, and return ``(status, number of Raft log entries added)``.
 
-    ``entries`` is the number of Raft log entries that this call added: 1 if the status came from the AuthStatus RPC,
-    and otherwise 0. The argument ``known`` is the status from the previous read, or None.
+    Reading the status from the metrics adds no entry. If this function has to fall back to the AuthStatus RPC, a
+    successful call adds one entry to the cluster's Raft log.
+
+    The argument ``known`` is the status from the previous read, or None.
     """
     if status := _from_metrics(source, known):
         return status, 0

@@ -166,10 +166,11 @@ class ChangeStream:
         self._is_known_complete = response.fragment  # the member may read the next response from its history
 
     def _complete_revisions(self, events: Sequence[Any], is_fragment: bool) -> Sequence[Any]:
-        """Return the events of the revisions that have been received completely.
+        """Return the watch events of all revisions that have arrived completely.
 
-        ``is_fragment`` is true if the server has split a watch response and more parts will follow. The last revision
-        may then be incomplete, so its events are held back until the next call.
+        ``is_fragment`` is true if the server has split a watch response and more parts will follow. In that case, the
+        last revision in ``events`` may be incomplete. This method keeps that revision's events and returns them in a
+        later call.
         """
         events = [*self._partial_events, *events]
         end = events[-1].kv.mod_revision if is_fragment else events[-1].kv.mod_revision + 1

@@ -252,8 +252,9 @@ class ClusterClient:
     def met(self, endpoint: str, error: grpc.RpcError) -> None:
         """Record that a request to ``endpoint`` failed with ``error``.
 
-        If the connection was lost, the address might now belong to a different cluster, or the certificates might have
-        been replaced. The client therefore verifies the cluster's identity again and reloads the TLS files.
+        If the error suggests a lost connection, this method reloads the TLS files, because the certificates might have
+        been replaced. It also marks the endpoint as unverified, because the address might now belong to a different
+        cluster.
         """
         if details(error).startswith("etcdserver: "):
             self._answered.set()

@@ -22,9 +22,9 @@ class KnownChanges:
     """A fingerprint that identifies a cluster by a few facts such as "the key /a was modified at revision 12".
 
     Attributes:
-        standing: The mod revisions that this process believes are still current, by key.
-        past: The mod revisions that may no longer be current, by key. An outdated mod revision still identifies the
-            cluster, because it remains in the cluster's history.
+        standing: Maps each key to its current mod revision, as far as this process knows.
+        past: Maps each key to a mod revision that may be outdated. Such a revision still identifies the cluster,
+            because the change remains in the cluster's history.
     """
 
     def __init__(self, standing: LastChanges) -> None:

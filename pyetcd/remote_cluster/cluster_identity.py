@@ -5,8 +5,8 @@ have the same ID. This module therefore also keeps a fingerprint of the cluster'
 few facts such as "the key /a was modified at revision 12". A cluster that contradicts one of these facts is a different
 cluster.
 
-If the caller has a copy of the cluster's data with the same revision numbers, this module also compares the hash of the
-cluster's history with the hash of the copy.
+The caller may have a copy of the cluster's data with the same revision numbers. In that case, this module also checks
+that the cluster and the copy have the same history, by comparing their hashes.
 
 ClusterIdentity has three checks:
 
@@ -181,12 +181,12 @@ class ClusterIdentity:
     def settle(self) -> None:
         """Check that all responding endpoints belong to the expected cluster.
 
-        If no identity has been saved yet, the cluster at the current endpoint becomes the expected cluster.
+        If there is no expected cluster yet, the cluster at the endpoint in use becomes the expected cluster.
 
         Raises:
-            WrongCluster: If an endpoint belongs to a different cluster. If no identity was saved yet, also raised for
-                an endpoint that cannot be verified.
-            SourceLost, grpc.RpcError: If no identity was saved yet and the current endpoint cannot be queried.
+            WrongCluster: If an endpoint belongs to a different cluster. When the expected cluster is first chosen, an
+                endpoint that cannot be verified also causes this error.
+            SourceLost, grpc.RpcError: If there is no expected cluster yet, and the endpoint in use cannot be queried.
         """
         if self.cluster_id is not None:
             self.check_endpoints()
@@ -294,7 +294,7 @@ class ClusterIdentity:
         return header
 
     def _has_known_change(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
-        """Check the history of ``cluster`` against a few changes that the expected cluster is known to have made.
+        """Return whether the history of ``cluster`` contains a key change that was seen in the expected cluster.
 
         Args:
             cluster: The client for the endpoint to check.
@@ -302,11 +302,11 @@ class ClusterIdentity:
             there: The endpoint's response header, for the error message.
 
         Returns:
-            True if at least one of the changes was found. False if none could be checked, for example because their
-            revisions are compacted.
+            True if the history contains at least one such change. False if no change could be checked, for example
+            because the revisions are compacted.
 
         Raises:
-            WrongCluster: If the history of ``cluster`` contradicts one of the changes.
+            WrongCluster: If the history of ``cluster`` lacks a change that it should contain.
         """
         recognized = False
         for key, revision in self._latest_first():
@@ -350,12 +350,13 @@ class ClusterIdentity:
     # -- the saved identity ------------------------------------------------------------------------------------------
 
     def remember(self, cluster: ClusterClient) -> None:
-        """Update the fingerprint, which is the set of keys and mod revisions by which the cluster is recognized.
+        """Update the fingerprint by which the cluster is recognized.
 
-        The method reads the mod revisions of the cluster's first few keys, and of the keys that are already in the
-        fingerprint. An unrelated cluster is very unlikely to have modified the same keys at the same revisions.
+        The fingerprint is a small set of keys with their mod revisions. An unrelated cluster is very unlikely to have
+        modified the same keys at the same revisions. This method reads the current mod revisions of the fingerprint's
+        keys, and adds the cluster's first few keys.
 
-        Raises SourceLost if the endpoint now belongs to a different cluster.
+        Raises SourceLost if the client ``cluster`` is now connected to a different cluster.
         """
         page = cluster.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=MAX_CHANGES // 2, keys_only=True))
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
@@ -371,10 +372,10 @@ class ClusterIdentity:
             self.cluster_id, self.revision = page.header.cluster_id, max(page.header.revision, *written.values(), 0)
 
     def refresh(self) -> None:
-        """Read the current mod revisions of the keys that identify the cluster, and save them on disk.
+        """Read the current mod revisions of the keys that identify the cluster, and save those revisions on disk.
 
-        The caller must call this method periodically, because later writes and compactions remove the saved revisions
-        from the cluster's history.
+        The caller must call this method periodically. Once a key is overwritten and its history is compacted, the saved
+        revision can no longer identify the cluster.
         """
         self.remember(self.source.only(self.source.endpoint))
         self.journal.note(**self.record())

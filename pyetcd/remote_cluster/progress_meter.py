@@ -31,8 +31,8 @@ class Progress:
 
         Args:
             count: The number of units (bytes or keys) in the batch.
-            left_before: The number of units that remained before the batch. It corrects ``self.total`` if that estimate
-                was too low.
+            left_before: The number of units that remained before the batch. If this number shows that the estimate in
+                ``self.total`` is too low, the method increases the estimate.
         """
         with self._lock:
             self.done += count

@@ -32,7 +32,7 @@ class Log(Protocol):
 
 
 class ErrorTracker:
-    """Tracks the most recent errors and the components that are currently stalled.
+    """Tracks the most recent errors, and which components are stalled (have failed and have not recovered yet).
 
     Args:
         log: The logger for the errors.

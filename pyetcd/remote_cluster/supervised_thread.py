@@ -23,13 +23,13 @@ def default_retry_delay(_: Exception) -> float:
 class Supervised:
     """A background thread that runs a task repeatedly, even after errors, until ``stop`` is called.
 
-    When the task fails, the thread is reported as stalled until the task next succeeds. A long-running task should call
-    ``mark_recovered`` whenever it makes progress, to clear that report.
+    When the task fails, the thread marks itself as stalled in an ErrorTracker. The next successful run clears that
+    mark. A long-running task should clear the mark sooner, by calling ``mark_recovered`` whenever it makes progress.
 
     Args:
         name: The name of the thread in error reports.
         step: The function that runs the task once.
-        troubles: The tracker to which the thread reports errors.
+        troubles: The ErrorTracker to which the thread reports errors.
         every: The seconds to wait after a successful run.
         on_failure: A function that takes the exception of a failed run, and returns the seconds to wait.
     """

@@ -21,7 +21,7 @@ class Transactions:
     """Groups watch events into complete transactions.
 
     Attributes:
-        last: The revision of the newest transaction that has been processed. Events up to this revision are skipped.
+        last: The revision of the last complete transaction. Events at or below this revision are ignored as duplicates.
         gapless: Whether the cluster's revisions must be consecutive. If true, a missing revision is an error.
     """
 

@@ -1,9 +1,9 @@
-"""Find the keys that other clients write to the target cluster of a replication.
+"""Finds the keys that other clients write to a cluster while this process replicates data into that cluster.
 
-Replication needs to know these keys so that it does not delete them.
+This process needs to know those keys so that it does not delete them.
 
-If no other client writes, the replicated transactions get consecutive revisions in the target cluster. A gap therefore
-means that another client has written. This module finds the keys by watching the revisions in the gap.
+If no other client writes, the transactions of this process get consecutive revisions. A gap in the revisions therefore
+means that another client has written. This module finds that client's keys by watching the revisions in the gap.
 """
 
 from __future__ import annotations
