@@ -288,10 +288,10 @@ def load_state(
 
 
 def attachments(index: Index) -> Iterator[tuple[bytes, int]]:
-    """Yield the key and the lease ID of every existing key that has a lease.
+    """Yield ``(key, lease ID)`` for every existing key that has a lease.
 
-    The pairs are read from the key index. Like etcd, pyetcd stores the lease ID with each key, and does not store a
-    list of keys for each lease.
+    This function scans all keys in ``index``, because the database does not store a list of keys for each lease. As in
+    etcd, the lease ID is stored with each key.
     """
     for leaf in index.live.leaves:
         for key, framed in zip(leaf.keys, leaf.framed, strict=True):

@@ -9,7 +9,8 @@ class Layer(IntEnum):
     """The order in which gRPC interceptors see a request, from first to last.
 
     Each interceptor is installed by passing its Layer to ``ServiceRouter.intercept``. The comments below name the
-    module that installs each interceptor. A single node normally uses only OBSERVERS.
+    module that installs each interceptor. A single node normally has only one interceptor, in the ``OBSERVERS`` layer,
+    which times and logs requests.
     """
 
     LEARNER = auto()  # a learner rejects nearly all requests (server.py)

@@ -18,7 +18,7 @@ class LeaderDuties:
     The timers of these tasks run on every member, so that they continue after a leader change. Each task does its work
     only while its member is the leader.
 
-    A migration stops these tasks while another cluster accepts the writes, and restarts the tasks afterward.
+    These tasks are stopped while this member only replicates another cluster for ``pyetcd migrate``.
     """
 
     def __init__(self, config: Config, member: Member, corruption: CorruptionChecks) -> None:

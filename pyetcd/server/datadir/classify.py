@@ -129,8 +129,8 @@ def _member(path: str, directory: str, wal: str) -> Contents:
 def _missing_wal_error(wal: str, state: str) -> str:
     """Return the error message for a member whose WAL directory ``wal`` is missing or empty.
 
-    ``state`` is the directory of the member's database. Return an empty string if that database has never applied an
-    entry, because no WAL is needed in that case.
+    ``state`` is the directory of the member's database. If that database has never applied an entry, the member needs
+    no WAL, and the result is an empty string.
     """
     try:
         backend = RocksBackend(state, read_only=True)

@@ -103,10 +103,10 @@ class EtcdDirectory:
         return found
 
     def _forget_removed(self, found: ImportedMemberInfo) -> None:
-        """Drop the members that have been removed from the cluster from ``found.members``.
+        """Update ``found.members`` so that it no longer lists members that were removed from the cluster.
 
-        The actual membership comes from the newest Raft snapshot and the WAL entries after it. If those entries are
-        corrupt, ``found.members`` is left unchanged.
+        This method determines the current members from the newest Raft snapshot and the WAL entries after it. If those
+        entries are corrupt, the method changes nothing.
         """
         snapshot = newest_snapshot(self.snap, found.applied)
         try:

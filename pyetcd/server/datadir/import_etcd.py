@@ -102,9 +102,11 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
 def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
     """Check that etcd has not modified its database since pyetcd imported the database into ``import_dir``.
 
+    The check is skipped for a member of a multi-node cluster. The caller must then keep etcd from running as that
+    member, by moving etcd's WAL files aside (hide_wal_from_etcd.py).
+
     Returns:
-        True if the check was skipped because the member belongs to a multi-node cluster, and False if the check passed.
-            For a multi-node cluster, the caller must make sure that the WAL is hidden from etcd.
+        True if the check was skipped, and False if the check passed.
 
     Raises:
         UnusableDirectory: If the database has changed, or imported.json cannot be read.

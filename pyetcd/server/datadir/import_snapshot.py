@@ -1,6 +1,7 @@
-"""Creates the data directory of a mirror. A mirror is a member that replicates the source cluster of a migration.
+"""Creates the data directory of a mirror.
 
-The initial data is either a snapshot of the source cluster, or keys that were read from that cluster.
+A mirror is a member that replicates another cluster (the source) during ``pyetcd migrate``. The mirror's initial data
+is either a snapshot of the source, or keys that were read from the source.
 """
 
 from __future__ import annotations
@@ -35,10 +36,10 @@ MAX_SCANNED_ROWS = 10_000  # the maximum number of rows to search for those chan
 
 @dataclass(frozen=True, slots=True)
 class MirrorBuilder:
-    """Creates the data directory of a mirror from a snapshot or from a list of keys.
+    """Creates the data directory of a mirror, which is a member that replicates another cluster.
 
-    ``config`` is the configuration of the mirror. Like any new member, the mirror gets its identity from the flags in
-    that configuration.
+    The initial data is a snapshot or a list of keys. Like any new member, the mirror gets its identity from its
+    configuration, ``config``.
     """
 
     config: Config

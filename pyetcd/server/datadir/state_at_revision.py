@@ -1,10 +1,11 @@
 """Reconstructs the database at a past revision from a snapshot and the changes after it.
 
-The result is a sequence of rows for each bucket of etcd's bbolt database. The ``key`` bucket is ordered by revision, so
-this module appends the later changes to the snapshot's rows.
+The result is a sequence of rows for each bucket of etcd's bbolt database. For the ``key`` bucket, which is ordered by
+revision, the snapshot's rows come first and the later changes follow.
 
-If the cluster compacted its history after the snapshot, this module by default only marks that compaction as scheduled.
-The first server that starts on the database then removes the old revisions.
+The cluster may have compacted its history after the snapshot was taken. By default, the result still contains the
+compacted revisions, and the compaction is marked as scheduled. The first server that starts on the database then
+removes those revisions.
 """
 
 from __future__ import annotations
@@ -177,9 +178,9 @@ class PastState:
         return sorted({**dict(rows), SCHEDULED: main_key(compacted)}.items()) if compacted else rows
 
     def _dense_keys(self) -> Iterator[Row]:
-        """Yield the rows of the ``key`` bucket that remain after a compaction at the compact revision.
+        """Yield the rows of the ``key`` bucket, except for the rows that compaction removes.
 
-        The following rows remain:
+        The result contains:
 
         - All rows after the compact revision.
         - The latest row of each key that existed at the compact revision.

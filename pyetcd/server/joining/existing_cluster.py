@@ -1,7 +1,7 @@
 """Lets a new member join a running cluster (docs/protocol/membership.md#joining).
 
-This module refuses to rejoin a member that has run before and has lost its data. That member has forgotten its votes
-and the log entries that it acknowledged, so the cluster could lose writes.
+If a member has run before and has lost its data, this module does not let it join again. Such a member has forgotten
+its votes and the log entries that it acknowledged, so the cluster could lose writes.
 """
 
 from __future__ import annotations

@@ -87,10 +87,10 @@ class Forwarding:
             each.end(Code.UNAVAILABLE, text)
 
     def end_waiting(self) -> None:
-        """Cancel the forwarded requests, such as Lock, that are blocked until another client acts.
+        """Cancel the forwarded requests that are waiting for another client, such as Lock requests.
 
-        Call this method before this member takes over from the source cluster. The requests would otherwise wait
-        forever, because a lock holder can no longer release its lock in the source cluster.
+        The caller must call this method before clients switch their writes from the source cluster to this member.
+        After the switch, a lock can no longer be released in the source cluster, so these requests would wait forever.
         """
         for path, cancel in list(self._in_flight.values()):
             if path in WAITS_FOR_OTHERS:

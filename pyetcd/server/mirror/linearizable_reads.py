@@ -1,9 +1,9 @@
-"""Linearizable reads on a mirror that forwards its writes to the source cluster.
+"""Linearizable reads on a mirror, which is a member that replicates another cluster (the source).
 
-The source cluster commits the writes, so the mirror's copy of the data can lag behind. Before a read, the mirror asks
-the source cluster for its current revision, much as a follower asks its leader for the read index. The read then waits
-until the mirror has reached that revision. One request to the source cluster serves all reads that were waiting when
-the request was sent.
+While the mirror forwards client writes to the source, the mirror's data can lag behind. Before a read, the mirror
+therefore asks the source for its current revision, much as a follower asks its leader for the read index. The read then
+waits until the mirror has reached that revision. One request to the source serves all reads that were waiting when the
+request was sent.
 """
 
 from __future__ import annotations

@@ -43,10 +43,10 @@ class MirroredMember:
         self.gate.set(WritePolicy.OPEN if takes_writes else WritePolicy.HOLD)
 
     def _add_member(self, start: Callable[[Call, bytes], object], call: Call, message: bytes) -> None:
-        """Pass a MemberAdd request to the normal handler ``start``, unless the migration can still be rolled back.
+        """Handle a MemberAdd request. ``start`` is the normal handler for the request.
 
-        While a rollback is possible, the request is rejected. After a rollback, this member would replicate the source
-        cluster again, and only a single node can do that.
+        While the migration can still be rolled back, this method rejects the request. A rollback makes this member
+        replicate the original cluster again, and only a single node can do that.
         """
         if self.admits_others:
             start(call, message)

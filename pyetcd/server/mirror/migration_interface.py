@@ -1,4 +1,4 @@
-"""The interface through which ``pyetcd migrate`` controls a mirror member from other threads.
+"""Lets the threads of ``pyetcd migrate`` control a mirror, which is a member that replicates another cluster.
 
 Each method runs its work on the event loop, and blocks the calling thread until the work has finished. When a method
 reports that changes were applied, those changes are already on disk.
@@ -82,14 +82,15 @@ class MirrorControl:
         return self._member.store.compact_revision
 
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
-        """Apply changes from the source cluster with a single WAL write. The changes are on disk when this returns.
+        """Apply changes from the cluster that this member replicates (the source), with a single WAL write.
+
+        The changes are on disk when this method returns.
 
         Args:
-            requests: Encoded MirrorRequest messages. Each message includes the key-value pairs that the change produced
-                in the source cluster.
+            requests: The changes, as encoded MirrorRequest messages.
 
         Returns:
-            The keys, in hexadecimal, for which this member produced a different key-value pair than the source cluster.
+            The keys, in hexadecimal, for which a change had a different result on this member than in the source.
         """
         futures: list[Future[ApplyResult]] = []
 

@@ -41,9 +41,9 @@ class MirrorServer:
         """Wrap ``server`` so that it can mirror another cluster.
 
         Args:
-            takes_writes: Whether the member accepts writes from the start.
-            serving: A callback that runs when the member begins to serve. It receives a MirrorControl, the object
-                through which the migration controls the member.
+            takes_writes: Whether the member accepts client writes as soon as it starts. If false, client writes wait.
+            serving: A callback that runs when the member begins to serve. It receives the MirrorControl object, which
+                other threads use to control the member.
             stopping: A callback that runs on a separate thread at the start of the shutdown.
             end: A function that shuts the server down. ``MirrorControl.stop`` calls this function.
         """

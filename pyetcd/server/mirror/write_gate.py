@@ -88,8 +88,9 @@ class WriteGate:
     """An interceptor that allows, rejects, delays or forwards each client write, as the current WritePolicy says.
 
     Args:
-        forwarder: The object that sends writes to the source cluster under the FORWARD policy.
-        failed: A callback for exceptions from the handler of a delayed write. It receives the exception and the call.
+        forwarder: The object that forwards writes to the cluster that this member replicates.
+        failed: A callback that runs if handling a delayed write raises an exception. It receives the exception and the
+            client's call.
     """
 
     def __init__(

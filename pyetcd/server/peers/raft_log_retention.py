@@ -14,13 +14,13 @@ _LOADING_SHARE = 4  # for slow disks, the limit is at least this multiple of the
 class LogTail:
     """Decides when to truncate the in-memory Raft log.
 
-    A peer that is sent a snapshot also needs the entries after that snapshot. Without them, the peer would need one
-    snapshot after another. This class therefore postpones a truncation until the peer has received the entries that
-    would be removed.
+    After a peer receives a snapshot, the peer needs the log entries that follow the snapshot. If those entries were
+    already removed, the peer would need yet another snapshot. This class therefore postpones truncation until the peer
+    has caught up.
 
-    The wait has a time limit of several minutes or more, because a large database or a slow disk makes a peer catch up
-    slowly. The limit is much shorter if the peer disconnects after receiving the snapshot, so that a crashed peer does
-    not make the log grow for long.
+    Truncation is postponed only for a limited time. The limit is at least five minutes, because a large database or a
+    slow disk makes a peer catch up slowly. If the peer disconnects after receiving the snapshot, the limit is 30
+    seconds, so that a crashed peer does not make the log grow for long.
 
     Args:
         spare: The number of applied entries that a truncation keeps, for peers that lag slightly.

@@ -95,8 +95,8 @@ class ReceivedFiles:
 def _verify(index: int, path: str) -> None:
     """Raise ValueError if the applied index of the received database at ``path`` is not ``index``.
 
-    The caller must run this check before Raft accepts the snapshot. After a mismatch, the leader then sends a new
-    snapshot.
+    The caller must run this check before Raft accepts the snapshot, so that the leader sends a new snapshot if the
+    check fails.
     """
     if os.path.isdir(path):
         backend = RocksBackend(path, read_only=True)

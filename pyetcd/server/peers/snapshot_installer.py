@@ -210,8 +210,8 @@ def replace_state(
 ) -> None:
     """Reload every component of the member after a snapshot has replaced the contents of the backend.
 
-    The snapshot must contain a later state of the same cluster. The caller must compute the last three arguments on a
-    background thread, because scanning a million keys would block the event loop for a second.
+    The snapshot must contain a later state of the same cluster. The caller must compute ``index``, ``unfinished`` and
+    ``attached`` on a background thread, because scanning a million keys would block the event loop for a second.
 
     Args:
         member: The member to reload.

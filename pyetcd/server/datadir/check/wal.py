@@ -17,11 +17,11 @@ def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> 
     Args:
         applied: The index of the last entry that the database has applied. The check needs this index to recognize the
             harmless gap that installing a snapshot leaves in the WAL.
-        ours: Whether pyetcd, and not etcd, wrote the WAL. If true, also check that no committed entry was lost in the
-            unreadable end of the WAL, if there is one.
+        ours: True if pyetcd wrote the WAL, and False if etcd did. If a WAL from pyetcd ends with unreadable data, this
+            function also checks that no committed entry was lost with that data.
 
     Returns:
-        The WAL's contents, or None if the WAL cannot be read to its end.
+        The WAL's contents, or None if the WAL is missing or corrupt.
     """
     segments = list_segments(wal)
     if not segments:
