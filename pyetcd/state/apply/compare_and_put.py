@@ -117,10 +117,13 @@ def parse(body: bytes) -> CompareAndPut | None:
 
 
 def _parse_put(body: bytes, at: int, end: int, key: bytes, expected: int) -> CompareAndPut | None:
-    """Parse the success branch of an encoded transaction, and return the whole transaction as a CompareAndPut.
+    """Parse the success branch of the encoded transaction ``body``, and return the transaction as a CompareAndPut.
 
-    ``body[at:end]`` is the branch's operation, preceded by its length. Return None unless that operation is a put of
-    ``key`` with only a value and an optional lease.
+    The branch must be a put of ``key`` with only a value and an optional lease. Otherwise, the result is None.
+
+    Args:
+        at, end: The start and end offsets in ``body`` of the branch's length-prefixed operation.
+        expected: The mod revision that the transaction's compare requires.
     """
     op_size, at = _length(body, at)
     if at + op_size != end or body[at] != 0x12:

@@ -102,8 +102,8 @@ def _revoke(writes: KVApplier, lease_id: int, work: SlicedWork) -> Iterator[Appl
 def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
     """Advance the iterator ``steps`` no faster than the backend can write.
 
-    Each step adds rows to the unfinished revision ``draft``. After each step, this generator yields at least once, and
-    keeps yielding until the backend has accepted those rows.
+    ``draft`` is the unfinished revision to which each step writes its changes. After each step, this generator yields
+    at least once, and keeps yielding until the backend has accepted the changes.
     """
     for _ in steps:
         yield

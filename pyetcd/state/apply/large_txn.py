@@ -95,8 +95,8 @@ def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
 
     This generator does the same checks as ``txn.check``, but yields periodically so that other requests can run.
 
-    The iterator ``path`` tells which branch to check: True for success, and False for failure. The first value is for
-    ``r``, and the following values are for its nested transactions.
+    ``path`` is an iterator with one boolean for ``r``, followed by one for each nested transaction that runs. True
+    selects the success branch, and False selects the failure branch. Only the selected branches are checked.
     """
     store = writes.store
     for at, op in enumerate(txn.next_branch(r, path), start=1):
@@ -125,10 +125,10 @@ class LongExecution(txn.Execution):
         self.draft = draft
 
     def body_steps(self, r: Txn, path: Iterator[bool]) -> Generator[None, None, Body]:
-        """Execute one branch of the transaction ``r``, yielding periodically.
+        """Execute the transaction ``r``, and yield periodically so that other requests can run.
 
-        The iterator ``path`` tells which branch to execute: True for success, and False for failure. The first value is
-        for ``r``, and the following values are for its nested transactions.
+        ``path`` is an iterator with one boolean for ``r``, followed by one for each nested transaction that runs. True
+        selects the success branch, and False selects the failure branch.
 
         The generator's return value is the encoded TxnResponse without its header field.
         """

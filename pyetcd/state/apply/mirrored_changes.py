@@ -41,8 +41,9 @@ class MirrorApplier:
         The request can contain leases, users, roles and one transaction. The transaction is skipped if this store has
         already reached the transaction's revision, ``r.revision``.
 
-        The ``body`` attribute of the result lists the keys for which the transaction had a different outcome than in
-        the source. Each key is on its own line, in hexadecimal.
+        The result's ``body`` lists the keys for which this store has diverged from the source, one key per line, in
+        hexadecimal. A key has diverged if a put stores a different KeyValue than in the source, or if a delete does not
+        find the key.
         """
         for lease in r.leases:
             self.lessor.mirror(lease.ID, lease.TTL, now)

@@ -1,7 +1,7 @@
 """The backend quota, which limits the size of the database (docs/protocol/kv.md#quota).
 
-This module estimates how many bytes a request adds to the database (the request's cost), and checks that the result
-stays within the quota.
+The cost of a request is an estimate of how many bytes the request adds to the database. This module computes that cost,
+and checks that the database size plus the cost stays within the quota.
 """
 
 from __future__ import annotations
@@ -96,9 +96,10 @@ def txn_cost(r: Txn) -> int:
 
 
 class _Transaction:
-    """The quota cost that ``txn_cost`` has added up so far for one transaction, which may be nested.
+    """The running total of the quota cost of one top-level or nested transaction.
 
-    The attribute ``branch`` is 0 if the transaction is in its parent's success branch, or 1 for the failure branch.
+    For a nested transaction, ``branch`` says which branch of the parent contains the transaction: 0 for the success
+    branch, and 1 for the failure branch.
     """
 
     __slots__ = ("branch", "costs", "ops")

@@ -70,8 +70,8 @@ class SlicedWork:
 
     Attributes:
         steps: A generator that applies the request. It yields None after each step, and finally yields the result.
-            Until then, reads see the previous state, and the caller must not apply another log entry. If the generator
-            raises EtcdError, nothing has changed.
+            While the request is incomplete, reads see the previous state, and the caller must not apply another log
+            entry. If the generator raises EtcdError, nothing has changed.
         rest: Cleanup iterators that free the request's memory step by step. The caller must run them after it has
             handled the result.
         fits: Whether the request fits in the storage quota. As in etcd, a request that does not fit is still applied,

@@ -68,9 +68,10 @@ Path = Iterator[bool]
 
 
 class NeedsSlices(Exception):
-    """The exception for a transaction that is too large for one step, and must run in several short steps.
+    """Raised if a transaction is so large that applying it all at once would block the event loop.
 
-    The exception is raised before anything is changed.
+    The store is still unchanged when this exception is raised. The caller must then apply the transaction over several
+    event loop iterations. The transaction remains atomic.
     """
 
 
@@ -272,12 +273,13 @@ Steps = Iterator[RangeResult | None]
 def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[RangeResult | None]] | EtcdError:
     """Start all Range operations in one branch of the read-only transaction ``r``, so that they read the same state.
 
-    If ``taken`` is true, the success branch runs. Otherwise, the failure branch runs.
+    Args:
+        taken: True to run the success branch, and False to run the failure branch.
 
-    Return two lists with one item per Range: the generators that execute the Ranges, and the results so far. An
-    unfinished Range has the result None, and the caller must keep advancing its generator.
-
-    If a Range fails, return its EtcdError instead of the two lists.
+    Returns:
+        ``(generators, results)``, two lists with one item per Range. If a result is None, that Range is unfinished, and
+        the caller must keep advancing its generator. If a Range fails, the function returns the EtcdError instead of
+        the two lists.
     """
     try:
         asked = [op.request_range for op in (r.success if taken else r.failure)]
@@ -316,11 +318,11 @@ def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
     A Range must ask for an available revision. A Put's lease must exist. If a Put sets ignore_value or ignore_lease,
     its key must also exist.
 
-    Raises NeedsSlices if the transaction is too large to run in one step.
-
     Args:
-        path: An iterator over the chosen branches, as computed by ``choose_path``. Only those branches are checked.
-        weight: The budget that is charged for the operations and for the keys that they affect.
+        path: An iterator with one boolean for ``r`` and for each nested transaction, from ``choose_path``. True means
+            check the success branch, and False means check the failure branch.
+        weight: The limit on the number of operations and keys. If the transaction exceeds the limit, this function
+            raises NeedsSlices.
     """
     # large_txn.py has a copy of this function that yields periodically. Using one generator for both small and large
     # transactions would make transactions 5% slower.
