@@ -1,9 +1,9 @@
 """The clock and scheduler of an event loop, for code that does not depend on Twisted.
 
-There are three implementations, all on top of ``transport/net/reactor``:
+Three modules implement this interface. All three are built on the reactor in ``transport/net/reactor``.
 
-- ``transport/net/twisted_event_loop.py`` wraps any reactor as an ``EventLoop``. Connections use this wrapper.
-- ``server/twisted_event_loop.py`` belongs to one server, and its timers are cancelled when that server stops.
+- ``transport/net/twisted_event_loop.py`` wraps any reactor as an ``EventLoop``, for use by network connections.
+- ``server/twisted_event_loop.py`` provides the event loop of one server, and cancels its timers when that server stops.
 - ``testing/fake_clock.py`` adds a clock that a test can advance.
 
 Unit tests use their own event loops, which they advance manually.

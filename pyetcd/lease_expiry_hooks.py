@@ -1,7 +1,7 @@
 """Lets a client notice lease expiry quickly when a test advances the server's clock.
 
-A client normally notices that a lease has expired only at the next renewal, which can be several seconds later. A
-client that runs in the same process as the server polls this module to notice the expiry sooner.
+A client normally notices that a lease has expired only at the next renewal, which can be several seconds later. To
+notice the expiry sooner, a client in the server's process polls ``ended.ids``, the set of expired lease IDs.
 """
 
 from __future__ import annotations

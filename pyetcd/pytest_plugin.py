@@ -94,10 +94,10 @@ class PluginOptions:
             self._parser.optparser._option_string_actions.pop(flag, None)
 
     def pytest_plugin_registered(self) -> None:
-        """Stop using an ``--etcd-NAME`` option if the project under test defines an option with the same name.
+        """Ignore each ``--etcd-NAME`` option that the project under test also defines.
 
-        This hook handles the conftest.py files that pytest loads during collection. After such a conflict, this plugin
-        reads only ``--pyetcd-NAME``.
+        pytest calls this hook when it loads another conftest.py file during collection. If that file defines
+        ``--etcd-NAME``, this plugin reads only the equivalent ``--pyetcd-NAME`` option from then on.
         """
         for name in list(self._short_names):
             if self._config is not None and (option := self._option_of_project(name)) is not None:
