@@ -1,6 +1,7 @@
-"""Change files: a header, then blocks that each have a length and a checksum (docs/reference/archive-format.md).
+"""The format of a change file, which stores writes in a backup archive (see docs/reference/archive-format.md).
 
-A block holds about one second of changes. Files are merged by concatenating their blocks.
+The file has a header, followed by blocks. Each block has a length and a checksum, and holds about one second of
+changes. Files are merged by concatenating their blocks.
 """
 
 from __future__ import annotations

@@ -152,9 +152,10 @@ def read_index(archive: Archive, file: BaseSnapshot | ChangeFile) -> KeyIndex | 
 
 
 def build_index(archive: Archive, file: BaseSnapshot | ChangeFile, rows: Rows) -> KeyIndex:
-    """Read an entire snapshot or change file, and return its index.
+    """Read an entire archive file, which is a snapshot or a change file, and return the index of its keys.
 
-    ``rows`` is a function that reads the changes in a snapshot file. Raises the same errors as ``Archive.blocks``.
+    ``rows`` is used only for a snapshot. That function yields each put and delete that the snapshot's database stores.
+    Raises the same errors as ``Archive.blocks``.
     """
     path, entries, blocks = archive.path_of(file.name), list[Entry](), list[tuple[int, int]]()
     if isinstance(file, BaseSnapshot):

@@ -183,9 +183,10 @@ class Catalog:
     # -- restoring a revision ----------------------------------------------------------------------------------------
 
     def history_of(self, revision: int) -> int:
-        """Return the number of the newest timeline whose range of revisions includes ``revision``.
+        """Return the number of the newest timeline that includes ``revision``, even if the revision is not restorable.
 
-        The same revision number can occur in several timelines. The revision need not be restorable.
+        A timeline is one sequence of revisions. For example, restoring the cluster from an older backup starts a new
+        timeline, which repeats revision numbers. If no timeline includes ``revision``, return the newest timeline.
         """
         for history in sorted({each.history for each in self._extents}, reverse=True):
             spans = [each for each in self._extents if each.history == history]

@@ -98,7 +98,7 @@ def keys_at(view: ArchiveView, finder: ChangeFinder, step: Step, *, with_deleted
 
 
 def keys_changed(view: ArchiveView, finder: ChangeFinder, since: Step, step: Step) -> Listing:
-    """List the keys that were written or deleted after the revision ``since`` and up to the revision ``step``."""
+    """List the keys that were written or deleted between two points in time, ``since`` (exclusive) and ``step``."""
     old, new = view.state(since).entries, view.state(step).entries
     deleted = {each.key: each.step for each in reversed(list(finder.deletions(step, since)))}
     changed = {key for key, entry in new.items() if old.get(key) != entry}

@@ -26,7 +26,7 @@ def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
 def write_reports(arguments: argparse.Namespace, result: Result, **writers: Callable[[Result], str]) -> None:
     """Write ``result`` to each report file that the command line specifies. The file name ``-`` means stdout.
 
-    Each extra keyword argument names a command-line option and gives the function that formats its report. For example,
+    ``writers`` maps the name of a command-line option to the function that formats the option's report. For example,
     ``json=write_json`` handles ``--json``.
     """
     for flag, writer in writers.items():

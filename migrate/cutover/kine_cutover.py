@@ -44,7 +44,7 @@ def can_fence_kine(options: CutoverOptions, *, forwards: bool) -> bool:
 
 
 def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence: Fence | None) -> dict[str, Any]:
-    """Cut over from kine to the mirror, and return a report.
+    """Cut over from kine to the pyetcd server that replicates kine's data, and return a report.
 
     The report includes kine's last revision and the duration of the write pause. If a step fails, the function undoes
     the cutover and raises MigrateError. kine then remains the primary.

@@ -91,11 +91,9 @@ class Reads:
     def answered(self, states: Iterable[ReadState]) -> None:
         """Handle Raft's responses to ReadIndex requests.
 
-        ``states`` holds ``(request, read index)`` pairs, and must be sorted by read index. There are two kinds of
-        request:
-
-        - A client's read (Read) starts waiting for its read index to be applied.
-        - A check of this member's leadership (QuorumCheck) is complete, so this method runs the check's callback.
+        ``states`` holds ``(request, read index)`` pairs, and must be sorted by read index. If the request is a client's
+        read (Read), the method queues the read until the read index has been applied. If the request is a leadership
+        check (QuorumCheck), the method runs the check's callback.
         """
         for read, index in states:
             if not isinstance(read, Read):

@@ -6,11 +6,11 @@ from enum import IntEnum, auto
 
 
 class Layer(IntEnum):
-    """The order in which gRPC interceptors see a request, from first to last.
+    """The position of a gRPC interceptor in the interceptor chain. A request passes through the layers in this order.
 
-    Each interceptor is installed by passing its Layer to ``ServiceRouter.intercept``. The comments below name the
-    module that installs each interceptor. A single node normally has only one interceptor, in the ``OBSERVERS`` layer,
-    which times and logs requests.
+    Pass a Layer to ``ServiceRouter.intercept`` to install an interceptor. The comments below name the module that
+    installs each interceptor. A single node normally has only one interceptor, in the ``OBSERVERS`` layer, which times
+    and logs requests.
     """
 
     LEARNER = auto()  # a learner rejects nearly all requests (server.py)

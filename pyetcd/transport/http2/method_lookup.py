@@ -123,7 +123,10 @@ class RequestResolver:
     def route_request(
         self, head: RequestHead, pseudo: dict[bytes, bytes], fields: tuple[Field, ...], timeout: bytes | None
     ) -> None:
-        """Check the gRPC headers of a well-formed HTTP/2 request, and store its method or its rejection in ``head``."""
+        """Check the gRPC headers of a well-formed HTTP/2 request, and look up the gRPC method that the request calls.
+
+        The result is stored in ``head``. If the headers are invalid, ``head.abort`` is set to the error response.
+        """
         hosts = [value for name, value in fields if name == b"host"]
         if len(hosts) > 1:
             count = f"num values of :authority: {int(b':authority' in pseudo)}, num values of host: {len(hosts)}"

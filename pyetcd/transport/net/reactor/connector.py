@@ -44,7 +44,10 @@ class LoopConnector(BaseConnector):
 
 
 class Attempt:
-    """The placeholder transport of a connector while its connection attempt is in progress."""
+    """An outgoing connection attempt that is in progress.
+
+    Twisted's connector holds this object in place of a transport, and uses the object to cancel the attempt.
+    """
 
     def __init__(self, connector: LoopConnector, opening: asyncio.Task[object]) -> None:
         self._connector = connector
