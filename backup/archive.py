@@ -20,7 +20,7 @@ from .storage.archive_metadata import require_metadata
 from .storage.storage import Storage
 
 T = TypeVar("T")
-LATEST = "latest.json"
+IDLE_MARKER_FILE = "latest.json"
 DIGEST_BYTES = 32
 CHUNK_BYTES = 1 << 20
 
@@ -53,8 +53,13 @@ class Archive:
         idle_marker, has_manifest = self._read_idle_marker()
         manifest = self._read_manifest(has_manifest)
         self.sizes = self.storage.sizes()
-        if manifest and LATEST in manifest.files and LATEST not in self.sizes and manifest.is_stopped:
-            self.problems.append(f"{self.path_of(LATEST)} is missing")
+        if (
+            manifest
+            and IDLE_MARKER_FILE in manifest.files
+            and IDLE_MARKER_FILE not in self.sizes
+            and manifest.is_stopped
+        ):
+            self.problems.append(f"{self.path_of(IDLE_MARKER_FILE)} is missing")
         self.catalog = Catalog(self.sizes, idle_marker, manifest)
 
     def _read_idle_marker(self) -> tuple[IdleMarker | None, bool]:
@@ -64,7 +69,9 @@ class Archive:
         or corrupt. ``has_manifest`` is true if the file comes from a pyetcd version that also writes ``manifest.json``.
         """
         try:
-            fields = decode_json(self.storage.read(LATEST), self.path_of(LATEST), set(IdleMarker._fields))
+            fields = decode_json(
+                self.storage.read(IDLE_MARKER_FILE), self.path_of(IDLE_MARKER_FILE), set(IdleMarker._fields)
+            )
             # Every pyetcd version that writes a checksum in the marker also writes a manifest.
             return IdleMarker(*(int(fields[name]) for name in IdleMarker._fields)), CHECKSUM in fields
         except ArchiveFileMissing:
@@ -72,7 +79,7 @@ class Archive:
         except CorruptArchive as damage:
             self.problems.append(str(damage))
         except (KeyError, ValueError, TypeError):
-            self.problems.append(f"{self.path_of(LATEST)} is corrupt: a field is missing or is not a number")
+            self.problems.append(f"{self.path_of(IDLE_MARKER_FILE)} is corrupt: a field is missing or is not a number")
         return None, False
 
     def _read_manifest(self, is_expected: bool) -> Manifest | None:
@@ -89,30 +96,33 @@ class Archive:
         """Return the location of a file, for use in messages."""
         return f"{self.storage}/{name}"
 
-    def blocks(self, changes: ChangeFile) -> Iterator[tuple[str, ArchiveBlock]]:
+    def read_blocks(self, file: ChangeFile) -> Iterator[tuple[str, ArchiveBlock]]:
         """Yield each block of a change file, together with the file's path for error messages.
 
         Raises CorruptArchive if the file is corrupt, ArchiveFileMissing if the file no longer exists, and OSError if
         the file cannot be read.
         """
-        path = self.path_of(changes.name)
-        for _, block in decode_file(self.storage.read(changes.name), changes, path):
+        path = self.path_of(file.name)
+        for _, block in decode_file(self.storage.read(file.name), file, path):
             yield path, block
 
-    def read_verified(self, changes: ChangeFile) -> bytes:
-        """Return the contents of a change file after checking all its blocks. Raises the same errors as ``blocks``."""
-        data = self.storage.read(changes.name)
-        for _ in decode_file(data, changes, self.path_of(changes.name)):
+    def read_verified(self, file: ChangeFile) -> bytes:
+        """Return the contents of a change file after checking all its blocks.
+
+        Raises the same errors as ``read_blocks``.
+        """
+        data = self.storage.read(file.name)
+        for _ in decode_file(data, file, self.path_of(file.name)):
             pass
         return data
 
     @contextmanager
-    def snapshot(self, base: BaseSnapshot) -> Iterator[Path]:
+    def open_snapshot(self, base: BaseSnapshot) -> Iterator[Path]:
         """A context manager that verifies the SHA-256 checksum of the snapshot ``base`` and provides its local path.
 
-        Raises the same errors as ``blocks``.
+        Raises the same errors as ``read_blocks``.
         """
-        with self.storage.opened(base.name) as path:
+        with self.storage.local_file(base.name) as path:
             if not _has_valid_digest(path):
                 raise CorruptArchive(
                     f"{self.path_of(base.name)} is corrupt: truncated file or SHA-256 checksum mismatch"
@@ -120,11 +130,11 @@ class Archive:
             yield path
 
     def verify(self, file: BaseSnapshot | ChangeFile) -> None:
-        """Read a file and check its checksums. Raises the same errors as ``blocks``."""
+        """Read a file and check its checksums. Raises the same errors as ``read_blocks``."""
         if isinstance(file, ChangeFile):
             self.read_verified(file)
         else:
-            with self.snapshot(file):
+            with self.open_snapshot(file):
                 pass
 
     def is_outdated(self) -> bool:

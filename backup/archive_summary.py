@@ -7,7 +7,7 @@ from typing import Any
 from .archive import Archive
 from .gaps import Gap, find_gaps
 from .restorable_ranges import RestorableRange
-from .time_format import format_time, format_utc_time, next_second
+from .time_format import ceil_to_second, format_time, format_utc_time
 
 
 def as_dict(archive: Archive) -> dict[str, Any]:
@@ -20,7 +20,7 @@ def as_dict(archive: Archive) -> dict[str, Any]:
         "restorable": [_as_dict(each) for each in ranges],
         "gaps": [_as_dict(each) | {"cause": each.cause, "kind": each.kind.value} for each in find_gaps(catalog)],
         "snapshots": [
-            {"revision": base.revision, "at": format_utc_time(base.moment), "bytes": archive.sizes[base.name]}
+            {"revision": base.revision, "at": format_utc_time(base.timestamp), "bytes": archive.sizes[base.name]}
             for base in catalog.bases
         ],
     }
@@ -28,20 +28,20 @@ def as_dict(archive: Archive) -> dict[str, Any]:
 
 def _as_dict(span: RestorableRange | Gap) -> dict[str, Any]:
     revisions = {"first_revision": span.first, "last_revision": span.last} if span.last >= span.first else {}
-    since, until = format_utc_time(next_second(span.since)), format_utc_time(span.until)
-    return {"since": since, "until": until, **revisions, "timeline": span.history}
+    since, until = format_utc_time(ceil_to_second(span.since)), format_utc_time(span.until)
+    return {"since": since, "until": until, **revisions, "timeline": span.timeline}
 
 
 def as_text(archive: Archive) -> str:
     """Return a table of the restorable ranges and the gaps, in time order."""
     catalog = archive.catalog
     spans: list[RestorableRange | Gap] = [*catalog.restorable_ranges(), *find_gaps(catalog)]
-    has_timelines = len({span.history for span in spans}) > 1
-    rows = [_row(span, has_timelines) for span in sorted(spans, key=_position)]
+    has_timelines = len({span.timeline for span in spans}) > 1
+    rows = [_row(span, has_timelines) for span in sorted(spans, key=_sort_key)]
     return "\n".join([_line("FROM", "UNTIL", ""), *rows])
 
 
-def _position(span: RestorableRange | Gap) -> tuple[int, int, bool]:
+def _sort_key(span: RestorableRange | Gap) -> tuple[int, int, bool]:
     """Return the sort key that puts restorable ranges and gaps in the order in which they were recorded.
 
     The order is by timeline number (see file_names.py), and then by start time.
@@ -49,15 +49,15 @@ def _position(span: RestorableRange | Gap) -> tuple[int, int, bool]:
     is_gap = isinstance(span, Gap)
     # If the clock was set back, the resulting gap must come first in the new timeline. The gap's start time was read
     # from the old clock and is too late for that position, so the key uses 0 instead.
-    return span.history, 0 if is_gap and span.until <= span.since and span.last < span.first else span.since, is_gap
+    return span.timeline, 0 if is_gap and span.until <= span.since and span.last < span.first else span.since, is_gap
 
 
 def _row(span: RestorableRange | Gap, has_timelines: bool) -> str:
     if isinstance(span, Gap):
         what = f"gap: {span.cause}"
     else:
-        what = f"revisions {span.first} to {span.last}" + (f" of timeline {span.history}" if has_timelines else "")
-    return _line(format_time(next_second(span.since)), format_time(span.until), what)
+        what = f"revisions {span.first} to {span.last}" + (f" of timeline {span.timeline}" if has_timelines else "")
+    return _line(format_time(ceil_to_second(span.since)), format_time(span.until), what)
 
 
 def _line(since: str, until: str, what: str) -> str:

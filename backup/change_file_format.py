@@ -30,16 +30,16 @@ Change = tuple[int, list[Event]]
 
 def encode(block: ArchiveBlock) -> bytes:
     """Return the contents of a change file that holds one block."""
-    return FILE_HEADER + frame(block.SerializeToString())
+    return FILE_HEADER + encode_frame(block.SerializeToString())
 
 
-def frame(data: bytes) -> bytes:
+def encode_frame(data: bytes) -> bytes:
     """Compress ``data``, and return the compressed bytes preceded by their size and checksum."""
     packed = zlib.compress(data, LEVEL)
     return FRAME.pack(len(packed), zlib.crc32(packed)) + packed
 
 
-def join(files: Iterable[bytes]) -> bytes:
+def merge_files(files: Iterable[bytes]) -> bytes:
     """Merge several change files into one file that has all of their blocks."""
     return FILE_HEADER + b"".join(each[len(FILE_HEADER) :] for each in files)
 
@@ -115,11 +115,11 @@ def timestamped_changes(block: ArchiveBlock, name: str) -> Iterator[tuple[int, i
 
     Raises CorruptArchive if the events do not cover exactly the revisions ``block.first`` to ``block.last``, in order.
     """
-    revisions, moments, arrived = list(block.arrived_revisions), list(block.arrived_at), 0
+    revisions, timestamps, arrived = list(block.arrived_revisions), list(block.arrived_at), 0
     for revision, events in iter_changes(block, name):
         while revisions[arrived] < revision:
             arrived += 1
-        yield revision, moments[arrived], events
+        yield revision, timestamps[arrived], events
 
 
 def iter_changes(block: ArchiveBlock, name: str) -> Iterator[Change]:

@@ -22,14 +22,14 @@ def list_segments(catalog: Catalog) -> list[Segment]:
 
     If a revision is in both a snapshot and a change file, the revision is read from the change file.
     """
-    histories = {each.history for each in catalog.bases} | {run[0].history for run in catalog.runs}
-    return [segment for history in sorted(histories) for segment in _segments_of(catalog, history)]
+    timelines = {each.timeline for each in catalog.bases} | {run[0].timeline for run in catalog.runs}
+    return [segment for timeline in sorted(timelines) for segment in _segments_of(catalog, timeline)]
 
 
-def _segments_of(catalog: Catalog, history: int) -> Iterator[Segment]:
-    bases, known = [each for each in catalog.bases if each.history == history], 0
+def _segments_of(catalog: Catalog, timeline: int) -> Iterator[Segment]:
+    bases, known = [each for each in catalog.bases if each.timeline == timeline], 0
     for run in catalog.runs:
-        if run[0].history == history:
+        if run[0].timeline == timeline:
             yield from _from_snapshots(bases, known + 1, run[0].first - 1)
             for file in run:
                 if (first := max(file.first, known + 1)) <= file.last:

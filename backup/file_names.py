@@ -4,7 +4,7 @@ An archive has two kinds of data files. A base snapshot is a full copy of the cl
 changes of consecutive revisions.
 
 Every file belongs to a numbered timeline, which is a separate sequence of revisions. The code calls the number of a
-timeline ``history``. Two events start a new timeline:
+timeline ``timeline``. Two events start a new timeline:
 
 - The cluster is restored from an older backup. The cluster then reuses revision numbers for different changes.
 - The clock of the backup machine is changed. Times must never decrease within a timeline.
@@ -39,20 +39,20 @@ _CHANGES = re.compile(rf"(changes|late)_(\d+)_(\d+)_(\d+)_{_STAMP}_{_STAMP}")
 class BaseSnapshot(NamedTuple):
     """A base snapshot of the entire cluster, in the format of the Maintenance API.
 
-    ``auth`` encodes the source's authentication state in one number. The number is twice the auth revision, plus one if
-    authentication was enabled. ``auth`` is 0 if the source did not report its authentication state.
+    ``auth_state`` encodes the source's authentication state in one number. The number is twice the auth revision, plus
+    one if authentication was enabled. ``auth_state`` is 0 if the source did not report its authentication state.
     """
 
-    history: int
+    timeline: int
     revision: int
     compacted: int
-    auth: int
-    moment: int
+    auth_state: int
+    timestamp: int
 
     @property
     def name(self) -> str:
-        created = format_file_time(self.moment)
-        return f"base_{self.history:04}_{self.revision:012}_{self.compacted:012}_{self.auth}_{created}.db"
+        created = format_file_time(self.timestamp)
+        return f"base_{self.timeline:04}_{self.revision:012}_{self.compacted:012}_{self.auth_state}_{created}.db"
 
     @property
     def oldest(self) -> int:
@@ -64,7 +64,7 @@ class ChangeFile(NamedTuple):
     """The revisions and the period that a change file covers, as encoded in the file's name.
 
     Attributes:
-        history: The number of the timeline (a separate sequence of revisions) that the file belongs to.
+        timeline: The number of the timeline (a separate sequence of revisions) that the file belongs to.
         first: The first revision in the file.
         last: The last revision in the file. If the file holds no changes, ``last`` is less than ``first``.
         since: The start of the period, as Unix time in milliseconds. Revision ``first`` was written after this time.
@@ -73,7 +73,7 @@ class ChangeFile(NamedTuple):
             they were written.
     """
 
-    history: int
+    timeline: int
     first: int
     last: int
     since: int
@@ -84,7 +84,7 @@ class ChangeFile(NamedTuple):
     def name(self) -> str:
         revisions = f"{self.first:012}_{self.last:012}"
         kind = "late" if self.late else "changes"
-        return f"{kind}_{self.history:04}_{revisions}_{format_file_time(self.since)}_{format_file_time(self.until)}"
+        return f"{kind}_{self.timeline:04}_{revisions}_{format_file_time(self.since)}_{format_file_time(self.until)}"
 
 
 def parse_name(name: str) -> BaseSnapshot | ChangeFile | None:
@@ -97,17 +97,17 @@ def parse_name(name: str) -> BaseSnapshot | ChangeFile | None:
 
 def _parse_name(name: str) -> BaseSnapshot | ChangeFile | None:
     if found := _BASE.fullmatch(name):
-        history, revision, compacted, auth = map(int, found.groups()[:4])
-        return BaseSnapshot(history, revision, compacted, auth, parse_file_time(found[5]))
+        timeline, revision, compacted, auth = map(int, found.groups()[:4])
+        return BaseSnapshot(timeline, revision, compacted, auth, parse_file_time(found[5]))
     if found := _CHANGES.fullmatch(name):
-        history, first, last = map(int, found.groups()[1:4])
+        timeline, first, last = map(int, found.groups()[1:4])
         return ChangeFile(
-            history, first, last, parse_file_time(found[5]), parse_file_time(found[6]), found[1] == "late"
+            timeline, first, last, parse_file_time(found[5]), parse_file_time(found[6]), found[1] == "late"
         )
     return None
 
 
-def read_names(names: Iterable[str]) -> tuple[list[BaseSnapshot], list[ChangeFile], list[ChangeFile]]:
+def classify_names(names: Iterable[str]) -> tuple[list[BaseSnapshot], list[ChangeFile], list[ChangeFile]]:
     """Parse an archive's file names into three sorted lists: snapshots, change files, and redundant change files.
 
     A change file is redundant if a merged file contains its changes.
@@ -116,19 +116,19 @@ def read_names(names: Iterable[str]) -> tuple[list[BaseSnapshot], list[ChangeFil
     changes = [each for each in named if isinstance(each, ChangeFile)]
     needed = _drop_merged(changes)
     bases = [each for each in named if isinstance(each, BaseSnapshot)]
-    bases.sort(key=lambda each: (each.history, each.revision, each.moment))
+    bases.sort(key=lambda each: (each.timeline, each.revision, each.timestamp))
     return bases, needed, sorted(set(changes) - set(needed))
 
 
 def _drop_merged(changes: list[ChangeFile]) -> list[ChangeFile]:
     """Return the change files sorted by revision and time, omitting each file whose changes are all in another file."""
     kept: list[ChangeFile] = []
-    for each in sorted(changes, key=lambda c: (c.history, c.first, c.since, -c.last, -c.until)):
+    for each in sorted(changes, key=lambda c: (c.timeline, c.first, c.since, -c.last, -c.until)):
         if not (kept and _contains(kept[-1], each)):
             kept.append(each)
     return kept
 
 
 def _contains(outer: ChangeFile, inner: ChangeFile) -> bool:
-    same_history = outer.history == inner.history
-    return same_history and inner.first >= outer.first and (inner.last, inner.until) <= (outer.last, outer.until)
+    same_timeline = outer.timeline == inner.timeline
+    return same_timeline and inner.first >= outer.first and (inner.last, inner.until) <= (outer.last, outer.until)

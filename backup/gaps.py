@@ -51,7 +51,7 @@ class Gap(NamedTuple):
         since: The start of the period, as Unix time in milliseconds.
         until: The end of the period.
         kind: The cause of the gap.
-        history: The number of the timeline that contains the gap. A timeline is a separate sequence of revisions (see
+        timeline: The number of the timeline that contains the gap. A timeline is a separate sequence of revisions (see
             file_names.py).
         first: The first lost revision.
         last: The last lost revision. If no revision is lost, ``last`` is less than ``first``.
@@ -60,7 +60,7 @@ class Gap(NamedTuple):
     since: int
     until: int
     kind: GapKind
-    history: int
+    timeline: int
     first: int = 1
     last: int = 0
 
@@ -71,30 +71,32 @@ class Gap(NamedTuple):
         return lost + CAUSES[self.kind]
 
     @property
-    def is_damage(self) -> bool:
+    def is_file_loss(self) -> bool:
         """Whether the gap was caused by the loss of a file, as opposed to data that the backup never received."""
         return self.kind in (GapKind.MISSING_CHANGES, GapKind.MISSING_SNAPSHOT)
 
 
 def find_gaps(catalog: Catalog) -> list[Gap]:
     """Return the gaps in the archive, oldest first. A restore to a time inside a gap is impossible."""
-    ranges, breaks = catalog.restorable_ranges(), list(_breaks(catalog))
-    gaps = [_between(catalog, breaks, *pair) for pair in pairwise(ranges)]
-    gaps += _at_the_ends(catalog, breaks, ranges)
+    ranges, breaks = catalog.restorable_ranges(), list(_gaps_between_files(catalog))
+    gaps = [_gap_between_ranges(catalog, breaks, *pair) for pair in pairwise(ranges)]
+    gaps += _outer_gaps(catalog, breaks, ranges)
     for each in breaks:  # A later snapshot can have the revisions that no change file has, but not their times.
-        if any(span.history == each.history and span.first <= each.first <= each.last <= span.last for span in ranges):
-            kind = each.kind if each.is_damage else GapKind.LATE
-            gaps.append(Gap(each.since, each.until, kind, each.history))
+        if any(
+            span.timeline == each.timeline and span.first <= each.first <= each.last <= span.last for span in ranges
+        ):
+            kind = each.kind if each.is_file_loss else GapKind.LATE
+            gaps.append(Gap(each.since, each.until, kind, each.timeline))
     starts = {each.since for each in (*gaps, *breaks)}
     for run in catalog.runs:
         for at, file in enumerate(run):
             if file.late and file.since not in starts:  # A long backlog spans several files with the same start time.
                 starts.add(file.since)
-                gaps.append(Gap(file.since, _next_mark(run, at), GapKind.LATE, file.history))
-    return sorted(gaps, key=lambda gap: (gap.history, gap.since))
+                gaps.append(Gap(file.since, _catch_up_time(run, at), GapKind.LATE, file.timeline))
+    return sorted(gaps, key=lambda gap: (gap.timeline, gap.since))
 
 
-def _next_mark(run: list[ChangeFile], start: int) -> int:
+def _catch_up_time(run: list[ChangeFile], start: int) -> int:
     """Return the time at which the backup caught up after lagging behind the source cluster.
 
     If the backup has not caught up yet, return the time at which the lag began.
@@ -108,7 +110,7 @@ def _next_mark(run: list[ChangeFile], start: int) -> int:
     return next((run[at].until for at in range(start, len(run)) if run[at].until > since), since)
 
 
-def _breaks(catalog: Catalog) -> Iterator[Gap]:
+def _gaps_between_files(catalog: Catalog) -> Iterator[Gap]:
     """Yield a gap wherever revisions are missing between two change files, or a new timeline starts."""
     for run, following in pairwise(catalog.runs):
         before, after = run[-1], following[0]
@@ -118,62 +120,69 @@ def _breaks(catalog: Catalog) -> Iterator[Gap]:
         lost = [
             each
             for each in catalog.losses.revisions
-            if (before.history, before.last) < (each.history, each.first) < (after.history, after.first)
+            if (before.timeline, before.last) < (each.timeline, each.first) < (after.timeline, after.first)
         ]
-        if before.history != after.history:
-            is_cut = lost or any(each.history in (before.history, after.history) for each in catalog.losses.empty_files)
+        if before.timeline != after.timeline:
+            is_cut = lost or any(
+                each.timeline in (before.timeline, after.timeline) for each in catalog.losses.empty_files
+            )
             unchained = GapKind.MISSING_CHANGES if is_cut else GapKind.CLOCK
-            yield Gap(before.until, after.until, GapKind.RESTORED if is_chained else unchained, after.history)
+            yield Gap(before.until, after.until, GapKind.RESTORED if is_chained else unchained, after.timeline)
         elif is_chained and not lost:
-            until = _next_mark(following, 0)
-            yield Gap(before.until, until, GapKind.COMPACTED, after.history, before.last + 1, after.first - 1)
+            until = _catch_up_time(following, 0)
+            yield Gap(before.until, until, GapKind.COMPACTED, after.timeline, before.last + 1, after.first - 1)
         else:
             until = max(after.since, before.until)
-            yield Gap(before.until, until, GapKind.MISSING_CHANGES, after.history, before.last + 1, after.first - 1)
+            yield Gap(before.until, until, GapKind.MISSING_CHANGES, after.timeline, before.last + 1, after.first - 1)
 
 
-def _between(catalog: Catalog, breaks: list[Gap], before: RestorableRange, after: RestorableRange) -> Gap:
-    if before.history != after.history:
-        kinds = [each.kind for each in breaks if each.history == after.history and each.last < each.first]
-        return Gap(before.until, after.since, kinds[0] if kinds else GapKind.RESTORED, after.history)
+def _gap_between_ranges(catalog: Catalog, breaks: list[Gap], before: RestorableRange, after: RestorableRange) -> Gap:
+    if before.timeline != after.timeline:
+        kinds = [each.kind for each in breaks if each.timeline == after.timeline and each.last < each.first]
+        return Gap(before.until, after.since, kinds[0] if kinds else GapKind.RESTORED, after.timeline)
     first, last = before.last + 1, after.first - 1
-    kind = _damage(catalog, breaks, after.history, first, last) or GapKind.COMPACTED
-    return Gap(before.until, after.since, kind, after.history, first, last)
+    kind = _file_loss_kind(catalog, breaks, after.timeline, first, last) or GapKind.COMPACTED
+    return Gap(before.until, after.since, kind, after.timeline, first, last)
 
 
-def _at_the_ends(catalog: Catalog, breaks: list[Gap], ranges: list[RestorableRange]) -> Iterator[Gap]:
+def _outer_gaps(catalog: Catalog, breaks: list[Gap], ranges: list[RestorableRange]) -> Iterator[Gap]:
     """Yield the gaps that lie before the first restorable revision of a timeline, or after the last.
 
     The backup recorded the revisions in these gaps, but a snapshot or change file that they need is missing.
     """
     spans = [*catalog.stored_revisions, *catalog.losses.revisions]
-    for history in sorted({each.history for each in spans}):
-        first = min(each.first for each in spans if each.history == history)
-        last = max(each.last for each in spans if each.history == history)
-        files = [each for run in catalog.runs if run[0].history == history for each in (run[0], run[-1])]
+    for timeline in sorted({each.timeline for each in spans}):
+        first = min(each.first for each in spans if each.timeline == timeline)
+        last = max(each.last for each in spans if each.timeline == timeline)
+        files = [each for run in catalog.runs if run[0].timeline == timeline for each in (run[0], run[-1])]
         since, until = (files[0].since, files[-1].until) if files else (catalog.until, catalog.until)
-        own = [each for each in ranges if each.history == history]
-        if own and first < own[0].first and (kind := _damage(catalog, breaks, history, first - 1, own[0].first - 1)):
-            yield Gap(since, own[0].since, kind, history, first, own[0].first - 1)
+        own = [each for each in ranges if each.timeline == timeline]
+        if (
+            own
+            and first < own[0].first
+            and (kind := _file_loss_kind(catalog, breaks, timeline, first - 1, own[0].first - 1))
+        ):
+            yield Gap(since, own[0].since, kind, timeline, first, own[0].first - 1)
         if not own or own[-1].last < last:
             first, since = (own[-1].last + 1, own[-1].until) if own else (first, since)
-            kind = _damage(catalog, breaks, history, first if own else first - 1, last) or GapKind.NO_SNAPSHOT
-            yield Gap(since, max(since, until), kind, history, first, last)
+            kind = _file_loss_kind(catalog, breaks, timeline, first if own else first - 1, last) or GapKind.NO_SNAPSHOT
+            yield Gap(since, max(since, until), kind, timeline, first, last)
 
 
-def _damage(catalog: Catalog, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
+def _file_loss_kind(catalog: Catalog, breaks: list[Gap], timeline: int, first: int, last: int) -> GapKind | None:
     """Return a GapKind if any of the revisions ``first`` to ``last`` was lost because a file is missing.
 
     The result is MISSING_CHANGES if a missing change file held such a revision. Otherwise, the result is
     MISSING_SNAPSHOT if a missing snapshot held such a revision, or else None.
 
-    ``history`` is the timeline number of the revisions. ``breaks`` lists the known gaps between change files.
+    ``timeline`` is the timeline number of the revisions. ``breaks`` lists the known gaps between change files.
     """
-    missing = [(each.history, each.first, each.last) for each in breaks if each.is_damage]
-    if any(own == history and low <= last and high >= first for own, low, high in missing + catalog.losses.revisions):
+    missing = [(each.timeline, each.first, each.last) for each in breaks if each.is_file_loss]
+    if any(own == timeline and low <= last and high >= first for own, low, high in missing + catalog.losses.revisions):
         return GapKind.MISSING_CHANGES
     if any(
-        each.history == history and each.oldest <= last and each.revision >= first for each in catalog.losses.snapshots
+        each.timeline == timeline and each.oldest <= last and each.revision >= first
+        for each in catalog.losses.snapshots
     ):
         return GapKind.MISSING_SNAPSHOT
     return None

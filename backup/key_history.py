@@ -13,7 +13,7 @@ from .archive import Archive
 from .change_file_format import timestamped_changes
 from .change_file_order import Segment, list_segments
 from .file_names import BaseSnapshot, ChangeFile
-from .key_index import DELETED, KeyIndex, KeySelector, Rows, read_index
+from .key_index import DELETED, KeyIndex, KeySelector, RowReader, read_index
 
 FOREVER = sys.maxsize
 
@@ -21,12 +21,12 @@ FOREVER = sys.maxsize
 class KeyChange(NamedTuple):
     """An archived change to a key.
 
-    ``moment`` is the time of the change. It is 0 if the change was found only in a snapshot, which records no times.
+    ``timestamp`` is the time of the change. It is 0 if the change was found only in a snapshot, which records no times.
     """
 
-    history: int
+    timeline: int
     revision: int
-    moment: int
+    timestamp: int
     is_delete: bool
     kv: KeyValue
 
@@ -46,23 +46,23 @@ class HistoryReader:
     Files outside the query's time range are not read. If a file has an index, only its matching blocks are read.
     """
 
-    def __init__(self, archive: Archive, rows: Rows) -> None:
+    def __init__(self, archive: Archive, read_rows: RowReader) -> None:
         self._archive = archive
-        self._rows = rows
+        self._read_rows = read_rows
         self._segments = list_segments(archive.catalog)
 
     def changes(self, query: HistoryQuery) -> Iterator[KeyChange]:
         """Yield the selected changes, oldest first."""
         for segment in self._in_time_range(query):
             for change in self._read(segment, query):
-                if not change.moment or query.since <= change.moment <= query.until:
+                if not change.timestamp or query.since <= change.timestamp <= query.until:
                     yield change
 
     def previous(self, change: KeyChange) -> KeyChange | None:
         """Return the preceding change to the same key, or None if the archive does not have that change."""
         query = HistoryQuery(KeySelector(change.kv.key, is_prefix=False))
         for segment in reversed(self._segments):
-            if segment.file.history == change.history and segment.first < change.revision:
+            if segment.file.timeline == change.timeline and segment.first < change.revision:
                 earlier = segment._replace(last=min(segment.last, change.revision - 1))
                 found = None
                 for found in self._read(earlier, query):  # noqa: B007  Only the last change is needed.
@@ -77,14 +77,14 @@ class HistoryReader:
         Each part is a Segment, which is a range of revisions in one file.
         """
         chosen: list[Segment] = []
-        history, is_too_old = 0, False
+        timeline, is_too_old = 0, False
         for segment in reversed(self._segments):
             file = segment.file
-            if file.history != history:
-                history, is_too_old = file.history, False
+            if file.timeline != timeline:
+                timeline, is_too_old = file.timeline, False
             if isinstance(file, BaseSnapshot):  # The changes happened at unknown times before the snapshot.
-                is_too_late = file.moment > query.until and segment is not self._segments[0]
-                if not is_too_late and query.since <= (0 if segment.first == 1 else file.moment):
+                is_too_late = file.timestamp > query.until and segment is not self._segments[0]
+                if not is_too_late and query.since <= (0 if segment.first == 1 else file.timestamp):
                     chosen.append(segment)
             elif not is_too_old and file.since <= query.until:
                 # ``file.until`` is the time of the last poll, and changes can arrive after that poll. If this file
@@ -96,8 +96,8 @@ class HistoryReader:
 
     def _last_arrival(self, file: ChangeFile) -> int:
         if index := read_index(self._archive, file):
-            return index.moments[-1]
-        return max(moment for _, block in self._archive.blocks(file) for moment in block.arrived_at)
+            return index.timestamps[-1]
+        return max(timestamp for _, block in self._archive.read_blocks(file) for timestamp in block.arrived_at)
 
     def _read(self, segment: Segment, query: HistoryQuery) -> Iterator[KeyChange]:
         file, index = segment.file, read_index(self._archive, segment.file)
@@ -107,38 +107,38 @@ class HistoryReader:
         if isinstance(file, BaseSnapshot):
             changes = self._read_snapshot(file)
         elif index:
-            changes = self._read_blocks(file, index.blocks(self._archive, revisions), query.keys)
+            changes = self._read_blocks(file, index.read_blocks(self._archive, revisions), query.keys)
         else:
-            changes = self._read_blocks(file, (block for _, block in self._archive.blocks(file)), query.keys)
+            changes = self._read_blocks(file, (block for _, block in self._archive.read_blocks(file)), query.keys)
         for change in changes:
             is_selected = query.keys.matches(change.kv.key) and (change.is_delete or not query.only_deletions)
             if is_selected and segment.first <= change.revision <= segment.last:
                 yield change
 
     def _read_snapshot(self, base: BaseSnapshot) -> Iterator[KeyChange]:
-        with self._archive.snapshot(base) as path:
-            for is_delete, kv in self._rows(path):
-                yield KeyChange(base.history, kv.mod_revision, 0, is_delete, kv)
+        with self._archive.open_snapshot(base) as path:
+            for is_delete, kv in self._read_rows(path):
+                yield KeyChange(base.timeline, kv.mod_revision, 0, is_delete, kv)
 
     def _read_blocks(self, file: ChangeFile, blocks: Iterable[ArchiveBlock], keys: KeySelector) -> Iterator[KeyChange]:
         path, known = self._archive.path_of(file.name), 0  # The blocks of a merged file can overlap.
         for block in blocks:
             if keys.key in block.changes:
-                for revision, moment, events in timestamped_changes(block, path):
+                for revision, timestamp, events in timestamped_changes(block, path):
                     for event in events if revision > known else ():
                         if keys.matches(event.kv.key):
-                            yield KeyChange(file.history, revision, moment, event.type == Event.DELETE, event.kv)
+                            yield KeyChange(file.timeline, revision, timestamp, event.type == Event.DELETE, event.kv)
             known = max(known, block.last)
 
 
 def _matching_revisions(index: KeyIndex, segment: Segment, query: HistoryQuery) -> list[int]:
     if not (positions := index.find(query.keys)):
         return []
-    revisions, moments, sizes = index.revisions, index.moments, index.sizes
+    revisions, timestamps, sizes = index.revisions, index.timestamps, index.sizes
     return [
         revisions[at]
         for at in positions
         if segment.first <= revisions[at] <= segment.last
-        and (not moments[at] or query.since <= moments[at] <= query.until)
+        and (not timestamps[at] or query.since <= timestamps[at] <= query.until)
         and (sizes[at] == DELETED or not query.only_deletions)
     ]

@@ -20,7 +20,7 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 
 from .archive import Archive
-from .change_file_format import FILE_HEADER, decode_block, decode_file, frame, iter_frames, timestamped_changes
+from .change_file_format import FILE_HEADER, decode_block, decode_file, encode_frame, iter_frames, timestamped_changes
 from .errors import ArchiveFileMissing, CorruptArchive
 from .file_names import BaseSnapshot, ChangeFile
 
@@ -31,9 +31,9 @@ DELETED = -1
 SEPARATOR = b"\0"
 COLUMNS = 4
 
-Rows = Callable[[Path], Iterable[tuple[bool, KeyValue]]]
+RowReader = Callable[[Path], Iterable[tuple[bool, KeyValue]]]
 """A function that reads the changes in a snapshot file, each as a deletion flag and a key-value pair."""
-Entry = tuple[bytes, int, int, int, int]
+IndexEntry = tuple[bytes, int, int, int, int]
 """A change in an index: the key, the revision, the arrival time or 0, the value's size and the value's CRC-32."""
 
 
@@ -101,7 +101,7 @@ class KeyIndex:
         return self._columns[0]
 
     @property
-    def moments(self) -> Sequence[int]:
+    def timestamps(self) -> Sequence[int]:
         return self._columns[1]
 
     @property
@@ -116,10 +116,10 @@ class KeyIndex:
         """Return the slice of this index that holds the changes of revisions ``first`` to ``last``, inclusive."""
         return slice(bisect_left(self.revisions, first), bisect_right(self.revisions, last))
 
-    def blocks(self, archive: Archive, revisions: Iterable[int]) -> Iterator[ArchiveBlock]:
+    def read_blocks(self, archive: Archive, revisions: Iterable[int]) -> Iterator[ArchiveBlock]:
         """Read only the blocks of the change file that contain these revisions.
 
-        Raises the same errors as ``Archive.blocks``.
+        Raises the same errors as ``Archive.read_blocks``.
         """
         name, _, last_revisions, ends = self._fields
         for number in sorted({bisect_left(last_revisions, revision) for revision in revisions}):
@@ -151,51 +151,51 @@ def read_index(archive: Archive, file: BaseSnapshot | ChangeFile) -> KeyIndex | 
     return None
 
 
-def build_index(archive: Archive, file: BaseSnapshot | ChangeFile, rows: Rows) -> KeyIndex:
+def build_index(archive: Archive, file: BaseSnapshot | ChangeFile, read_rows: RowReader) -> KeyIndex:
     """Read an entire archive file, which is a snapshot or a change file, and return the index of its keys.
 
-    ``rows`` is used only for a snapshot. That function yields each put and delete that the snapshot's database stores.
-    Raises the same errors as ``Archive.blocks``.
+    ``read_rows`` is used only for a snapshot. That function yields each put and delete that the snapshot's database
+    stores. Raises the same errors as ``Archive.read_blocks``.
     """
-    path, entries, blocks = archive.path_of(file.name), list[Entry](), list[tuple[int, int]]()
+    path, entries, block_ends = archive.path_of(file.name), list[IndexEntry](), list[tuple[int, int]]()
     if isinstance(file, BaseSnapshot):
-        with archive.snapshot(file) as snapshot:
-            entries += (index_entry(is_delete, kv, 0) for is_delete, kv in rows(snapshot))
+        with archive.open_snapshot(file) as snapshot:
+            entries += (index_entry(is_delete, kv, 0) for is_delete, kv in read_rows(snapshot))
     else:
         known = 0  # The blocks of a merged file can overlap.
         for end, block in decode_file(archive.storage.read(file.name), file, path):
-            for revision, moment, events in timestamped_changes(block, path):
+            for revision, timestamp, events in timestamped_changes(block, path):
                 if revision > known:
-                    entries += (index_entry(each.type == Event.DELETE, each.kv, moment) for each in events)
+                    entries += (index_entry(each.type == Event.DELETE, each.kv, timestamp) for each in events)
             known = max(known, block.last)
-            blocks.append((known, end))
-    return KeyIndex(encode_index(file.name, archive.sizes[file.name], entries, blocks), path)
+            block_ends.append((known, end))
+    return KeyIndex(encode_index(file.name, archive.sizes[file.name], entries, block_ends), path)
 
 
-def index_entry(is_delete: bool, kv: KeyValue, moment: int) -> Entry:
+def index_entry(is_delete: bool, kv: KeyValue, timestamp: int) -> IndexEntry:
     value = kv.value
-    return kv.key, kv.mod_revision, moment, DELETED if is_delete else len(value), zlib.crc32(value)
+    return kv.key, kv.mod_revision, timestamp, DELETED if is_delete else len(value), zlib.crc32(value)
 
 
-def encode_index(name: str, size: int, entries: Sequence[Entry], blocks: Sequence[tuple[int, int]]) -> bytes:
+def encode_index(name: str, size: int, entries: Sequence[IndexEntry], block_ends: Sequence[tuple[int, int]]) -> bytes:
     """Return the contents of the index file for one archive file.
 
     Args:
         name: The name of the archive file.
         size: The size of the archive file in bytes.
         entries: The changes in the archive file.
-        blocks: A pair (last revision, end offset) for each block of a change file. Empty for a snapshot.
+        block_ends: A pair (last revision, end offset) for each block of a change file. Empty for a snapshot.
     """
     description = {
         "name": name,
         "size": size,
-        "last_revisions": [last for last, _ in blocks],
-        "ends": [end for _, end in blocks],
+        "last_revisions": [last for last, _ in block_ends],
+        "ends": [end for _, end in block_ends],
     }
     keys = SEPARATOR.join([b"", *(_escape(each[0]) for each in entries), b""])
     columns = list(zip(*entries, strict=True))[1:]
     numbers = b"".join(struct.pack(f"<{len(column)}q", *column) for column in columns)
-    return INDEX_HEADER + b"".join(map(frame, (json.dumps(description).encode(), keys, numbers)))
+    return INDEX_HEADER + b"".join(map(encode_frame, (json.dumps(description).encode(), keys, numbers)))
 
 
 def _escape(key: bytes) -> bytes:

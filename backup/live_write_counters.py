@@ -20,8 +20,8 @@ from pyetcd.remote_cluster.recent_errors import describe_error
 
 from .prefix_grouping import prefix_for_key
 
-LABELS, OTHERS = 1000, "(others)"
-"""The metrics distinguish up to LABELS prefixes, and count all further prefixes as OTHERS."""
+MAX_PREFIXES, OTHERS = 1000, "(others)"
+"""The metrics distinguish up to MAX_PREFIXES prefixes, and count all further prefixes as OTHERS."""
 RETRY_SECONDS = 1.0
 FAMILIES = (
     ("writes", CounterMetricFamily, "writes", "Number of keys written."),
@@ -79,7 +79,7 @@ class WriteCounter:
         self._tried = threading.Event()
         threading.Thread(target=self._run, name="watch", daemon=True).start()
 
-    def wait(self, seconds: float) -> None:
+    def wait_until_connected(self, seconds: float) -> None:
         """Wait up to ``seconds`` until the watch is established.
 
         Raises SourceError if the time runs out, or if the first attempt has failed at every endpoint.
@@ -88,7 +88,7 @@ class WriteCounter:
         if not self._has_connected:
             raise SourceError(self.problem)
 
-    def take(self) -> tuple[float, dict[str, WriteStats]]:
+    def take_counts(self) -> tuple[float, dict[str, WriteStats]]:
         """Return the seconds since the previous call and the counts for that interval."""
         with self._lock:
             now = time.monotonic()
@@ -106,7 +106,9 @@ class WriteCounter:
             for event in events:
                 prefix = prefix_for_key(event.kv.key)
                 self._counts[prefix].count(event)
-                self._totals[prefix if prefix in self._totals or len(self._totals) < LABELS else OTHERS].count(event)
+                self._totals[prefix if prefix in self._totals or len(self._totals) < MAX_PREFIXES else OTHERS].count(
+                    event
+                )
 
     def _run(self) -> None:
         """Watch all keys and count their changes. This method runs on the background thread.

@@ -12,9 +12,9 @@ MANIFEST = "manifest.json"
 
 
 class RevisionSpan(NamedTuple):
-    """The revisions from ``first`` to ``last`` in one timeline. ``history`` is the number of that timeline."""
+    """The revisions from ``first`` to ``last`` in one timeline. ``timeline`` is the number of that timeline."""
 
-    history: int
+    timeline: int
     first: int
     last: int
 
@@ -26,12 +26,12 @@ class SourcePosition(NamedTuple):
     that the cluster was restored from a snapshot in the meantime (see ``SourceGuard.check_position``).
 
     Attributes:
-        history: The number of the timeline that ``revision`` belongs to (see file_names.py).
+        timeline: The number of the timeline that ``revision`` belongs to (see file_names.py).
         raft_index: A Raft index that the cluster reported, or 0 if no index is known.
         revision: The cluster's revision, which was read after the cluster had reported ``raft_index``.
     """
 
-    history: int = 0
+    timeline: int = 0
     raft_index: int = 0
     revision: int = 0
 
@@ -80,7 +80,7 @@ def union(spans: Iterable[RevisionSpan]) -> tuple[RevisionSpan, ...]:
     """Merge the revision spans that overlap or are adjacent, and return the resulting spans in sorted order."""
     merged: list[RevisionSpan] = []
     for span in sorted(each for each in spans if each.last >= each.first):
-        if merged and merged[-1].history == span.history and span.first <= merged[-1].last + 1:
+        if merged and merged[-1].timeline == span.timeline and span.first <= merged[-1].last + 1:
             merged[-1] = merged[-1]._replace(last=max(merged[-1].last, span.last))
         else:
             merged.append(span)
@@ -90,11 +90,11 @@ def union(spans: Iterable[RevisionSpan]) -> tuple[RevisionSpan, ...]:
 def difference(spans: Iterable[RevisionSpan], removed: Iterable[RevisionSpan]) -> Iterator[RevisionSpan]:
     """Yield the parts of ``spans`` that are not in ``removed``."""
     holes = union(removed)
-    for history, first, last in spans:
+    for timeline, first, last in spans:
         for hole in holes:
-            if hole.history == history and hole.first <= last and hole.last >= first:
+            if hole.timeline == timeline and hole.first <= last and hole.last >= first:
                 if hole.first > first:
-                    yield RevisionSpan(history, first, hole.first - 1)
+                    yield RevisionSpan(timeline, first, hole.first - 1)
                 first = hole.last + 1
         if first <= last:
-            yield RevisionSpan(history, first, last)
+            yield RevisionSpan(timeline, first, last)

@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from .errors import NotRestorable
-from .file_names import BaseSnapshot, ChangeFile, parse_name, read_names
+from .file_names import BaseSnapshot, ChangeFile, classify_names, parse_name
 from .manifest import Manifest, RevisionSpan, difference
 
 
@@ -33,15 +33,15 @@ class RestorePlan(NamedTuple):
     def needs(self, file: ChangeFile) -> bool:
         """Return whether the change file ``file`` can hold changes or leases that this restore needs."""
         base = self.base
-        is_before = file.last < base.revision or (file.last == base.revision and file.until <= base.moment)
+        is_before = file.last < base.revision or (file.last == base.revision and file.until <= base.timestamp)
         is_after = min(file.first, file.last) > self.revision or self.revision < base.revision
-        return file.history == base.history and not is_before and not is_after
+        return file.timeline == base.timeline and not is_before and not is_after
 
 
 class RestorableRange(NamedTuple):
     """A range of consecutive revisions that can be restored, and the period in which they were current."""
 
-    history: int
+    timeline: int
     first: int
     last: int
     since: int
@@ -60,7 +60,7 @@ class Catalog:
     """Determines from the names of an archive's files which revisions and times can be restored.
 
     An archive can hold several numbered timelines, each of which is a separate sequence of revisions (see
-    file_names.py). A parameter or attribute named ``history`` is a timeline number.
+    file_names.py). A parameter or attribute named ``newest_timeline`` is a timeline number.
 
     Attributes:
         idle_marker: If the source cluster was idle after the newest change file, the end of that idle period.
@@ -71,25 +71,25 @@ class Catalog:
     def __init__(
         self, names: Iterable[str], idle_marker: IdleMarker | None = None, manifest: Manifest | None = None
     ) -> None:
-        self.bases, self.changes, self.redundant = read_names(names)
+        self.bases, self.changes, self.redundant = classify_names(names)
         self.runs = _runs(self.changes)
         self.manifest = manifest or Manifest()
-        last = self.last
+        last = self.last_file
         # In a copy of the archive, the marker can be newer than the last change file.
-        is_current = idle_marker and last and idle_marker[:2] == (last.history, last.last)
+        is_current = idle_marker and last and idle_marker[:2] == (last.timeline, last.last)
         self.idle_marker = idle_marker if is_current else None
 
     @property
-    def history(self) -> int:
+    def newest_timeline(self) -> int:
         """The highest timeline number in the archive, or 0 if the archive is empty.
 
         A timeline is a separate sequence of revisions. A new timeline starts whenever the source cluster is restored
         from an older backup or the clock is changed.
         """
-        return max((each.history for each in self._extents), default=0)
+        return max((each.timeline for each in self._extents), default=0)
 
     @property
-    def last(self) -> ChangeFile | None:
+    def last_file(self) -> ChangeFile | None:
         """The newest change file."""
         return self.changes[-1] if self.changes else None
 
@@ -102,18 +102,18 @@ class Catalog:
         return max(self.changes[-1].until if self.changes else 0, self.idle_marker.until if self.idle_marker else 0)
 
     @property
-    def newest(self) -> tuple[int, int]:
+    def newest_position(self) -> tuple[int, int]:
         """The newest revision in the archive, whether or not it can be restored, as a pair (timeline number, revision).
 
         A timeline is a separate sequence of revisions. A new timeline starts when the source cluster is restored from
         an older backup, or when the clock is changed.
         """
-        return max(((each.history, each.last) for each in self._extents), default=(0, 0))
+        return max(((each.timeline, each.last) for each in self._extents), default=(0, 0))
 
     @property
     def stored_revisions(self) -> list[RevisionSpan]:
         """The ranges of revisions that are stored in the archive's change files."""
-        return [RevisionSpan(run[0].history, run[0].first, run[-1].last) for run in self.runs]
+        return [RevisionSpan(run[0].timeline, run[0].first, run[-1].last) for run in self.runs]
 
     @cached_property
     def _extents(self) -> list[RevisionSpan]:
@@ -121,7 +121,7 @@ class Catalog:
 
         The list includes the ranges of files that the manifest lists but that have been lost.
         """
-        bases = [RevisionSpan(each.history, each.oldest, each.revision) for each in self.bases + self.losses.snapshots]
+        bases = [RevisionSpan(each.timeline, each.oldest, each.revision) for each in self.bases + self.losses.snapshots]
         return [*bases, *self.stored_revisions, *self.losses.revisions]
 
     # -- lost files --------------------------------------------------------------------------------------------------
@@ -148,33 +148,33 @@ class Catalog:
 
         These exceptions do not apply to an archive that has no change files.
         """
-        absent, last = self.absent, self.last
+        absent, last = self.absent, self.last_file
         if self.manifest.is_stopped or last is None:
             return absent
-        end = last.history, last.last, last.until
+        end = last.timeline, last.last, last.until
         return Losses(
-            [each for each in absent.revisions if (each.history, each.first) <= end[:2]],
+            [each for each in absent.revisions if (each.timeline, each.first) <= end[:2]],
             [
                 each
                 for each in absent.snapshots
-                if (each.history, each.revision, each.moment) <= end and not self._can_rebuild(each)
+                if (each.timeline, each.revision, each.timestamp) <= end and not self._can_rebuild(each)
             ],
-            [each for each in absent.empty_files if (each.history, each.last, each.until) <= end],
+            [each for each in absent.empty_files if (each.timeline, each.last, each.until) <= end],
         )
 
     def _can_rebuild(self, base: BaseSnapshot) -> bool:
-        plans = self.plans(base.revision, base.history, base.moment)
-        return any(plan.base.auth == base.auth and plan.base.revision < base.revision for plan in plans)
+        plans = self.plans(base.revision, base.timeline, base.timestamp)
+        return any(plan.base.auth_state == base.auth_state and plan.base.revision < base.revision for plan in plans)
 
     def container_of(self, file: ChangeFile) -> ChangeFile | None:
         """Return the change file that now holds the data of ``file``, or None if there is no such file.
 
         The result is either ``file`` itself or a larger file into which ``file`` was merged.
         """
-        start = bisect_left(self.changes, (file.history, file.last), key=lambda each: (each.history, each.last))
+        start = bisect_left(self.changes, (file.timeline, file.last), key=lambda each: (each.timeline, each.last))
         for at in range(start, len(self.changes)):
             each = self.changes[at]
-            if (each.history, each.first) > (file.history, file.first):
+            if (each.timeline, each.first) > (file.timeline, file.first):
                 break
             if each.since <= file.since and file.until <= each.until:
                 return each
@@ -182,46 +182,48 @@ class Catalog:
 
     # -- restoring a revision ----------------------------------------------------------------------------------------
 
-    def history_of(self, revision: int) -> int:
+    def timeline_of(self, revision: int) -> int:
         """Return the number of the newest timeline that includes ``revision``, even if the revision is not restorable.
 
         A timeline is one sequence of revisions. For example, restoring the cluster from an older backup starts a new
         timeline, which repeats revision numbers. If no timeline includes ``revision``, return the newest timeline.
         """
-        for history in sorted({each.history for each in self._extents}, reverse=True):
-            spans = [each for each in self._extents if each.history == history]
+        for timeline in sorted({each.timeline for each in self._extents}, reverse=True):
+            spans = [each for each in self._extents if each.timeline == timeline]
             if min(each.first for each in spans) <= revision <= max(each.last for each in spans):
-                return history
-        return self.history
+                return timeline
+        return self.newest_timeline
 
-    def plan_restore(self, revision: int, history: int = 0, moment: int = 0) -> RestorePlan:
+    def plan_restore(self, revision: int, timeline: int = 0, timestamp: int = 0) -> RestorePlan:
         """Choose the snapshot and the change files from which to restore ``revision``.
 
         Args:
             revision: The revision to restore.
-            history: The number of the revision's timeline. The default is the newest timeline that has the revision.
-            moment: The time that the user asked to restore to, or 0. Snapshots from before that time are preferred,
+            timeline: The number of the revision's timeline. The default is the newest timeline that has the revision.
+            timestamp: The time that the user asked to restore to, or 0. Snapshots from before that time are preferred,
                 because a later snapshot may have different users and roles.
 
         Raises:
             NotRestorable: If the archive lacks a snapshot or a change file that the revision needs.
         """
-        history = history or self.history_of(revision)
-        if plan := next(self.plans(revision, history, moment), None):
+        timeline = timeline or self.timeline_of(revision)
+        if plan := next(self.plans(revision, timeline, timestamp), None):
             return plan
-        raise NotRestorable(f"revision {revision} is not in the archive: {self._describe_nearest(revision, history)}")
+        raise NotRestorable(f"revision {revision} is not in the archive: {self._describe_nearest(revision, timeline)}")
 
-    def plans(self, revision: int, history: int, moment: int = 0) -> Iterator[RestorePlan]:
+    def plans(self, revision: int, timeline: int, timestamp: int = 0) -> Iterator[RestorePlan]:
         """Yield every RestorePlan that can restore ``revision``, in order of preference.
 
         The first plans apply change files to a snapshot at or before ``revision``. The remaining plans read
         ``revision`` directly from a later snapshot that has not compacted it.
 
-        The arguments are the same as for ``plan_restore``, but ``history`` is required.
+        The arguments are the same as for ``plan_restore``, but ``timeline`` is required.
         """
-        bases = [base for base in self.bases if base.history == history]
+        bases = [base for base in self.bases if base.timeline == timeline]
         before = [base for base in bases if base.revision <= revision]
-        before.sort(key=lambda base: (not moment or base.moment <= moment, base.revision, base.moment), reverse=True)
+        before.sort(
+            key=lambda base: (not timestamp or base.timestamp <= timestamp, base.revision, base.timestamp), reverse=True
+        )
         for base in before:
             if (changes := self._changes_between(base, revision)) is not None:
                 yield RestorePlan(base, changes, revision)
@@ -234,7 +236,7 @@ class Catalog:
         needs.
         """
         for run in self.runs:
-            if run[0].history == base.history and run[0].first - 1 <= base.revision <= run[-1].last:
+            if run[0].timeline == base.timeline and run[0].first - 1 <= base.revision <= run[-1].last:
                 if revision > run[-1].last:
                     return None
                 begin = bisect_left(run, base.revision, key=lambda each: each.last)
@@ -243,10 +245,10 @@ class Catalog:
                 return run[begin : end + 1]
         return [] if revision == base.revision else None
 
-    def _describe_nearest(self, revision: int, history: int) -> str:
-        known = [(each.first, each.last) for each in self.restorable_ranges() if each.history == history]
+    def _describe_nearest(self, revision: int, timeline: int) -> str:
+        known = [(each.first, each.last) for each in self.restorable_ranges() if each.timeline == timeline]
         if not known:
-            return f"timeline {history} has no snapshot" if self.bases else "the archive has no snapshot"
+            return f"timeline {timeline} has no snapshot" if self.bases else "the archive has no snapshot"
         nearest = min((end for each in known for end in each), key=lambda end: abs(end - revision))
         cause = "files are missing, and " if any(self.losses) else ""
         return f"{cause}the nearest restorable revision is {nearest}"
@@ -259,15 +261,17 @@ class Catalog:
         ranges = list(self._ranges_with_changes())
         for base in self.bases:
             if not any(
-                each.history == base.history and each.first <= base.oldest and base.revision <= each.last
+                each.timeline == base.timeline and each.first <= base.oldest and base.revision <= each.last
                 for each in ranges
             ):
-                ranges.append(RestorableRange(base.history, base.oldest, base.revision, base.moment, base.moment))
+                ranges.append(
+                    RestorableRange(base.timeline, base.oldest, base.revision, base.timestamp, base.timestamp)
+                )
         for each in sorted(ranges):
-            if found and found[-1].history == each.history and each.first <= found[-1].last + 1:
+            if found and found[-1].timeline == each.timeline and each.first <= found[-1].last + 1:
                 before = found.pop()
                 since, until = min(before.since, each.since), max(before.until, each.until)
-                each = RestorableRange(each.history, before.first, max(before.last, each.last), since, until)
+                each = RestorableRange(each.timeline, before.first, max(before.last, each.last), since, until)
             found.append(each)
         return found
 
@@ -278,8 +282,8 @@ class Catalog:
         sequence or immediately before it.
         """
         for run in self.runs:
-            history, start, last = run[0].history, run[0].first - 1, run[-1].last
-            bases = [base for base in self.bases if base.history == history and start <= base.revision <= last]
+            timeline, start, last = run[0].timeline, run[0].first - 1, run[-1].last
+            bases = [base for base in self.bases if base.timeline == timeline and start <= base.revision <= last]
             if not bases:
                 continue
             oldest = min(base.oldest for base in bases)
@@ -288,9 +292,9 @@ class Catalog:
             elif run is self.runs[0]:
                 since = run[0].since
             else:  # After a gap, the start time of the first file predates the gap.
-                since = next((each.until for each in run if each.until > run[0].since), bases[0].moment)
+                since = next((each.until for each in run if each.until > run[0].since), bases[0].timestamp)
             until = self.until if run is self.runs[-1] else run[-1].until
-            yield RestorableRange(history, oldest, last, since, max(since, until))
+            yield RestorableRange(timeline, oldest, last, since, max(since, until))
 
 
 def _runs(changes: list[ChangeFile]) -> list[list[ChangeFile]]:
@@ -298,7 +302,7 @@ def _runs(changes: list[ChangeFile]) -> list[list[ChangeFile]]:
     runs: list[list[ChangeFile]] = []
     for each in changes:
         # Files can overlap if a backup process finished an upload after another process had taken over the archive.
-        if runs and each.history == runs[-1][-1].history and each.first <= runs[-1][-1].last + 1:
+        if runs and each.timeline == runs[-1][-1].timeline and each.first <= runs[-1][-1].last + 1:
             runs[-1].append(each)
         else:
             runs.append([each])

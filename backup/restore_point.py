@@ -19,31 +19,31 @@ from .time_to_revision import ResolvedRevision
 
 
 @dataclass
-class Leases:
+class LeaseTracker:
     """Tracks which leases exist at a restore point, based on the change files that follow the base snapshot.
 
     Most change files record only which leases were granted and which ended. Some record a full list of the leases.
 
     Attributes:
-        seconds: The granted TTL of every lease in the change files, by lease ID, including leases that have ended.
-        living: The IDs of the leases in the change files that have not ended.
+        ttls: The granted TTL of every lease in the change files, by lease ID, including leases that have ended.
+        active: The IDs of the leases in the change files that have not ended.
         ended: The IDs of the leases that expired or were revoked.
-        are_all: Whether a full list has been read. If not, ``living`` may lack leases from the base snapshot.
+        has_full_list: Whether a full list has been read. If not, ``active`` may lack leases from the base snapshot.
     """
 
-    seconds: dict[int, int] = field(default_factory=dict)
-    living: set[int] = field(default_factory=set)
+    ttls: dict[int, int] = field(default_factory=dict)
+    active: set[int] = field(default_factory=set)
     ended: set[int] = field(default_factory=set)
-    are_all: bool = False
+    has_full_list: bool = False
 
-    def take(self, block: ArchiveBlock) -> None:
+    def apply_block(self, block: ArchiveBlock) -> None:
         granted = {each.ID: each.TTL for each in block.leases}
         if block.has_all_leases:
-            self.are_all = True
-            self.living.clear()
-        self.seconds |= granted
-        self.living |= granted.keys()
-        self.living.difference_update(block.ended_leases)
+            self.has_full_list = True
+            self.active.clear()
+        self.ttls |= granted
+        self.active |= granted.keys()
+        self.active.difference_update(block.ended_leases)
         self.ended.update(block.ended_leases)
 
     def live_leases(self, base_leases: Set[int]) -> Set[int]:
@@ -51,7 +51,7 @@ class Leases:
 
         ``base_leases`` holds the lease IDs in the snapshot from which the restore starts.
         """
-        return self.living if self.are_all else self.living | (base_leases - self.ended)
+        return self.active if self.has_full_list else self.active | (base_leases - self.ended)
 
 
 @dataclass(frozen=True)
@@ -59,19 +59,19 @@ class RestorePoint:
     """The archived data at one revision, opened so that it can be written to a file or served to clients.
 
     Attributes:
-        base: The local path of the snapshot that the restore starts from.
+        base_path: The local path of the snapshot that the restore starts from.
         compacted: The compact revision that the source cluster had at this restore point.
     """
 
     archive: Archive
-    way: RestorePlan
-    base: Path
+    plan: RestorePlan
+    base_path: Path
     compacted: int
-    leases: Leases
+    leases: LeaseTracker
 
     @property
     def revision(self) -> int:
-        return self.way.revision
+        return self.plan.revision
 
     def changes(self) -> Iterator[Change]:
         """Yield the changes after the base snapshot. Each call reads them again.
@@ -79,8 +79,8 @@ class RestorePoint:
         Raises CorruptArchive if a required change file is corrupt or a revision is missing. Raises ArchiveFileMissing
         if a change file no longer exists, and OSError if a change file cannot be read.
         """
-        known = self.way.base.revision
-        for path, block in _blocks(self.archive, self.way):
+        known = self.plan.base.revision
+        for path, block in _read_plan_blocks(self.archive, self.plan):
             if block.last > known and block.first <= self.revision:
                 for revision, events in iter_changes(block, path):
                     if revision == known + 1 <= self.revision:
@@ -92,9 +92,9 @@ class RestorePoint:
 
 @contextmanager
 def open_with_fallback(
-    archive: Archive, wanted: ResolvedRevision, warn: Callable[[str], object]
+    archive: Archive, target: ResolvedRevision, warn: Callable[[str], object]
 ) -> Iterator[RestorePoint]:
-    """Open the archived data at the revision ``wanted``, and yield it as a RestorePoint.
+    """Open the archived data at the revision ``target``, and yield it as a RestorePoint.
 
     If a required file is corrupt or missing, the function tries to start from another snapshot. If that works, the
     function passes a message for the user to the callback ``warn``.
@@ -106,11 +106,11 @@ def open_with_fallback(
         OSError: If a file cannot be read.
     """
     catalog = archive.catalog
-    best, damage = catalog.plan_restore(*wanted), list[CorruptArchive]()
+    best, damage = catalog.plan_restore(*target), list[CorruptArchive]()
     with ExitStack() as opened:
-        for plan in catalog.plans(best.revision, best.base.history, wanted.moment):
+        for plan in catalog.plans(best.revision, best.base.timeline, target.timestamp):
             try:
-                found = opened.enter_context(open_restore_point(archive, plan, wanted.moment))
+                found = opened.enter_context(open_restore_point(archive, plan, target.timestamp))
                 break
             except CorruptArchive as problem:
                 damage.append(problem)
@@ -119,24 +119,24 @@ def open_with_fallback(
         missing = [
             f"{archive.path_of(each.name)} is missing"
             for each in catalog.losses.snapshots
-            if each.history == plan.base.history
+            if each.timeline == plan.base.timeline
             and each.revision <= plan.revision
-            and (not wanted.moment or each.moment <= wanted.moment)
-            and (each.moment > plan.base.moment or plan.base.revision > plan.revision)
+            and (not target.timestamp or each.timestamp <= target.timestamp)
+            and (each.timestamp > plan.base.timestamp or plan.base.revision > plan.revision)
         ]
         if reasons := [*map(str, damage), *missing]:
             warn(
-                f"{reasons[0]}. The snapshot from {format_time(plan.base.moment)} is used instead. The keys and "
+                f"{reasons[0]}. The snapshot from {format_time(plan.base.timestamp)} is used instead. The keys and "
                 "values are not affected, but the users, roles and storage version come from this substitute snapshot"
             )
         yield found
 
 
 @contextmanager
-def open_restore_point(archive: Archive, plan: RestorePlan, moment: int = 0) -> Iterator[RestorePoint]:
+def open_restore_point(archive: Archive, plan: RestorePlan, timestamp: int = 0) -> Iterator[RestorePoint]:
     """Verify the snapshot and the change files that ``plan`` lists, and yield their data as a RestorePoint.
 
-    ``moment`` is the time to restore to, or 0. The compactions after that time are ignored.
+    ``timestamp`` is the time to restore to, or 0. The compactions after that time are ignored.
 
     Raises:
         CorruptArchive: If a required file is corrupt, or if the archive has lost a file with required lease data.
@@ -149,20 +149,20 @@ def open_restore_point(archive: Archive, plan: RestorePlan, moment: int = 0) -> 
             f"outdated without the file. To restore anyway, move {MANIFEST} (the list of required files) out of the "
             "archive, and run the command again"
         )
-    compacted, leases = plan.base.compacted, Leases()
-    for _, block in _blocks(archive, plan):
+    compacted, leases = plan.base.compacted, LeaseTracker()
+    for _, block in _read_plan_blocks(archive, plan):
         is_reached = min(block.first, block.last) <= plan.revision
         if is_reached:
-            leases.take(block)
+            leases.apply_block(block)
         else:  # a later block may have the TTL of a lease that had just been granted
-            leases.seconds = {each.ID: each.TTL for each in block.leases} | leases.seconds
-        if is_reached and block.compacted <= plan.revision and (not moment or block.marked_at[0] <= moment):
+            leases.ttls = {each.ID: each.TTL for each in block.leases} | leases.ttls
+        if is_reached and block.compacted <= plan.revision and (not timestamp or block.marked_at[0] <= timestamp):
             compacted = max(compacted, block.compacted)
-    with archive.snapshot(plan.base) as base:
+    with archive.open_snapshot(plan.base) as base:
         yield RestorePoint(archive, plan, base, compacted, leases)
 
 
-def _blocks(archive: Archive, plan: RestorePlan) -> Iterator[tuple[str, ArchiveBlock]]:
+def _read_plan_blocks(archive: Archive, plan: RestorePlan) -> Iterator[tuple[str, ArchiveBlock]]:
     """Yield ``(path, block)`` for the blocks of changes from the snapshot ``plan.base`` up to ``plan.revision``.
 
     Up to two later blocks are yielded too, because the TTL of a lease can be recorded after the keys that use the
@@ -171,7 +171,7 @@ def _blocks(archive: Archive, plan: RestorePlan) -> Iterator[tuple[str, ArchiveB
     has_reached_revision = False
     for changes in plan.changes:
         try:
-            for path, block in archive.blocks(changes):
+            for path, block in archive.read_blocks(changes):
                 if block.last >= plan.base.revision:
                     yield path, block
                 if has_reached_revision:

@@ -53,7 +53,7 @@ def parse_duration(text: str) -> int | None:
     return round(1000 * sum(number * seconds for number, seconds in parts))
 
 
-def next_second(timestamp: int) -> int:
+def ceil_to_second(timestamp: int) -> int:
     """Round a time up to a whole second, so that a user can enter the result without milliseconds."""
     return -(-timestamp // 1000) * 1000
 

@@ -93,11 +93,11 @@ def _parse(text: str, current_time: int, zone: tzinfo | None) -> int | None:
     zone = find_zone(fields["zone"]) if "zone" in fields else zone
     if "year" in fields:
         day = date(int(fields["year"]), _month(fields["month"]), int(fields["day"]))
-        return _only(text, _occurrences(day, fields, zone))
+        return _require_unambiguous(text, _occurrences(day, fields, zone))
     today = datetime.fromtimestamp(current_time / 1000, zone).date()
     if "relative" in fields:
         days_ago = int(fields["relative"].lower() == "yesterday")
-        return _only(text, _occurrences(today - timedelta(days=days_ago), fields, zone))
+        return _require_unambiguous(text, _occurrences(today - timedelta(days=days_ago), fields, zone))
     recent = [each for days_ago in range(3) for each in _occurrences(today - timedelta(days=days_ago), fields, zone)]
     return max(each for each in map(_milliseconds, recent) if each <= current_time)
 
@@ -124,7 +124,7 @@ def _occurrences(day: date, fields: dict[str, str], zone: tzinfo | None) -> list
     return [each for each in (at.astimezone(zone) for at in instants) if each.replace(tzinfo=None) == shown]
 
 
-def _only(text: str, occurrences: list[datetime]) -> int:
+def _require_unambiguous(text: str, occurrences: list[datetime]) -> int:
     if not occurrences:
         raise BackupError(
             f'the time "{text}" does not exist, because the clocks skipped it for daylight saving time. Use a time '

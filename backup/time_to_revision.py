@@ -24,19 +24,19 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 from .archive import Archive
 from .errors import NotRestorable
 from .file_names import ChangeFile
-from .time_format import format_time, next_second
+from .time_format import ceil_to_second, format_time
 
 MAX_ARRIVAL_DELAY_MILLISECONDS = 10_000
 """The maximum time between a mark and an arrival for which the arrival time is trusted."""
 
 
 class RevisionTimestamp(NamedTuple):
-    """A record that the source cluster was at ``revision`` or higher at the time ``moment``.
+    """A record that the source cluster was at ``revision`` or higher at the time ``timestamp``.
 
     The actual revision can be higher, because the cluster may commit more changes while a response is in transit.
     """
 
-    moment: int
+    timestamp: int
     revision: int
 
 
@@ -45,14 +45,14 @@ class ResolvedRevision(NamedTuple):
 
     Attributes:
         revision: The revision number.
-        history: The number of the timeline to restore from, or 0 for the newest timeline that has the revision. A
+        timeline: The number of the timeline to restore from, or 0 for the newest timeline that has the revision. A
             timeline is a separate sequence of revisions (see file_names.py).
-        moment: If the user selected the revision by time, that time. Otherwise, 0.
+        timestamp: If the user selected the revision by time, that time. Otherwise, 0.
     """
 
     revision: int
-    history: int = 0
-    moment: int = 0
+    timeline: int = 0
+    timestamp: int = 0
 
 
 class TimeIndex:
@@ -61,37 +61,37 @@ class TimeIndex:
     Args:
         marks: The time and the revision of each poll of the source cluster.
         arrivals: The time at which the backup received each revision.
-        lost: If revisions are missing just before these files, the last missing revision. Otherwise, 0.
+        last_missing: If revisions are missing just before these files, the last missing revision. Otherwise, 0.
     """
 
-    def __init__(self, marks: list[RevisionTimestamp], arrivals: list[RevisionTimestamp], lost: int) -> None:
+    def __init__(self, marks: list[RevisionTimestamp], arrivals: list[RevisionTimestamp], last_missing: int) -> None:
         self.marks = sorted(marks)
         self._all = [*marks, *arrivals]
-        self._lost = lost
+        self._last_missing = last_missing
 
     def revision_at(self, timestamp: int) -> int | None:
         """Return the revision that was current at ``timestamp``, or None if it is unknown."""
-        revision = max((each.revision for each in self._all if each.moment <= timestamp), default=-1)
-        without_next = max((each.moment for each in self.marks if each.revision <= revision), default=timestamp)
+        revision = max((each.revision for each in self._all if each.timestamp <= timestamp), default=-1)
+        without_next = max((each.timestamp for each in self.marks if each.revision <= revision), default=timestamp)
         if revision < 0 or without_next >= timestamp:
             return revision if revision >= 0 else None
-        with_next = min((each.moment for each in self._all if each.revision > revision), default=timestamp)
-        is_certain = revision >= self._lost and with_next - without_next <= MAX_ARRIVAL_DELAY_MILLISECONDS
+        with_next = min((each.timestamp for each in self._all if each.revision > revision), default=timestamp)
+        is_certain = revision >= self._last_missing and with_next - without_next <= MAX_ARRIVAL_DELAY_MILLISECONDS
         return revision if is_certain else None
 
     def nearest(self, timestamp: int) -> tuple[int, int]:
         """Return the nearest restorable times before and after ``timestamp``, as whole seconds if possible."""
-        before = [each.moment for each in reversed(self.marks) if each.moment <= timestamp] or [timestamp]
-        after = [each.moment for each in self.marks if each.moment > timestamp] or [timestamp]
+        before = [each.timestamp for each in reversed(self.marks) if each.timestamp <= timestamp] or [timestamp]
+        after = [each.timestamp for each in self.marks if each.timestamp > timestamp] or [timestamp]
         return (
             next(
                 (each for each in (at // 1000 * 1000 for at in before) if self.revision_at(each) is not None), before[0]
             ),
-            next((each for each in map(next_second, after) if self.revision_at(each) is not None), after[-1]),
+            next((each for each in map(ceil_to_second, after) if self.revision_at(each) is not None), after[-1]),
         )
 
 
-class _History(NamedTuple):
+class _Timeline(NamedTuple):
     """The change files of one timeline, and the period that they cover."""
 
     files: list[ChangeFile]
@@ -105,24 +105,24 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
     Raises NotRestorable if the time is outside the archive, in a gap, or ambiguous. For a time in a gap, the error
     holds the nearest restorable times.
     """
-    files = _history_at(archive, timestamp).files
+    files = _timeline_at(archive, timestamp).files
     at = bisect_right(files, timestamp, key=lambda each: each.since) - 1
     found = files[at]
     if timestamp > found.until and files[at + 1 : at + 2] and files[at + 1].first > found.last + 1:
-        raise _in_gap(timestamp, found.until // 1000 * 1000, next_second(files[at + 1].since))
+        raise _gap_error(timestamp, found.until // 1000 * 1000, ceil_to_second(files[at + 1].since))
     blocks = _blocks_around(archive, files, timestamp)
     marks = read_marks(blocks)
-    if (idle_marker := archive.catalog.idle_marker) and idle_marker.history == found.history:
+    if (idle_marker := archive.catalog.idle_marker) and idle_marker.history == found.timeline:
         marks.append(RevisionTimestamp(idle_marker.until, idle_marker.revision))
     follows_gap = any(run[0] is found for run in archive.catalog.runs[1:])
     index = TimeIndex(marks, read_arrivals(blocks), found.first - 1 if follows_gap else 0)
     revision = index.revision_at(timestamp)
     if revision is None:
-        raise _in_gap(timestamp, *index.nearest(timestamp))
-    return ResolvedRevision(revision, found.history, timestamp)
+        raise _gap_error(timestamp, *index.nearest(timestamp))
+    return ResolvedRevision(revision, found.timeline, timestamp)
 
 
-def _history_at(archive: Archive, timestamp: int) -> _History:
+def _timeline_at(archive: Archive, timestamp: int) -> _Timeline:
     """Return the change files of the timeline that was being recorded at ``timestamp``.
 
     A timeline is a separate sequence of revisions (see file_names.py). If several timelines cover ``timestamp``, the
@@ -132,22 +132,22 @@ def _history_at(archive: Archive, timestamp: int) -> _History:
     back.
     """
     catalog = archive.catalog
-    groups = [list(files) for _, files in groupby(catalog.changes, key=lambda each: each.history)]
-    histories = [
-        _History(each, each[0].since, catalog.until if each is groups[-1] else each[-1].until) for each in groups
+    groups = [list(files) for _, files in groupby(catalog.changes, key=lambda each: each.timeline)]
+    timelines = [
+        _Timeline(each, each[0].since, catalog.until if each is groups[-1] else each[-1].until) for each in groups
     ]
-    covering = [each for each in histories if each.since <= timestamp <= each.until]
+    covering = [each for each in timelines if each.since <= timestamp <= each.until]
     if not covering:
-        raise _outside(histories, timestamp)
+        raise _out_of_range_error(timelines, timestamp)
     if len(covering) > 1 and covering[-1].since == timestamp == covering[-2].until:
         covering.pop()
     *earlier, chosen = covering
     # The time is ambiguous in two cases. In the first case, an older timeline was also polling the source at this time.
     # In the second case, the chosen timeline was not polling at this time, and a later timeline starts before the
     # chosen timeline ends.
-    is_superseded = any(each.since < chosen.until for each in histories[histories.index(chosen) + 1 :])
-    if any(_is_observed(archive, each, timestamp) for each in earlier) or (
-        is_superseded and not _is_observed(archive, chosen, timestamp)
+    is_superseded = any(each.since < chosen.until for each in timelines[timelines.index(chosen) + 1 :])
+    if any(_was_polling(archive, each, timestamp) for each in earlier) or (
+        is_superseded and not _was_polling(archive, chosen, timestamp)
     ):
         raise NotRestorable(
             f"cannot restore to {format_time(timestamp)}: the clock of the backup machine was set back, so this time "
@@ -156,11 +156,11 @@ def _history_at(archive: Archive, timestamp: int) -> _History:
     return chosen
 
 
-def _is_observed(archive: Archive, history: _History, timestamp: int) -> bool:
+def _was_polling(archive: Archive, timeline: _Timeline, timestamp: int) -> bool:
     """Return whether the backup was polling the source when the backup machine's clock showed ``timestamp``."""
     return not any(
         before < timestamp < after and after - before > MAX_ARRIVAL_DELAY_MILLISECONDS
-        for block in _blocks_around(archive, history.files, timestamp)
+        for block in _blocks_around(archive, timeline.files, timestamp)
         for before, after in pairwise(block.marked_at)
     )
 
@@ -180,24 +180,24 @@ def _blocks_around(archive: Archive, files: list[ChangeFile], timestamp: int) ->
             arrived_revisions=block.arrived_revisions,
         )
         for each in files[max(begin, 0) : at + 2]
-        for _, block in archive.blocks(each)
+        for _, block in archive.read_blocks(each)
     ]
 
 
-def _outside(histories: list[_History], timestamp: int) -> NotRestorable:
+def _out_of_range_error(timelines: list[_Timeline], timestamp: int) -> NotRestorable:
     prefix = f"cannot restore to {format_time(timestamp)}: the archive"
-    before = [each.until for each in histories if each.until < timestamp]
-    after = [each.since for each in histories if each.since > timestamp]
-    if not histories:
+    before = [each.until for each in timelines if each.until < timestamp]
+    after = [each.since for each in timelines if each.since > timestamp]
+    if not timelines:
         return NotRestorable(f"{prefix} is empty")
-    if timestamp > histories[-1].until:
-        return NotRestorable(f"{prefix} ends at {format_time(histories[-1].until)}. Use an earlier time or --at latest")
+    if timestamp > timelines[-1].until:
+        return NotRestorable(f"{prefix} ends at {format_time(timelines[-1].until)}. Use an earlier time or --at latest")
     if not before:
-        return NotRestorable(f"{prefix} begins at {format_time(next_second(min(after)))}")
-    return _in_gap(timestamp, max(before) // 1000 * 1000, next_second(min(after)))
+        return NotRestorable(f"{prefix} begins at {format_time(ceil_to_second(min(after)))}")
+    return _gap_error(timestamp, max(before) // 1000 * 1000, ceil_to_second(min(after)))
 
 
-def _in_gap(timestamp: int, before: int, after: int) -> NotRestorable:
+def _gap_error(timestamp: int, before: int, after: int) -> NotRestorable:
     return NotRestorable(
         f"cannot restore to {format_time(timestamp)}: "
         f"the archive has a gap from {format_time(before)} to {format_time(after)}. "
@@ -233,7 +233,7 @@ def is_late(block: ArchiveBlock) -> bool:
     for timestamp, revision in read_arrivals([block]):
         while newest + 1 < len(marks) and marks[newest + 1].revision <= known:
             newest += 1
-        if timestamp - marks[newest].moment > MAX_ARRIVAL_DELAY_MILLISECONDS:
+        if timestamp - marks[newest].timestamp > MAX_ARRIVAL_DELAY_MILLISECONDS:
             return True
         known = revision
     return False

@@ -74,7 +74,7 @@ def _printable_strings(value: bytes) -> list[str]:
     return [word.decode() for word in re.findall(rb"[ -~]{4,}", value)]
 
 
-def difference(before: list[str], after: list[str]) -> Iterator[str]:
+def diff_values(before: list[str], after: list[str]) -> Iterator[str]:
     """Yield a diff of two values. If either value has fewer than two lines, yield the entire new value."""
     if len(before) < 2 or len(after) < 2:
         yield from after
@@ -106,7 +106,7 @@ def changed_lines(before: list[str], after: list[str]) -> Iterator[str]:
 def _common_prefix_length(one: list[str], other: list[str]) -> int:
     """Return the number of leading lines that are equal."""
     pairs = enumerate(zip(one, other, strict=False))
-    return next((at for at, (omitted, right) in pairs if omitted != right), min(len(one), len(other)))
+    return next((at for at, (left, right) in pairs if left != right), min(len(one), len(other)))
 
 
 def _diff_lines(old: list[str], new: list[str]) -> Iterator[str]:
@@ -129,13 +129,13 @@ def _unchanged(lines: list[str]) -> Iterator[str]:
     yield from (f" {line}" for line in lines)
 
 
-def cut(lines: list[str], max_lines: int) -> list[str]:
+def truncate_lines(lines: list[str], max_lines: int) -> list[str]:
     """Truncate the output to ``max_lines`` lines, and add a line that says how many lines were omitted."""
-    shown = [_cut_line(line) for line in lines[:max_lines]]
+    shown = [_truncate_line(line) for line in lines[:max_lines]]
     omitted = len(lines) - max_lines
     return [*shown, f"(and {omitted} more lines)"] if omitted > 0 else shown
 
 
-def _cut_line(line: str) -> str:
+def _truncate_line(line: str) -> str:
     omitted = len(line) - LINE_LENGTH
     return f"{line[:LINE_LENGTH]} (and {omitted} more characters)" if omitted > 0 else line

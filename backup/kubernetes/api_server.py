@@ -17,8 +17,8 @@ class IsolatedAPIServer(KubeAPIServer):
     in production use.
     """
 
-    def __init__(self, etcd_url: str, program: str, flags: Sequence[str]) -> None:
-        super().__init__(etcd_url, [program])
+    def __init__(self, etcd_url: str, binary: str, flags: Sequence[str]) -> None:
+        super().__init__(etcd_url, [binary])
         egress = self.folder / "egress.json"
         egress.write_text(json.dumps(self._blocked_egress_config()))
         self.flags = (f"--egress-selector-config-file={egress}", f"--disable-admission-plugins={WEBHOOKS}", *flags)

@@ -18,7 +18,7 @@ TIMEOUT_SECONDS = 60.0
 ATTEMPTS = 5
 
 
-class RequestRefused(Exception):
+class APIRequestRejected(Exception):
     """The API server rejected a request. The message is the server's explanation."""
 
     def __init__(self, status: int, message: str) -> None:
@@ -50,7 +50,7 @@ class ObjectID(NamedTuple):
 class KubernetesAPI:
     """A client for one Kubernetes API server.
 
-    A request raises RequestRefused if the server rejects it, and BackupError if the connection fails.
+    A request raises APIRequestRejected if the server rejects it, and BackupError if the connection fails.
     """
 
     def __init__(self, access: KubeAccess) -> None:
@@ -73,7 +73,7 @@ class KubernetesAPI:
         """Return an object, or None if the object or its kind does not exist."""
         try:
             return self._request("GET", self._path(object_id))
-        except RequestRefused as error:
+        except APIRequestRejected as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
             return None
@@ -96,7 +96,7 @@ class KubernetesAPI:
         """Return whether the API server currently knows the object's kind."""
         try:
             return bool(self._resource(object_id))
-        except RequestRefused as error:
+        except APIRequestRejected as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
             return False
@@ -114,7 +114,7 @@ class KubernetesAPI:
             for each in self._resources.get(version, ()):
                 if each["kind"] == object_id.kind and "/" not in each["name"]:
                     return each
-        raise RequestRefused(HTTPStatus.NOT_FOUND, f"the API server does not serve {object_id.kind} in {version}")
+        raise APIRequestRejected(HTTPStatus.NOT_FOUND, f"the API server does not serve {object_id.kind} in {version}")
 
     def _path(self, object_id: ObjectID) -> str:
         resource = self._resource(object_id)
@@ -140,7 +140,9 @@ class KubernetesAPI:
         if isinstance(response, dict) and status < HTTPStatus.MULTIPLE_CHOICES:
             return response
         message = response.get("message") if isinstance(response, dict) else None
-        raise RequestRefused(status, str(message or f"{method} {path} returned HTTP status {status} without an object"))
+        raise APIRequestRejected(
+            status, str(message or f"{method} {path} returned HTTP status {status} without an object")
+        )
 
     def _exchange(self, method: str, path: str, body: Object | None) -> tuple[int, bytes]:
         headers = {

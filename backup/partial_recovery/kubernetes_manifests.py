@@ -12,11 +12,11 @@ from typing import Any
 from ..kubernetes.protobuf_objects import Object
 from .object_selection import ArchivedObject
 
-DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
+CRD = ("apiextensions.k8s.io", "CustomResourceDefinition")
 VOLUME = ("", "PersistentVolume")
 CLAIM = ("", "PersistentVolumeClaim")
-FIRST = (
-    DEFINITION,
+CREATED_FIRST = (
+    CRD,
     ("", "Namespace"),
     VOLUME,
     CLAIM,
@@ -27,7 +27,7 @@ FIRST = (
     ("", "Service"),
 )
 """These kinds are created first and in this order, because other objects refer to them."""
-LAST = ("", "ResourceQuota")
+CREATED_LAST = ("", "ResourceQuota")
 """These kinds are created last, because a new quota rejects all objects until its usage has been counted."""
 SERVER_METADATA = (
     *("uid", "resourceVersion", "generation", "creationTimestamp", "selfLink"),
@@ -55,7 +55,7 @@ def in_creation_order(objects: list[ArchivedObject]) -> list[ArchivedObject]:
 
     def position(each: ArchivedObject) -> tuple[int, int, str]:
         kind = group_kind(each)
-        rank = FIRST.index(kind) if kind in FIRST else len(FIRST) + (kind == LAST)
+        rank = CREATED_FIRST.index(kind) if kind in CREATED_FIRST else len(CREATED_FIRST) + (kind == CREATED_LAST)
         # If an owner were created first, its controller could find an owned object missing and create a different one,
         # such as a Secret with a new password.
         return rank, -depth(each, ()), str(each.id)

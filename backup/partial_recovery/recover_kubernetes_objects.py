@@ -19,10 +19,10 @@ from http import HTTPStatus
 
 from ..errors import BackupError
 from ..kubernetes.protobuf_objects import Object
-from .kubernetes_api import KubernetesAPI, ObjectID, RequestRefused
+from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID
 from .kubernetes_manifests import (
     CLAIM,
-    DEFINITION,
+    CRD,
     VOLUME,
     group_kind,
     in_creation_order,
@@ -73,13 +73,13 @@ class ObjectRecovery:
         for archived in self._objects:
             try:
                 action, detail = self._recover(archived)
-            except RequestRefused as error:
+            except APIRequestRejected as error:
                 action, detail = Action.FAIL, str(error)
             yield RecoveryOutcome(action, str(archived.id), detail)
         for archived in () if self._dry_run else self._created.values():
             try:
                 self._finish(archived)
-            except RequestRefused as error:
+            except APIRequestRejected as error:
                 detail = (
                     f"the object was created, but restoring its owner references or its status failed: {error}; "
                     "run the command again to retry"
@@ -97,7 +97,7 @@ class ObjectRecovery:
                 )
             try:
                 current = self._api.get(archived.id)
-            except RequestRefused:
+            except APIRequestRejected:
                 continue  # A user who may not read namespaces can still recover objects in an existing namespace.
             if current is not None and current["metadata"].get("deletionTimestamp"):
                 raise BackupError(
@@ -117,7 +117,7 @@ class ObjectRecovery:
         if current is None:
             try:
                 return self._create(archived)
-            except RequestRefused as error:
+            except APIRequestRejected as error:
                 current = self._api.get(archived.id) if error.status == HTTPStatus.CONFLICT else None
                 if current is None:
                     raise
@@ -146,7 +146,7 @@ class ObjectRecovery:
             notes.append(self._post(manifest))
         if needs_second_pass:
             self._created[archived.uid] = archived
-        if kind == DEFINITION:
+        if kind == CRD:
             self._new_kinds.add((manifest["spec"]["group"], manifest["spec"]["names"]["kind"]))
         elif kind == ("", "Namespace"):
             self._new_namespaces.add(archived.id.name)
@@ -160,7 +160,7 @@ class ObjectRecovery:
         """
         try:
             self._api.create(manifest)
-        except RequestRefused as error:
+        except APIRequestRejected as error:
             if ObjectID.of(manifest)[:2] != ("v1", "Service") or error.status != HTTPStatus.UNPROCESSABLE_ENTITY:
                 raise
             self._api.create(without_allocations(manifest))
@@ -254,7 +254,7 @@ class ObjectRecovery:
             del manifest["spec"]["volumeName"]
             return f"volume {name} and its data are gone, so the claim gets a new, empty volume"
         if current is not None and not _is_usable(current, claim.id):
-            raise RequestRefused(
+            raise APIRequestRejected(
                 HTTPStatus.CONFLICT, f"volume {name} is being deleted or belongs to another PersistentVolumeClaim"
             )
         return f"the claim reuses its original PersistentVolume {name}"
@@ -265,11 +265,11 @@ class ObjectRecovery:
         for attempts_left in range(5, -1, -1):
             current = self._api.get(archived.id)
             if current is None:
-                raise RequestRefused(HTTPStatus.NOT_FOUND, "another client deleted the object during the recovery")
+                raise APIRequestRejected(HTTPStatus.NOT_FOUND, "another client deleted the object during the recovery")
             try:
                 self._link_owners(archived, self._restore_status(archived, current))
                 return
-            except RequestRefused as error:
+            except APIRequestRejected as error:
                 if error.status != HTTPStatus.CONFLICT or not attempts_left:
                     raise
 

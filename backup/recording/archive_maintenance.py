@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
-from ..key_index import Rows
+from ..key_index import RowReader
 from ..storage.storage import Storage
 from ..time_format import monotonic_now, now
 from .indexing import add_indexes
 from .merge_change_files import merge_small_files
-from .recorder import ARCHIVE, Recorder
-from .retention import MakeBase, add_base, apply_retention
+from .recorder import WRITE_TASK, Recorder
+from .retention import BuildBase, add_base, apply_retention
 from .retention_cutoff import RetentionCutoff
 
 INTERVAL_SECONDS = 100.0
@@ -21,12 +21,12 @@ SETTLED_MILLISECONDS = 60_000
 
 
 def create_maintenance_thread(
-    storage: Storage, retention: int, make_base: MakeBase, rows: Rows, recorder: Recorder
+    storage: Storage, retention: int, build_base: BuildBase, read_rows: RowReader, recorder: Recorder
 ) -> Supervised:
     """Return an unstarted thread that merges small files, adds snapshots and indexes, and deletes expired data.
 
-    ``retention`` is the retention period in milliseconds, or 0 to keep everything. ``make_base`` is a function that
-    builds a snapshot file, and ``rows`` is a function that reads the changes in a snapshot file.
+    ``retention`` is the retention period in milliseconds, or 0 to keep everything. ``build_base`` is a function that
+    builds a snapshot file, and ``read_rows`` is a function that reads the changes in a snapshot file.
     """
     leeway, cutoff, errors = retention // SLACK_DIVISOR, RetentionCutoff(retention), recorder.errors
 
@@ -35,8 +35,8 @@ def create_maintenance_thread(
         apply_retention(
             storage,
             oldest,
-            0 if errors.why(ARCHIVE) else leeway,  # If writes fail, the disk may be full.
-            make_base,
+            0 if errors.why(WRITE_TASK) else leeway,  # If writes fail, the disk may be full.
+            build_base,
             manifest_updater=recorder.manifest_updater,
             pause_writes=recorder.writer.lock,
             current_time=max(now(), oldest + retention) + SETTLED_MILLISECONDS,
@@ -46,11 +46,11 @@ def create_maintenance_thread(
         errors.attempt("merging small change files", lambda: merge_small_files(storage))
         errors.attempt(
             "building a new base snapshot",
-            lambda: add_base(storage, now() - SETTLED_MILLISECONDS, recorder.session.settled_auth, make_base),
+            lambda: add_base(storage, now() - SETTLED_MILLISECONDS, recorder.session.archived_auth, build_base),
         )
         if retention:
             errors.attempt("deleting data older than the retention period", delete_old_data)
-        errors.attempt("indexing the archive", lambda: add_indexes(storage, rows))
+        errors.attempt("indexing the archive", lambda: add_indexes(storage, read_rows))
 
     return Supervised(
         "archive maintenance", one_round, errors, every=min(leeway / 2000 or INTERVAL_SECONDS, INTERVAL_SECONDS)

@@ -33,17 +33,17 @@ class ChangeBuffer:
     The most recent changes remain available from ``recent_changes`` after they are written to the archive.
 
     Args:
-        history: The timeline number of the revisions. A timeline is a separate sequence of revisions (see
+        timeline: The timeline number of the revisions. A timeline is a separate sequence of revisions (see
             file_names.py).
         last: The last revision that is already archived. The buffer starts with the next revision.
-        opening: The time and the revision at which the next change file starts.
+        start_mark: The time and the revision at which the next change file starts.
         recent: If a backup is resuming, the most recent archived changes as serialized WatchResponses.
     """
 
-    def __init__(self, history: int, last: int, opening: RevisionTimestamp, recent: Iterable[bytes] = ()) -> None:
-        self.history = history
+    def __init__(self, timeline: int, last: int, start_mark: RevisionTimestamp, recent: Iterable[bytes] = ()) -> None:
+        self.timeline = timeline
         self.last = last
-        self.opening = opening
+        self.start_mark = start_mark
         self.changed = Condition()
         self.closed = False
         self._recent = deque(recent)
@@ -90,7 +90,7 @@ class ChangeBuffer:
             self._recent_bytes -= len(self._recent.popleft())
             self._earlier, self._has_all_recent = [], False
 
-    def remember_earlier(self, events: Iterable[Event], last: int) -> None:
+    def seed_recent_changes(self, events: Iterable[Event], last: int) -> None:
         """Give a new buffer the newest changes of a snapshot, so that ``recent_changes`` has changes to return.
 
         Args:
@@ -104,7 +104,7 @@ class ChangeBuffer:
                 self._earlier = [each for each in events if each.kv.mod_revision <= last]
 
     def recent_changes(self) -> list[Event]:
-        """Return the most recent changes, oldest first, including any that were passed to ``remember_earlier``.
+        """Return the most recent changes, oldest first, including any that were passed to ``seed_recent_changes``.
 
         The backup compares these changes with the cluster's history to detect that the cluster was restored.
         """
@@ -125,30 +125,30 @@ class ChangeBuffer:
         rest = iter(buffered)
         return not buffered or all(event in rest for event in events if event.kv.mod_revision == self.last)
 
-    def mark(self, mark: RevisionTimestamp) -> None:
+    def record_mark(self, mark: RevisionTimestamp) -> None:
         """Record the source's revision at a point in time."""
         with self.changed:
             self._marks.append(mark)
 
-    def compacted(self, revision: int) -> None:
+    def record_compaction(self, revision: int) -> None:
         """Record the source's compact revision."""
         with self.changed:
             self._compacted = revision
 
-    def leases(self, granted: dict[int, int], ended: Iterable[int], *, are_all: bool = False) -> None:
+    def record_leases(self, granted: dict[int, int], ended: Iterable[int], *, is_full_list: bool = False) -> None:
         """Record new leases and ended leases.
 
         Args:
             granted: The TTL of each new lease, by lease ID.
             ended: The IDs of the leases that have expired or were revoked.
-            are_all: True if ``granted`` lists all existing leases instead of only the new leases.
+            is_full_list: True if ``granted`` lists all existing leases instead of only the new leases.
         """
         with self.changed:
             self._leases |= granted
             self._ended = self._ended.difference(granted).union(ended)
-            self._has_all_leases |= are_all
+            self._has_all_leases |= is_full_list
 
-    def hash(self, source_hash: SourceHash) -> None:
+    def record_hash(self, source_hash: SourceHash) -> None:
         """Record a HashKV result from the source cluster."""
         with self.changed:
             self._hashes.append(source_hash)
@@ -169,35 +169,36 @@ class ChangeBuffer:
         """The latest time and revision that will be restorable once the buffered data is in the archive."""
         with self.changed:
             # Skip any mark whose revision is ahead of the changes that have arrived so far.
-            return max((each for each in self._marks if each.revision <= self.last), default=self.opening)
+            return max((each for each in self._marks if each.revision <= self.last), default=self.start_mark)
 
-    def cut(self, *, always: bool = False) -> tuple[ChangeFile, ArchiveBlock] | None:
+    def drain(self, *, always: bool = False) -> tuple[ChangeFile, ArchiveBlock] | None:
         """Remove the buffered data, and return ``(file, block)``: the name and the contents of the next change file.
 
         If there is nothing to write, return None, unless ``always`` is true.
         """
         with self.changed:
-            marks = [self.opening, *(each for each in self._marks if each.revision <= self.last)]
+            marks = [self.start_mark, *(each for each in self._marks if each.revision <= self.last)]
             self._marks = self._marks[len(marks) - 1 :]
-            self.opening = marks[-1]
+            self.start_mark = marks[-1]
             metadata = self._compacted, self._leases, self._ended, self._has_all_leases, self._hashes
-            has_length = marks[-1].moment > marks[0].moment  # otherwise a neighboring file's range would contain it
+            # otherwise a neighboring file's range would contain it
+            has_length = marks[-1].timestamp > marks[0].timestamp
             if not (always or self._bodies or (has_length and any(metadata))):
                 return None
             block = self._block(marks)
             self._clear()
             self.changed.notify_all()
             return ChangeFile(
-                self.history, block.first, block.last, marks[0].moment, marks[-1].moment, is_late(block)
+                self.timeline, block.first, block.last, marks[0].timestamp, marks[-1].timestamp, is_late(block)
             ), block
 
     def _block(self, marks: list[RevisionTimestamp]) -> ArchiveBlock:
         return ArchiveBlock(
             first=self._first,
             last=self.last,
-            marked_at=[each.moment for each in marks],
+            marked_at=[each.timestamp for each in marks],
             marked_revisions=[each.revision for each in marks],
-            arrived_at=[each.moment for each in self._arrivals],
+            arrived_at=[each.timestamp for each in self._arrivals],
             arrived_revisions=[each.revision for each in self._arrivals],
             changes=b"".join(self._bodies),  # concatenated protobuf messages parse as one message
             compacted=self._compacted,

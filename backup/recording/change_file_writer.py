@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from threading import Lock
 
-from ..archive import LATEST
+from ..archive import IDLE_MARKER_FILE
 from ..change_file_format import encode
 from ..checksummed_json import encode_json
 from ..file_names import ChangeFile
@@ -14,7 +14,7 @@ from ..storage.storage import Storage
 from .buffer import ChangeBuffer
 
 
-class Writer:
+class ChangeFileWriter:
     """Writes the contents of a ChangeBuffer to the archive as change files.
 
     Args:
@@ -23,7 +23,7 @@ class Writer:
             the cluster made those changes are unknown.
 
     Attributes:
-        bytes: The total size of the change files written since startup.
+        bytes_written: The total size of the change files written since startup.
         newest_file: The last change file that was written.
         newest_mark: The latest time that the written files cover, with the source cluster's revision at that time.
         lock: A lock that is held during each write. Another thread can hold the lock to pause the writer.
@@ -32,31 +32,34 @@ class Writer:
     def __init__(self, storage: Storage, on_late: Callable[[ChangeFile], object]) -> None:
         self.storage = storage
         self.on_late = on_late
-        self.bytes = 0
+        self.bytes_written = 0
         self.newest_file: ChangeFile | None = None
         self.newest_mark = IdleMarker(0, 0, 0)
         self.lock = Lock()
         self._has_idle_marker = False
         self._pending: tuple[ChangeFile, bytes, IdleMarker] | None = None  # a file that has not been written yet
 
-    def write(self, buffer: ChangeBuffer, *, ends: bool = False) -> None:
+    def write(self, buffer: ChangeBuffer, *, is_final: bool = False) -> None:
         """Write all buffered data to the archive.
 
-        Pass ``ends=True`` for the last write of a buffer. The method then writes a change file even if there are no
+        Pass ``is_final=True`` for the last write of a buffer. The method then writes a change file even if there are no
         changes, to record how long the source cluster was idle.
 
         Raises OSError if a file cannot be written. The next call then writes the remaining data first.
         """
         with self.lock:
             self._write_pending()
-            cut = buffer.cut(always=ends)
-            mark, newest = IdleMarker(buffer.history, buffer.opening.revision, buffer.opening.moment), self.newest_file
-            if cut:
-                self._pending = cut[0], encode(cut[1]), mark
+            drained = buffer.drain(always=is_final)
+            mark, newest = (
+                IdleMarker(buffer.timeline, buffer.start_mark.revision, buffer.start_mark.timestamp),
+                self.newest_file,
+            )
+            if drained:
+                self._pending = drained[0], encode(drained[1]), mark
                 self._write_pending()
                 if not self._has_idle_marker:  # The marker of an earlier process may be corrupt.
                     self._write_idle_marker(mark)
-            elif newest and mark[:2] == (newest.history, newest.last) and mark != self.newest_mark:
+            elif newest and mark[:2] == (newest.timeline, newest.last) and mark != self.newest_mark:
                 self._write_idle_marker(mark)
 
     def _write_pending(self) -> None:
@@ -64,7 +67,7 @@ class Writer:
             changes, data, mark = self._pending
             self.storage.write(changes.name, data)
             self._pending, self.newest_file, self.newest_mark = None, changes, mark
-            self.bytes += len(data)
+            self.bytes_written += len(data)
             if changes.late:
                 self.on_late(changes)
 
@@ -73,5 +76,5 @@ class Writer:
 
         The marker is necessary because no change files are written while the source is idle.
         """
-        self.storage.note(LATEST, encode_json(mark._asdict()))
+        self.storage.write_unsynced(IDLE_MARKER_FILE, encode_json(mark._asdict()))
         self.newest_mark, self._has_idle_marker = mark, True

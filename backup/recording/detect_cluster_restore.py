@@ -30,8 +30,8 @@ class SourceGuard:
 
     def __init__(self, source: ClusterClient, buffer: ChangeBuffer, position: SourcePosition) -> None:
         self.is_confirmed = threading.Event()
-        is_known = position.history == buffer.history
-        self.position = position if is_known else SourcePosition(buffer.history, 0, buffer.last)
+        is_known = position.timeline == buffer.timeline
+        self.position = position if is_known else SourcePosition(buffer.timeline, 0, buffer.last)
         self._source = source
         self._buffer = buffer
 

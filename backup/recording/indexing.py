@@ -8,7 +8,7 @@ from contextlib import suppress
 from ..archive import Archive
 from ..errors import CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
-from ..key_index import INDEX_PREFIX, Rows, build_index, index_name
+from ..key_index import INDEX_PREFIX, RowReader, build_index, index_name
 from ..storage.storage import Storage
 from .merge_change_files import SMALL_BYTES, is_unmerged
 
@@ -19,11 +19,11 @@ ROUND_SECONDS = 20.0
 """The time limit for starting new indexes in one call, so that a large backlog does not delay retention."""
 
 
-def add_indexes(storage: Storage, rows: Rows) -> None:
+def add_indexes(storage: Storage, read_rows: RowReader) -> None:
     """Build the missing key indexes of an archive, and delete the indexes of files that no longer exist.
 
-    No new index is started after ROUND_SECONDS, so a large backlog takes several calls. ``rows`` is a function that
-    reads the changes in a snapshot file.
+    No new index is started after ROUND_SECONDS, so a large backlog takes several calls. ``read_rows`` is a function
+    that reads the changes in a snapshot file.
 
     Raises BackupError if the archive cannot be opened, if a listed file disappears, or if this process has lost the
     archive's lock. Raises OSError if a storage operation fails.
@@ -38,7 +38,7 @@ def add_indexes(storage: Storage, rows: Rows) -> None:
             if time.monotonic() > deadline:
                 return
             with suppress(CorruptArchive):  # Without an index, every reader of the file reports the corruption.
-                storage.write(index_name(file), build_index(archive, file, rows).data)
+                storage.write(index_name(file), build_index(archive, file, read_rows).data)
 
 
 def needs_index(file: BaseSnapshot | ChangeFile, size: int) -> bool:

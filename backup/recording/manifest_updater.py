@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from threading import Lock
 
-from ..archive import LATEST, Archive
+from ..archive import IDLE_MARKER_FILE, Archive
 from ..file_names import BaseSnapshot, ChangeFile, parse_name
 from ..key_index import INDEX_PREFIX
 from ..manifest import MANIFEST, Manifest, RevisionSpan, SourcePosition, union
@@ -34,12 +34,12 @@ class ManifestUpdater:
         self._saved: Manifest | None = None
         self._save_due = 0.0
         catalog = Archive(storage).catalog
-        losses, last = catalog.losses, catalog.last
+        losses, last = catalog.losses, catalog.last_file
         # The next session records all leases again, which replaces any lost file at the end that had no changes.
         lost_files = [each for each in losses.empty_files if last and each.until < last.until]
         self.manifest = Manifest(
             union([*catalog.stored_revisions, *losses.revisions]),
-            _names(catalog, [*losses.snapshots, *lost_files]),
+            _listed_names(catalog, [*losses.snapshots, *lost_files]),
             source=catalog.manifest.source,
         )
 
@@ -55,10 +55,10 @@ class ManifestUpdater:
             require_metadata(self._storage)
             sizes = self._storage.sizes()
             catalog = Catalog(sizes, None, self.manifest)
-            files = _names(catalog, [*catalog.absent.snapshots, *catalog.absent.empty_files])
+            files = _listed_names(catalog, [*catalog.absent.snapshots, *catalog.absent.empty_files])
             self.manifest = Manifest(
                 union([*self.manifest.revisions, *catalog.stored_revisions]),
-                files | (sizes.keys() & {LATEST}),
+                files | (sizes.keys() & {IDLE_MARKER_FILE}),
                 is_stopped,
                 source or self.manifest.source,
             )
@@ -78,7 +78,7 @@ class ManifestUpdater:
         with self._lock:
             saved = self._saved
             is_due = saved != self.manifest and time.monotonic() >= self._save_due
-            if saved is None or is_due or _essentials(saved) != _essentials(self.manifest):
+            if saved is None or is_due or _urgent_fields(saved) != _urgent_fields(self.manifest):
                 self._write()
 
     def forget_file(self, name: str) -> None:
@@ -94,9 +94,9 @@ class ManifestUpdater:
         """
         with self._lock:
             kept = [
-                RevisionSpan(history, max(first, start.revision + 1) if history == start.history else first, last)
-                for history, first, last in self.manifest.revisions
-                if history >= start.history
+                RevisionSpan(timeline, max(first, start.revision + 1) if timeline == start.timeline else first, last)
+                for timeline, first, last in self.manifest.revisions
+                if timeline >= start.timeline
             ]
             files = [name for name in self.manifest.files if not is_expired(parse_name(name), start)]
             self.manifest, self._saved = self.manifest._replace(revisions=union(kept), files=frozenset(files)), None
@@ -115,14 +115,14 @@ class ManifestUpdater:
 
 def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> bool:
     """Return whether ``file`` is no longer needed once the archive begins with the snapshot ``start``."""
-    if file is None or file.history != start.history:
-        return file is not None and file.history < start.history
+    if file is None or file.timeline != start.timeline:
+        return file is not None and file.timeline < start.timeline
     if isinstance(file, ChangeFile):
-        return file.last <= start.revision and file.until <= start.moment
-    return (file.revision, file.moment) < (start.revision, start.moment) and file.moment <= start.moment
+        return file.last <= start.revision and file.until <= start.timestamp
+    return (file.revision, file.timestamp) < (start.revision, start.timestamp) and file.timestamp <= start.timestamp
 
 
-def _names(catalog: Catalog, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
+def _listed_names(catalog: Catalog, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
     """Return the names of the snapshots, of the change files that hold no revisions, and of the files in ``lost``.
 
     The manifest lists these files by name, whereas it lists all other change files as ranges of revisions. ``lost``
@@ -132,6 +132,6 @@ def _names(catalog: Catalog, lost: list[BaseSnapshot | ChangeFile]) -> frozenset
     return frozenset(each.name for each in files)
 
 
-def _essentials(manifest: Manifest) -> tuple[object, ...]:
+def _urgent_fields(manifest: Manifest) -> tuple[object, ...]:
     snapshots = {name for name in manifest.files if isinstance(parse_name(name), BaseSnapshot)}
-    return snapshots, manifest.is_stopped, manifest.source.history, bool(manifest.source.raft_index)
+    return snapshots, manifest.is_stopped, manifest.source.timeline, bool(manifest.source.raft_index)

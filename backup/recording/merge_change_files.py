@@ -8,18 +8,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ..archive import Archive
-from ..change_file_format import join
+from ..change_file_format import merge_files
 from ..errors import CorruptArchive
 from ..file_names import ChangeFile
 from ..manifest import RevisionSpan, union
 from ..storage.storage import Storage
 
-COUNT = 100
+MAX_FILES = 100
 MIN_FILES = 10
 """The minimum number of files to merge in a group that cannot grow any more."""
 SMALL_BYTES = 1 << 17
 """Files up to this size are merged repeatedly."""
-SECOND_BYTES, SECOND_MILLISECONDS = 1 << 20, 5000
+UNMERGED_BYTES, UNMERGED_MILLISECONDS = 1 << 20, 5000
 """Larger files, up to this size and duration, are merged only once, as the backup process wrote them."""
 MAX_MERGED_BYTES = 12 << 20
 
@@ -44,10 +44,10 @@ def merge_small_files(storage: Storage) -> None:
         except CorruptArchive as problem:
             damage.append(problem)
     for small in (group for run in catalog.runs for group in _groups(run, sizes)):
-        if _is_full(small, sizes) or (len(small) >= MIN_FILES and small[-1] is not catalog.last):
+        if _is_full(small, sizes) or (len(small) >= MIN_FILES and small[-1] is not catalog.last_file):
             merged = small[0]._replace(last=small[-1].last, until=small[-1].until)
             try:
-                storage.write(merged.name, join(map(archive.read_verified, small)))
+                storage.write(merged.name, merge_files(map(archive.read_verified, small)))
             except CorruptArchive as problem:
                 damage.append(problem)
     if damage:
@@ -90,17 +90,17 @@ def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[Chang
     yield group
 
 
-def is_unmerged(changes: ChangeFile, size: int) -> bool:
+def is_unmerged(file: ChangeFile, size: int) -> bool:
     """Return whether a change file is waiting to be merged, which means that it is small and covers only a few seconds.
 
-    A file whose changes have unknown times (``changes.late``) is never merged, so the result for that file is False.
+    A file whose changes have unknown times (``file.late``) is never merged, so the result for that file is False.
     """
-    return changes.until - changes.since <= SECOND_MILLISECONDS and size <= SECOND_BYTES and not changes.late
+    return file.until - file.since <= UNMERGED_MILLISECONDS and size <= UNMERGED_BYTES and not file.late
 
 
-def _is_small(changes: ChangeFile, size: int) -> bool:
-    return is_unmerged(changes, size) or (size <= SMALL_BYTES and not changes.late)
+def _is_small(file: ChangeFile, size: int) -> bool:
+    return is_unmerged(file, size) or (size <= SMALL_BYTES and not file.late)
 
 
 def _is_full(group: list[ChangeFile], sizes: dict[str, int]) -> bool:
-    return len(group) >= COUNT or sum(sizes[each.name] for each in group) >= MAX_MERGED_BYTES
+    return len(group) >= MAX_FILES or sum(sizes[each.name] for each in group) >= MAX_MERGED_BYTES

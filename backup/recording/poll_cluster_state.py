@@ -52,7 +52,7 @@ class SourcePoller:
         Raises TimelineChanged if the revision has decreased, and SourceError or grpc.RpcError if a request fails.
         """
         status = self.source.status()
-        self._mark(status.raftIndex)
+        self._poll_revision(status.raftIndex)
         self.storage_version = minor_version(status.storageVersion)
         self._poll_leases()
 
@@ -60,7 +60,7 @@ class SourcePoller:
         """Record the full list of leases at the next poll, instead of only the leases that have changed."""
         self._has_all_leases = False
 
-    def _mark(self, raft_index: int) -> None:
+    def _poll_revision(self, raft_index: int) -> None:
         """Read the source cluster's revision, and add the revision and the current time to ``self.buffer``.
 
         ``raft_index`` is the Raft index that the cluster reported just before this call. Raises TimelineChanged if the
@@ -76,18 +76,18 @@ class SourcePoller:
         # Discard a new revision that came in a slow response. The revision may have been written long after
         # ``timestamp``, so the recorded time would be too early.
         if revision == reached or self.clock() - timestamp <= FAST_RESPONSE_MILLISECONDS:
-            self.buffer.mark(RevisionTimestamp(timestamp, revision))
+            self.buffer.record_mark(RevisionTimestamp(timestamp, revision))
 
     def _revision(self) -> int:
         """Return the source's revision, and record any new compaction in the buffer."""
         try:
             # Read at the last known compact revision, so that the read fails if the source has compacted again.
             header = self._header(max(self.compacted, 1))
-        except grpc.RpcError as refusal:
-            if is_compacted(refusal):
+        except grpc.RpcError as error:
+            if is_compacted(error):
                 self.compacted = compact_revision(self.source, self.compacted)
-                self.buffer.compacted(self.compacted)
-            elif "future revision" not in details(refusal):
+                self.buffer.record_compaction(self.compacted)
+            elif "future revision" not in details(error):
                 raise
             header = self._header(0)
         return header.revision
@@ -105,18 +105,18 @@ class SourcePoller:
             HASH_KV, rpc.HashKVRequest(revision=revision), rpc.HashKVResponse.FromString, timeout=HASH_SECONDS
         )
         compacted = max(response.compact_revision, 0)
-        self.buffer.hash(SourceHash(revision=revision, compacted=compacted, hash=response.hash))
+        self.buffer.record_hash(SourceHash(revision=revision, compacted=compacted, hash=response.hash))
 
     def _poll_leases(self) -> None:
         ids = set(lease_ids(self.source))
-        are_all = not self._has_all_leases
-        known = set() if are_all else self._leases
+        is_full_list = not self._has_all_leases
+        known = set() if is_full_list else self._leases
         new = describe_leases(self.source, sorted(ids - known))
-        if are_all or ids != known:
+        if is_full_list or ids != known:
             granted = {each.ID: each.grantedTTL for each in new}
-            self.buffer.leases(granted, known - ids, are_all=are_all)
+            self.buffer.record_leases(granted, known - ids, is_full_list=is_full_list)
             self._leases = ids
-            self._has_all_leases |= are_all
+            self._has_all_leases |= is_full_list
 
 
 def minor_version(storage_version: str) -> str:

@@ -22,7 +22,7 @@ from ..manifest import SourcePosition
 from ..storage.storage import Storage
 from ..time_to_revision import RevisionTimestamp
 from .buffer import FULL_BYTES, ChangeBuffer
-from .change_file_writer import Writer
+from .change_file_writer import ChangeFileWriter
 from .cluster_id_guard import PinnedClient
 from .jump_tolerant_clock import BACKWARD_HOLD_MILLISECONDS, FORWARD_HOLD_MILLISECONDS, RecordingClock
 from .manifest_updater import ManifestUpdater
@@ -30,7 +30,7 @@ from .resume import repair_end, resume_point
 from .watch_session import Session, SessionContext, SnapshotInfo
 
 WRITE_SECONDS = 1.0
-ARCHIVE = "writing to the archive"
+WRITE_TASK = "writing to the archive"
 
 
 class Recorder:
@@ -40,12 +40,12 @@ class Recorder:
     unreachable.
 
     Args:
-        cluster: The cluster's ID.
+        cluster_id: The cluster's ID.
         storage: The archive's storage, which the caller must have locked for writing.
-        describe: A function that reads a snapshot file and returns its SnapshotInfo.
+        describe_snapshot: A function that reads a snapshot file and returns its SnapshotInfo.
 
     Attributes:
-        gaps: The number of periods that cannot be restored. The count includes the gaps from before startup.
+        gap_count: The number of periods that cannot be restored. The count includes the gaps from before startup.
         safe_until: The latest restorable time that has been written to ``storage``, as Unix time in milliseconds.
         is_readable: False while the archive cannot be opened, in which case nothing can be restored.
     """
@@ -53,10 +53,10 @@ class Recorder:
     def __init__(
         self,
         source: PinnedClient,
-        cluster: int,
+        cluster_id: int,
         storage: Storage,
         manifest_updater: ManifestUpdater,
-        describe: Callable[[Path], SnapshotInfo],
+        describe_snapshot: Callable[[Path], SnapshotInfo],
         errors: ErrorTracker,
         stopped: Event,
     ) -> None:
@@ -65,11 +65,11 @@ class Recorder:
         self.errors = errors
         self.stopped = stopped
         self.clock = RecordingClock(self._report_jump)
-        self.writer = Writer(storage, self._report_late)
-        self.gaps = 0
+        self.writer = ChangeFileWriter(storage, self._report_late)
+        self.gap_count = 0
         self.safe_until = 0
         self.is_readable = True
-        self._context = SessionContext(source, cluster, storage, self.clock, describe, errors)
+        self._context = SessionContext(source, cluster_id, storage, self.clock, describe_snapshot, errors)
         self._is_clock_changed = False
         self._late_since = 0
         self.session = self._resume_session()
@@ -78,9 +78,9 @@ class Recorder:
         """Run the backup until ``stopped`` is set. ``on_progress`` is called about once a second."""
         while not self.stopped.is_set():
             self._wait()
-            self.errors.attempt(ARCHIVE, self._write)
+            self.errors.attempt(WRITE_TASK, self._write)
             self._is_clock_changed |= self.clock.was_changed
-            if self.session.ending or self._is_clock_changed:
+            if self.session.fatal_error or self._is_clock_changed:
                 self.errors.attempt("resuming the backup after a gap", self._start_next_session)
             on_progress()
         self.session.stop()
@@ -89,7 +89,7 @@ class Recorder:
 
     def report_gap(self, cause: str) -> None:
         """Count and log a new gap."""
-        self.gaps += 1
+        self.gap_count += 1
         self.errors.record("the archive has a new gap", cause)
 
     # -- sessions ----------------------------------------------------------------------------------------------------
@@ -98,19 +98,19 @@ class Recorder:
         """Return a backup session that resumes after the archive's last file, or that starts a new backup."""
         archive = repair_end(Archive(self.storage), self._report_corrupt_end)
         catalog, resumed = archive.catalog, resume_point(archive)
-        self.gaps = len(find_gaps(catalog))
+        self.gap_count = len(find_gaps(catalog))
         if resumed is None:
-            return self._new_history(catalog.history + 1)
+            return self._new_timeline(catalog.newest_timeline + 1)
         buffer, base = resumed
-        if not self.clock.continue_from(buffer.opening.moment):
-            session = self._new_history(buffer.history + 1)
+        if not self.clock.continue_from(buffer.start_mark.timestamp):
+            session = self._new_timeline(buffer.timeline + 1)
             self.report_gap(
-                f"{CAUSES[GapKind.CLOCK]}. The archive ends at {time_format.format_time(buffer.opening.moment)}"
+                f"{CAUSES[GapKind.CLOCK]}. The archive ends at {time_format.format_time(buffer.start_mark.timestamp)}"
             )
             return session
         return Session(self._context, buffer, base, catalog.manifest.source)
 
-    def _new_history(self, history: int, previous_end: int = 0) -> Session:
+    def _new_timeline(self, timeline: int, previous_end: int = 0) -> Session:
         """Return a Session that records a new timeline, beginning at the source cluster's current revision.
 
         A timeline is a separate sequence of revisions. A new timeline is needed in three cases:
@@ -120,15 +120,15 @@ class Recorder:
         - The system clock was changed.
 
         Args:
-            history: The number of the new timeline.
+            timeline: The number of the new timeline.
             previous_end: The time at which the previous timeline ended. Pass this argument only if the source cluster
                 was restored.
         """
         mark = RevisionTimestamp(self.clock(), self._context.source.revision())
         # After a restore, the new timeline starts exactly when the previous timeline ended. The matching times are how
         # ``find_gaps`` tells a restore from a clock change.
-        opening = RevisionTimestamp(previous_end, 0) if previous_end else mark
-        return Session(self._context, ChangeBuffer(history, mark.revision, opening), None, SourcePosition())
+        start_mark = RevisionTimestamp(previous_end, 0) if previous_end else mark
+        return Session(self._context, ChangeBuffer(timeline, mark.revision, start_mark), None, SourcePosition())
 
     def _start_next_session(self) -> None:
         """Stop the current Session, write its remaining data, and start a new Session.
@@ -142,25 +142,25 @@ class Recorder:
         Raises OSError if the archive cannot be written, and SourceError or grpc.RpcError if a request to the cluster
         fails.
         """
-        ended, ending = self.session, self.session.ending
+        ended, ending = self.session, self.session.fatal_error
         ended.stop()
-        self.writer.write(ended.buffer, ends=True)
-        history, last, opening = ended.buffer.history, ended.buffer.last, ended.buffer.opening
+        self.writer.write(ended.buffer, is_final=True)
+        timeline, last, start_mark = ended.buffer.timeline, ended.buffer.last, ended.buffer.start_mark
         if self._is_clock_changed:
             self.clock.reset()
             self.safe_until = min(self.safe_until, self.clock())
-            self.session, self._is_clock_changed = self._new_history(history + 1), False
+            self.session, self._is_clock_changed = self._new_timeline(timeline + 1), False
             self.report_gap(CAUSES[GapKind.CLOCK])
         elif isinstance(ending, WatchCompacted):
-            buffer = ChangeBuffer(history, ending.compacted, opening)
+            buffer = ChangeBuffer(timeline, ending.compacted, start_mark)
             self.session = Session(self._context, buffer, None, ended.guard.position)
             if buffer.last > last + 1:  # If only one revision was missed, the new snapshot contains it.
-                self.report_gap(Gap(0, 0, GapKind.COMPACTED, history, last + 1, buffer.last - 1).cause)
+                self.report_gap(Gap(0, 0, GapKind.COMPACTED, timeline, last + 1, buffer.last - 1).cause)
         else:
-            self.session = self._new_history(history + 1, opening.moment)
+            self.session = self._new_timeline(timeline + 1, start_mark.timestamp)
             self.report_gap(f"{CAUSES[GapKind.RESTORED]} at revision {self.session.buffer.last}")
         if ending:
-            self._late_since = opening.moment  # The first changes after a gap always count as late.
+            self._late_since = start_mark.timestamp  # The first changes after a gap always count as late.
 
     def _report_late(self, changes: ChangeFile) -> None:
         if changes.since != self._late_since:  # a long backlog spans several files
@@ -195,7 +195,7 @@ class Recorder:
 
     def _wait(self) -> None:
         """Wait for one second, or until the buffer is full."""
-        if self.errors.why(ARCHIVE):  # while writes fail, the full buffer would end every wait immediately
+        if self.errors.why(WRITE_TASK):  # while writes fail, the full buffer would end every wait immediately
             self.stopped.wait(WRITE_SECONDS)
             return
         buffer = self.session.buffer
@@ -212,7 +212,7 @@ class Recorder:
         base, limit, written = self.session.base, self.session.restorable_until, self.writer.newest_mark
         if not self.is_readable:
             self.safe_until = 0
-        elif base and written.history == base.history and written.revision >= base.oldest:
+        elif base and written.history == base.timeline and written.revision >= base.oldest:
             self.safe_until = written.until
         elif limit is not None:
             self.safe_until = min(self.safe_until, limit)

@@ -24,7 +24,7 @@ IDLE_FACTOR = 100
 """Each task pauses at least this many times as long as it ran, so that a large archive uses little CPU time."""
 
 
-class Auditor:
+class RestorabilityChecker:
     """Checks in the background that the archive can still restore its newest revision.
 
     One thread looks for missing files. Another thread verifies the checksums of the files that the restore would read.
@@ -43,8 +43,12 @@ class Auditor:
         self._has_verified = False
         listing, verifying = BUCKET_SECONDS if spool else DIRECTORY_SECONDS
         self._threads = [
-            _Paced("checking that the archive is complete", self.check_listing, recorder, listing, MAX_LISTING_SECONDS),
-            _Paced("verifying the archive's checksums", self.verify_files, recorder, verifying, max(verifying, 3600)),
+            _ThrottledTask(
+                "checking that the archive is complete", self.check_listing, recorder, listing, MAX_LISTING_SECONDS
+            ),
+            _ThrottledTask(
+                "verifying the archive's checksums", self.verify_files, recorder, verifying, max(verifying, 3600)
+            ),
         ]
 
     def start(self) -> None:
@@ -83,8 +87,8 @@ class Auditor:
         Raises BackupError if the archive cannot be opened, and OSError if a file cannot be read.
         """
         archive = Archive(self._storage)
-        history, revision = archive.catalog.newest
-        if plan := next(archive.catalog.plans(revision, history), None):
+        timeline, revision = archive.catalog.newest_position
+        if plan := next(archive.catalog.plans(revision, timeline), None):
             snapshots = [plan.base] * self._has_verified  # The session verifies its snapshot at startup.
             files: Iterable[BaseSnapshot | ChangeFile] = [*snapshots, *filter(plan.needs, plan.changes)]
             for file in files:
@@ -98,7 +102,7 @@ class Auditor:
     def _list(self) -> Catalog:
         """List the intact files in the archive and in the upload queue, and return them as a ``Catalog`` object."""
         recorder = self._recorder
-        queued = self._spool.local.waiting() if self._spool else {}  # This order cannot miss a file in transit.
+        queued = self._spool.local.queued_sizes() if self._spool else {}  # This order cannot miss a file in transit.
         try:
             names = queued.keys() | recorder.manifest_updater.refresh(recorder.session.guard.position).keys()
         except (ArchiveMismatch, CorruptArchive):
@@ -111,7 +115,7 @@ class Auditor:
         return Catalog(names - self._corrupt.copy().keys(), None, manifest)
 
     def _new_gaps(self, catalog: Catalog) -> dict[tuple[GapKind, int, int], str]:
-        gaps = {(each.kind, each.history, each.first): each.cause for each in find_gaps(catalog) if each.is_damage}
+        gaps = {(each.kind, each.timeline, each.first): each.cause for each in find_gaps(catalog) if each.is_file_loss}
         if self._known_gaps is None:  # The recorder has counted the gaps that existed at startup.
             self._known_gaps = set(gaps)
         return {gap: cause for gap, cause in gaps.items() if gap not in self._known_gaps}
@@ -131,27 +135,29 @@ def _can_restore(catalog: Catalog, base: BaseSnapshot, written: ChangeFile | Non
         base: The snapshot that the running backup builds on. A restore from an older snapshot does not count.
         written: The last change file that this process wrote, or None.
     """
-    revision = max(base.revision, written.last if written and written.history == base.history else 0)
+    revision = max(base.revision, written.last if written and written.timeline == base.timeline else 0)
     return any(
-        plan.base.moment >= base.moment and not any(map(plan.needs, catalog.losses.empty_files))
-        for plan in catalog.plans(revision, base.history)
+        plan.base.timestamp >= base.timestamp and not any(map(plan.needs, catalog.losses.empty_files))
+        for plan in catalog.plans(revision, base.timeline)
     )
 
 
-class _Paced(Supervised):
+class _ThrottledTask(Supervised):
     """A background thread that repeats a task, with a pause after each run.
 
-    To limit CPU usage, the pause is proportional to the time that the task took. ``least`` and ``most`` are the
-    shortest and the longest pause in seconds. A failed task is retried within a few seconds.
+    To limit CPU usage, the pause is proportional to the time that the task took. ``min_pause`` and ``max_pause`` are
+    the shortest and the longest pause in seconds. A failed task is retried within a few seconds.
     """
 
-    def __init__(self, name: str, step: Callable[[], object], recorder: Recorder, least: float, most: float) -> None:
+    def __init__(
+        self, name: str, step: Callable[[], object], recorder: Recorder, min_pause: float, max_pause: float
+    ) -> None:
         super().__init__(name, step, recorder.errors)
-        self._least, self._most = least, most
+        self._min_pause, self._max_pause = min_pause, max_pause
 
     def turn(self) -> float:
         started = time.monotonic()
         super().turn()
         if self.stands_still:
-            return min(self._least, BUCKET_SECONDS[0])
-        return max(self._least, min(self._most, IDLE_FACTOR * (time.monotonic() - started)))
+            return min(self._min_pause, BUCKET_SECONDS[0])
+        return max(self._min_pause, min(self._max_pause, IDLE_FACTOR * (time.monotonic() - started)))

@@ -25,7 +25,7 @@ def repair_end(archive: Archive, report: Callable[[ChangeFile, CorruptArchive], 
     Raises BackupError if the archive cannot be opened or a listed file disappears. Raises OSError if a storage
     operation fails.
     """
-    while newest := archive.catalog.last:
+    while newest := archive.catalog.last_file:
         try:
             archive.verify(newest)
             break
@@ -59,18 +59,18 @@ def resume_point(archive: Archive) -> tuple[ChangeBuffer, BaseSnapshot | None] |
     be read.
     """
     catalog = archive.catalog
-    history, newest = catalog.history, catalog.last
-    bases = [each for each in catalog.bases if each.history == history]
-    if newest is None or newest.history != history:
+    timeline, newest = catalog.newest_timeline, catalog.last_file
+    bases = [each for each in catalog.bases if each.timeline == timeline]
+    if newest is None or newest.timeline != timeline:
         if not bases:
             return None
         base = bases[-1]
-        return ChangeBuffer(history, base.revision, RevisionTimestamp(base.moment, base.revision)), base
-    opening = read_marks(block for _, block in archive.blocks(newest))[-1]
+        return ChangeBuffer(timeline, base.revision, RevisionTimestamp(base.timestamp, base.revision)), base
+    start_mark = read_marks(block for _, block in archive.read_blocks(newest))[-1]
     if catalog.idle_marker:
-        opening = max(opening, RevisionTimestamp(catalog.idle_marker.until, newest.last))
-    buffer = ChangeBuffer(history, newest.last, opening, _newest_changes(archive))
-    plan = next(catalog.plans(max([newest.last, *(each.revision for each in bases)]), history), None)
+        start_mark = max(start_mark, RevisionTimestamp(catalog.idle_marker.until, newest.last))
+    buffer = ChangeBuffer(timeline, newest.last, start_mark, _newest_changes(archive))
+    plan = next(catalog.plans(max([newest.last, *(each.revision for each in bases)]), timeline), None)
     return buffer, plan.base if plan else None
 
 
@@ -82,7 +82,7 @@ def _newest_changes(archive: Archive) -> list[bytes]:
     found: list[bytes] = []
     with suppress(CorruptArchive):
         for file in [each for each in reversed(archive.catalog.runs[-1]) if each.last >= each.first][:RECENT_FILES]:
-            found[:0] = [block.changes for _, block in archive.blocks(file) if block.changes]
+            found[:0] = [block.changes for _, block in archive.read_blocks(file) if block.changes]
             if sum(map(len, found)) >= RECENT_BYTES:
                 break
     return found

@@ -22,7 +22,7 @@ from ..restorable_ranges import Catalog, RestorePlan
 from ..storage.storage import Storage
 from .manifest_updater import ManifestUpdater, is_expired
 
-MakeBase = Callable[[BaseSnapshot, Path], int]
+BuildBase = Callable[[BaseSnapshot, Path], int]
 """A function that writes the snapshot file for a new base and returns its compact revision."""
 BASE_REVISIONS = 500_000
 """A new snapshot is built after this many revisions, which limits how much a restore has to read."""
@@ -31,7 +31,7 @@ SPARE_BYTES = 64 << 10
 """The space that a full disk must have left after the new snapshot, for the manifest and for encryption."""
 
 
-def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBase) -> None:
+def add_base(storage: Storage, before: int, auth_state: int | None, build_base: BuildBase) -> None:
     """Build another snapshot from the archive's files, so that restores have fewer changes to replay.
 
     The function does nothing unless both of these conditions hold:
@@ -42,11 +42,12 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
     Args:
         storage: The archive's storage.
         before: A Unix time in milliseconds. The new snapshot includes no changes from after this time.
-        auth: The source cluster's current authentication state (see ``BaseSnapshot.auth``), or None if it is unknown.
-        make_base: The function that builds the snapshot.
+        auth_state: The source cluster's current authentication state (see ``BaseSnapshot.auth_state``), or None if it
+            is unknown.
+        build_base: The function that builds the snapshot.
 
     Raises:
-        BackupError: If the archive cannot be opened, or if ``make_base`` cannot build the snapshot.
+        BackupError: If the archive cannot be opened, or if ``build_base`` cannot build the snapshot.
         OSError: If a storage operation fails, for example because the disk is full.
     """
     catalog = Archive(storage).catalog
@@ -55,32 +56,32 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
     ]
     # The new snapshot copies its users and roles from ``plan.base``, because change files do not record them. Restores
     # prefer the snapshot with the highest revision, so the copied users and roles must be current.
-    if files and (plan := _plan_for(catalog, files[-1])) and plan.base.auth == auth:
+    if files and (plan := _plan_for(catalog, files[-1])) and plan.base.auth_state == auth_state:
         newest = catalog.bases[-1]
-        if plan.base.history == newest.history and plan.revision >= newest.revision + BASE_REVISIONS:
-            _build_base(storage, _start_after(files[-1], plan), make_base)
+        if plan.base.timeline == newest.timeline and plan.revision >= newest.revision + BASE_REVISIONS:
+            _build_and_store(storage, _snapshot_after(files[-1], plan), build_base)
 
 
 def apply_retention(
     storage: Storage,
-    oldest: int,
+    cutoff: int,
     leeway: int,
-    make_base: MakeBase,
+    build_base: BuildBase,
     *,
     manifest_updater: ManifestUpdater | None = None,
     pause_writes: AbstractContextManager[object] | None = None,
     current_time: int = sys.maxsize,
 ) -> None:
-    """Delete expired files, so that the earliest restorable time moves forward to about ``oldest``.
+    """Delete expired files, so that the earliest restorable time moves forward to about ``cutoff``.
 
     Every restore starts from a snapshot, so the function normally builds a snapshot for that time before it deletes
     anything. If the function fails, the next call resumes the cleanup.
 
     Args:
         storage: The archive's storage.
-        oldest: The earliest time that must stay restorable, as Unix time in milliseconds.
-        leeway: A margin in milliseconds. Nothing is deleted unless the archive begins before ``oldest - leeway``.
-        make_base: The function that builds the snapshot.
+        cutoff: The earliest time that must stay restorable, as Unix time in milliseconds.
+        leeway: A margin in milliseconds. Nothing is deleted unless the archive begins before ``cutoff - leeway``.
+        build_base: The function that builds the snapshot.
         manifest_updater: The archive's ManifestUpdater. By default, a new one is created.
         pause_writes: A context manager that pauses the backup's writes. It is used only on a full disk, to keep the
             freed space available for the new snapshot.
@@ -88,18 +89,18 @@ def apply_retention(
             they come from a wrong clock. Such a file is deleted once a file that follows it expires.
 
     Raises:
-        BackupError: If the archive cannot be opened, if a required snapshot is corrupt or missing, or if ``make_base``
+        BackupError: If the archive cannot be opened, if a required snapshot is corrupt or missing, or if ``build_base``
             cannot build the snapshot.
         OSError: If a storage operation fails, or if deleting the expired files would not make room for the snapshot.
     """
     archive = Archive(storage)
     catalog = archive.catalog
-    last = _last_expired(catalog, oldest, current_time)
-    if last is None or min(each.since for each in catalog.changes) >= oldest - leeway:
+    last = _last_expired(catalog, cutoff, current_time)
+    if last is None or min(each.since for each in catalog.changes) >= cutoff - leeway:
         return
-    cleanup = _Cleanup(archive, manifest_updater or ManifestUpdater(storage), make_base)
+    cleanup = _Cleanup(archive, manifest_updater or ManifestUpdater(storage), build_base)
     plan = None if any(run[-1] is last for run in catalog.runs) else _plan_for(catalog, last)
-    start = _start_after(last, plan)
+    start = _snapshot_after(last, plan)
     if plan and (plan.base.revision < start.revision or is_expired(plan.base, start)):
         cleanup.replace_start(start, plan, pause_writes or nullcontext())
     else:
@@ -107,39 +108,39 @@ def apply_retention(
     cleanup.manifest_updater.save()
 
 
-def _last_expired(catalog: Catalog, oldest: int, current_time: int) -> ChangeFile | None:
+def _last_expired(catalog: Catalog, cutoff: int, current_time: int) -> ChangeFile | None:
     """Return the newest change file that has expired, or None if no change file has expired.
 
-    ``oldest`` is the earliest time that must stay restorable. The returned file and all earlier change files can be
+    ``cutoff`` is the earliest time that must stay restorable. The returned file and all earlier change files can be
     replaced with a snapshot.
     """
     found = None
     for file, following in pairwise(catalog.changes):
-        if oldest < file.until <= current_time or oldest < following.since <= current_time:
+        if cutoff < file.until <= current_time or cutoff < following.since <= current_time:
             break
-        if following.since <= oldest:
+        if following.since <= cutoff:
             found = file
     return found
 
 
 def _plan_for(catalog: Catalog, file: ChangeFile) -> RestorePlan | None:
-    return next(catalog.plans(file.last, file.history, file.until), None)
+    return next(catalog.plans(file.last, file.timeline, file.until), None)
 
 
-def _start_after(file: ChangeFile, plan: RestorePlan | None) -> BaseSnapshot:
+def _snapshot_after(file: ChangeFile, plan: RestorePlan | None) -> BaseSnapshot:
     """Return the metadata for a new snapshot that holds the data as of the end of the change file ``file``.
 
     The new snapshot has the same authentication state as ``plan.base``. If ``plan`` is None, that state is 0 (unknown).
     """
-    return BaseSnapshot(file.history, file.last, 0, plan.base.auth if plan else 0, file.until)
+    return BaseSnapshot(file.timeline, file.last, 0, plan.base.auth_state if plan else 0, file.until)
 
 
-def _build_base(storage: Storage, base: BaseSnapshot, make_base: MakeBase) -> None:
-    """Call ``make_base`` to build the snapshot that ``base`` describes, and add the snapshot to the archive."""
-    incoming = storage.incoming(f"made-{base.moment}")
+def _build_and_store(storage: Storage, base: BaseSnapshot, build_base: BuildBase) -> None:
+    """Call ``build_base`` to build the snapshot that ``base`` describes, and add the snapshot to the archive."""
+    incoming = storage.temp_path(f"made-{base.timestamp}")
     incoming.unlink(missing_ok=True)
     try:
-        storage.take(incoming, base._replace(compacted=make_base(base, incoming)).name)
+        storage.move_in(incoming, base._replace(compacted=build_base(base, incoming)).name)
     finally:
         incoming.unlink(missing_ok=True)
 
@@ -147,10 +148,10 @@ def _build_base(storage: Storage, base: BaseSnapshot, make_base: MakeBase) -> No
 class _Cleanup:
     """One retention pass, which deletes the oldest files so that the archive begins with a later snapshot."""
 
-    def __init__(self, archive: Archive, manifest_updater: ManifestUpdater, make_base: MakeBase) -> None:
+    def __init__(self, archive: Archive, manifest_updater: ManifestUpdater, build_base: BuildBase) -> None:
         self.manifest_updater = manifest_updater
         self._archive = archive
-        self._make_base = make_base
+        self._build_base = build_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
         """Delete the files from before the revision and the time in ``start``, without building a new snapshot.
@@ -179,7 +180,7 @@ class _Cleanup:
             pause_writes: A context manager that pauses the backup's writes. It is used only if the disk is full.
         """
         for lost in self._archive.catalog.losses.snapshots:
-            if lost.auth != plan.base.auth and is_expired(lost, start) and is_expired(plan.base, lost):
+            if lost.auth_state != plan.base.auth_state and is_expired(lost, start) and is_expired(plan.base, lost):
                 raise CorruptArchive(
                     f"cannot delete expired data yet, because the snapshot {self._archive.path_of(lost.name)} is "
                     "missing. Without that snapshot, the deletion would lose users and roles that a restore "
@@ -187,7 +188,7 @@ class _Cleanup:
                     "period"
                 )
         try:
-            _build_base(self._archive.storage, start, self._make_base)
+            _build_and_store(self._archive.storage, start, self._build_base)
         except OSError as problem:
             if problem.errno not in DISK_FULL or not os.path.isdir(str(self._archive.storage)):
                 raise
@@ -214,13 +215,13 @@ class _Cleanup:
         storage = self._archive.storage
         with TemporaryDirectory(prefix="pyetcd-backup-") as directory:
             built = Path(directory, "base.db")
-            compacted = self._make_base(start, built)
+            compacted = self._build_base(start, built)
             with pause_writes:
                 freed = sum(self._archive.sizes[name] for name in self._expired(start))
                 if shutil.disk_usage(str(storage)).free + freed < built.stat().st_size + SPARE_BYTES:
                     raise disk_full
                 self._delete_before(start)
-                _build_base(storage, start, lambda _, target: _copy(built, target, compacted))
+                _build_and_store(storage, start, lambda _, target: _copy(built, target, compacted))
 
     def _expired(self, start: BaseSnapshot) -> list[str]:
         """Return the names of the files that are older than the snapshot ``start``, in deletion order."""

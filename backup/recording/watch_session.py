@@ -58,19 +58,19 @@ class SessionContext(NamedTuple):
     """The objects that every Session of one backup process shares.
 
     Attributes:
-        cluster: The source cluster's ID.
-        describe: A function that reads a snapshot file and returns its SnapshotInfo.
+        cluster_id: The source cluster's ID.
+        describe_snapshot: A function that reads a snapshot file and returns its SnapshotInfo.
     """
 
     source: PinnedClient
-    cluster: int
+    cluster_id: int
     storage: Storage
     clock: Callable[[], int]
-    describe: Callable[[Path], SnapshotInfo]
+    describe_snapshot: Callable[[Path], SnapshotInfo]
     errors: ErrorTracker
 
 
-class _Download(Progress):
+class _DownloadProgress(Progress):
     """A progress tracker that aborts a snapshot download once the snapshot is no longer needed."""
 
     is_canceled = False
@@ -85,12 +85,12 @@ class Session:
     """Records one gapless range of the source cluster's revisions in a ChangeBuffer.
 
     The session ends when ``stop`` is called, or when it cannot continue without a gap. In the second case, the property
-    ``ending`` returns the cause.
+    ``fatal_error`` returns the cause.
 
     Attributes:
         base: The snapshot that the recorded changes apply to, or None until a snapshot has been downloaded.
-        settled_auth: The cluster's authentication state, encoded as in ``BaseSnapshot.auth``. The value is None unless
-            the snapshot ``base`` is known to have the cluster's current users and roles.
+        archived_auth: The cluster's authentication state, encoded as in ``BaseSnapshot.auth_state``. The value is None
+            unless the snapshot ``base`` is known to have the cluster's current users and roles.
         restorable_until: If the archive is damaged, the latest time that can still be restored. The value is None if
             the archive is intact, or once a new snapshot has been downloaded.
     """
@@ -101,9 +101,9 @@ class Session:
         source, errors = context.source, context.errors
         self.buffer = buffer
         self.base = base
-        self.settled_auth: int | None = None
+        self.archived_auth: int | None = None
         self.restorable_until: int | None = None
-        self.progress = _Download()
+        self.progress = _DownloadProgress()
         self.guard = SourceGuard(source, buffer, position)
         self._context = context
         self._begin = buffer.last
@@ -113,25 +113,35 @@ class Session:
         self._auth = AuthPoller(source)
         if not buffer.recent_changes():  # Only the snapshot can show whether the source has the same history.
             self._inspect_base()
-        self._watching = ChangeStream(source, context.cluster, buffer, context.clock, errors, self.guard)
+        self._stream = ChangeStream(source, context.cluster_id, buffer, context.clock, errors, self.guard)
         self._poller = SourcePoller(source, buffer, context.clock, self.guard)
         self._threads = [
-            Supervised("polling the source cluster", lambda: self._step(self._poller.poll), errors, every=POLL_SECONDS),
-            Supervised("downloading a base snapshot", lambda: self._step(self._keep_base), errors, every=POLL_SECONDS),
+            Supervised(
+                "polling the source cluster",
+                lambda: self._run_if_confirmed(self._poller.poll),
+                errors,
+                every=POLL_SECONDS,
+            ),
+            Supervised(
+                "downloading a base snapshot",
+                lambda: self._run_if_confirmed(self._update_base_and_hash),
+                errors,
+                every=POLL_SECONDS,
+            ),
         ]
         for each in self._threads:
             each.start()
 
     @property
-    def ending(self) -> WatchCompacted | TimelineChanged | None:
-        return self._timeline_change or self._watching.ending
+    def fatal_error(self) -> WatchCompacted | TimelineChanged | None:
+        return self._timeline_change or self._stream.ending
 
     def stop(self) -> None:
         """Stop receiving data, and abort any snapshot download."""
         for each in self._threads:
             each.stop()
         self.progress.is_canceled = True
-        self._watching.stop()
+        self._stream.stop()
         for each in self._threads:
             each.has_ended(STOP_SECONDS)
 
@@ -144,21 +154,21 @@ class Session:
             "the archive is damaged, so the backup is automatically taking a new snapshot", problem
         )
         self._begin, self.restorable_until = self.buffer.last, restorable_until
-        self.base = self.settled_auth = None
+        self.base = self.archived_auth = None
 
-    def _step(self, action: Callable[[], object]) -> None:
+    def _run_if_confirmed(self, action: Callable[[], object]) -> None:
         """Call ``action`` once ``self.guard`` has confirmed that the source cluster was not restored from a backup.
 
         If there is no confirmation within POLL_SECONDS, or if the session has ended, ``action`` is not called. If
         ``action`` raises TimelineChanged, the session ends.
         """
-        if self.guard.is_confirmed.wait(POLL_SECONDS) and not self.ending:
+        if self.guard.is_confirmed.wait(POLL_SECONDS) and not self.fatal_error:
             try:
                 action()
             except TimelineChanged as ending:
                 self._timeline_change = ending
 
-    def _keep_base(self) -> None:
+    def _update_base_and_hash(self) -> None:
         """Download a snapshot if one is needed, and record the source cluster's HashKV result every HASH_SECONDS.
 
         The hashes are recorded so that ``pyetcd backup check`` can verify the archive against them.
@@ -174,14 +184,14 @@ class Session:
         if self.base is None or self._storage_version is not None:
             return
         try:
-            with Archive(self._context.storage).snapshot(self.base) as path:
-                found = self._context.describe(path)
+            with Archive(self._context.storage).open_snapshot(self.base) as path:
+                found = self._context.describe_snapshot(path)
         except (CorruptArchive, ArchiveFileMissing) as damage:
             self.replace_base(str(damage), 0)
             return
         self._storage_version = minor_version(found.storage_version)
         if found.revision >= self._begin:
-            self.buffer.remember_earlier(found.newest_changes, self._begin)
+            self.buffer.seed_recent_changes(found.newest_changes, self._begin)
 
     def _ensure_base(self) -> None:
         """Download a snapshot if the session has none, or if the cluster's auth state or storage version has changed.
@@ -191,16 +201,16 @@ class Session:
         self._inspect_base()
         status, version, base = self._auth.status(), self._poller.storage_version, self.base
         auth = 2 * status[1] + status[0] if status else 0
-        if base and auth in (base.auth, 0) and version in (self._storage_version, None):
-            self.settled_auth = base.auth
+        if base and auth in (base.auth_state, 0) and version in (self._storage_version, None):
+            self.archived_auth = base.auth_state
             return
-        self.settled_auth = None
+        self.archived_auth = None
         timestamp = self._context.clock()
-        incoming = self._context.storage.incoming(f"base-{timestamp}")
+        incoming = self._context.storage.temp_path(f"base-{timestamp}")
         self.progress.begin("snapshot")
         download(self._context.source, incoming, self.progress)
         try:
-            found = self._context.describe(incoming)
+            found = self._context.describe_snapshot(incoming)
             self._store_base(incoming, found, auth, timestamp)
         finally:
             incoming.unlink(missing_ok=True)
@@ -215,9 +225,9 @@ class Session:
                 f"the snapshot came from a lagging member: the snapshot is at revision {found.revision}, but the "
                 f"backup requires revision {self._begin} or later. The backup retries the download automatically"
             )
-        base = BaseSnapshot(self.buffer.history, found.revision, found.compacted, auth, timestamp)
-        self._context.storage.take(incoming, base.name)
-        self.buffer.remember_earlier(found.newest_changes, self._begin)
+        base = BaseSnapshot(self.buffer.timeline, found.revision, found.compacted, auth, timestamp)
+        self._context.storage.move_in(incoming, base.name)
+        self.buffer.seed_recent_changes(found.newest_changes, self._begin)
         if self.restorable_until is not None:
             self._poller.record_all_leases()  # This writes a change file, in case the last change file was lost.
         self.base, self.restorable_until = base, None

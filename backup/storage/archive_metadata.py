@@ -26,7 +26,7 @@ class ArchiveMetadata(NamedTuple):
     that identifies the encryption key.
     """
 
-    cluster: int
+    cluster_id: int
     id: str
     key_check: str
 
@@ -53,7 +53,7 @@ def read_metadata(storage: Storage) -> ArchiveMetadata | None:
     return None
 
 
-def find_unrelated_file(names: Collection[str], record: str) -> str:
+def find_unrelated_file(names: Collection[str], metadata_file: str) -> str:
     """Return the name of a file that does not belong to pyetcd, or "" if the location is safe to use.
 
     A location that has pyetcd's metadata file is always safe to use. Any other location may contain only the lock file
@@ -61,9 +61,9 @@ def find_unrelated_file(names: Collection[str], record: str) -> str:
 
     Args:
         names: The names of all files in the location.
-        record: The name of pyetcd's metadata file.
+        metadata_file: The name of pyetcd's metadata file.
     """
-    return "" if record in names else min(set(names) - {LOCK, f"{INCOMING}-{record}"}, default="")
+    return "" if metadata_file in names else min(set(names) - {LOCK, f"{INCOMING}-{metadata_file}"}, default="")
 
 
 def read_cluster_id(storage: Storage) -> int | None:
@@ -71,8 +71,8 @@ def read_cluster_id(storage: Storage) -> int | None:
 
     Raises the same errors as ``read_metadata``.
     """
-    record = read_metadata(storage)
-    return record.cluster if record else None
+    metadata = read_metadata(storage)
+    return metadata.cluster_id if metadata else None
 
 
 def _parse_metadata(data: bytes, where: str) -> ArchiveMetadata:
@@ -94,26 +94,26 @@ def require_metadata(storage: Storage) -> ArchiveMetadata:
 
     Raises ArchiveMismatch if there is no archive. Also raises the same errors as ``read_metadata``.
     """
-    record = read_metadata(storage)
-    if record is None:
+    metadata = read_metadata(storage)
+    if metadata is None:
         raise ArchiveMismatch(f"no backup archive found in {storage}: {METADATA_FILE} is missing")
-    return record
+    return metadata
 
 
-def create_cipher(storage: Storage, record: ArchiveMetadata, key: bytes) -> Cipher | None:
-    """Return the cipher for the archive whose metadata is ``record``, or None if the archive is not encrypted.
+def create_cipher(storage: Storage, metadata: ArchiveMetadata, key: bytes) -> Cipher | None:
+    """Return the cipher for the archive whose metadata is ``metadata``, or None if the archive is not encrypted.
 
     Raises EncryptionKeyError if ``key`` is missing or wrong, or if a key is given for an unencrypted archive.
     """
-    if key and not record.key_check:
+    if key and not metadata.key_check:
         raise EncryptionKeyError(
             f"the archive {storage} is not encrypted. Omit --encryption-key-file, or start a new archive to use "
             "encryption"
         )
-    if record.key_check and not key:
+    if metadata.key_check and not key:
         raise EncryptionKeyError(f"the archive {storage} is encrypted. Pass its key with --encryption-key-file")
-    cipher = Cipher(key, record.id) if key else None
-    if cipher and cipher.key_check != record.key_check:
+    cipher = Cipher(key, metadata.id) if key else None
+    if cipher and cipher.key_check != metadata.key_check:
         raise EncryptionKeyError(
             f"wrong key in --encryption-key-file: the archive {storage} is encrypted with a different key"
         )
@@ -121,10 +121,10 @@ def create_cipher(storage: Storage, record: ArchiveMetadata, key: bytes) -> Ciph
 
 
 @contextmanager
-def lock_archive(storage: Storage, cluster: int, key: bytes = b"") -> Iterator[ArchiveMetadata]:
+def lock_archive(storage: Storage, cluster_id: int, key: bytes = b"") -> Iterator[ArchiveMetadata]:
     """Lock an archive for writing during a ``with`` block, and yield its metadata.
 
-    If the location is empty, a new archive is created for the cluster ID ``cluster``.
+    If the location is empty, a new archive is created for the cluster ID ``cluster_id``.
 
     Raises:
         ArchiveInUse: If another process holds the lock.
@@ -132,38 +132,38 @@ def lock_archive(storage: Storage, cluster: int, key: bytes = b"") -> Iterator[A
         CorruptArchive: If ``archive.json`` is corrupt or is missing from an existing archive.
         EncryptionKeyError: If ``key`` does not match the archive.
     """
-    check_archive_matches(storage, cluster, key)
+    check_archive_matches(storage, cluster_id, key)
     with storage.locked():
-        record = check_archive_matches(storage, cluster, key) or _create_archive(storage, cluster, key)
+        metadata = check_archive_matches(storage, cluster_id, key) or _create_archive(storage, cluster_id, key)
         storage.remove_leftovers()
-        yield record
+        yield metadata
 
 
-def _create_archive(storage: Storage, cluster: int, key: bytes) -> ArchiveMetadata:
+def _create_archive(storage: Storage, cluster_id: int, key: bytes) -> ArchiveMetadata:
     archive = secrets.token_hex(16)
-    record = ArchiveMetadata(cluster, archive, Cipher(key, archive).key_check if key else "")
-    kind = {"format": ENCRYPTED, "key_check": record.key_check} if key else {"format": PLAIN}
-    storage.write(METADATA_FILE, encode_json({**kind, "cluster": f"{cluster:x}", "id": archive}))
-    return record
+    metadata = ArchiveMetadata(cluster_id, archive, Cipher(key, archive).key_check if key else "")
+    kind = {"format": ENCRYPTED, "key_check": metadata.key_check} if key else {"format": PLAIN}
+    storage.write(METADATA_FILE, encode_json({**kind, "cluster": f"{cluster_id:x}", "id": archive}))
+    return metadata
 
 
-def check_archive_matches(storage: Storage, cluster: int | None, key: bytes) -> ArchiveMetadata | None:
-    """Check that the archive matches ``key`` and ``cluster``, and return its metadata, or None for an empty location.
+def check_archive_matches(storage: Storage, cluster_id: int | None, key: bytes) -> ArchiveMetadata | None:
+    """Check that the archive matches ``key`` and ``cluster_id``. Return its metadata, or None for an empty location.
 
-    ``cluster`` is the source cluster's ID. Pass None to accept an archive of any cluster.
+    ``cluster_id`` is the source cluster's ID. Pass None to accept an archive of any cluster.
 
     Raises:
         ArchiveMismatch: If the location holds unrelated files, another cluster's archive or an unsupported format.
         CorruptArchive: If ``archive.json`` is corrupt or is missing from an existing archive.
         EncryptionKeyError: If the encryption key ``key`` does not match the archive.
     """
-    record = read_metadata(storage)
-    if record is None:
+    metadata = read_metadata(storage)
+    if metadata is None:
         return None
-    if cluster not in (None, record.cluster):
+    if cluster_id not in (None, metadata.cluster_id):
         raise ArchiveMismatch(
-            f"{storage} is the archive of cluster {record.cluster:x}, but the source is cluster {cluster:x}. "
+            f"{storage} is the archive of cluster {metadata.cluster_id:x}, but the source is cluster {cluster_id:x}. "
             "Check the --from URLs, or use a separate archive for each cluster"
         )
-    create_cipher(storage, record, key)
-    return record
+    create_cipher(storage, metadata, key)
+    return metadata

@@ -28,12 +28,12 @@ class Cipher:
 
     Args:
         key: The archive's encryption key.
-        archive: The archive's ID.
+        archive_id: The archive's ID.
     """
 
-    def __init__(self, key: bytes, archive: str) -> None:
+    def __init__(self, key: bytes, archive_id: str) -> None:
         self._key = key
-        self._archive = archive
+        self._archive_id = archive_id
 
     @property
     def key_check(self) -> str:
@@ -41,11 +41,11 @@ class Cipher:
 
         Comparing this value lets a reader distinguish a wrong key from a corrupt file.
         """
-        return key_check(self._key, self._archive)
+        return key_check(self._key, self._archive_id)
 
     def encrypt(self, name: str, plain: BinaryIO) -> Iterator[bytes]:
         salt = os.urandom(SALT_BYTES)
-        aes = AESGCM(derive_key(self._key, salt, self._archive, name))
+        aes = AESGCM(derive_key(self._key, salt, self._archive_id, name))
         yield FILE_HEADER + salt
         for nonce, chunk in _read_chunks(plain, CHUNK_BYTES):
             yield aes.encrypt(nonce, chunk, FILE_HEADER)
@@ -77,7 +77,7 @@ class Cipher:
         self, name: str, beginning: bytes, chunks: Iterator[tuple[bytes, bytes]], location: object
     ) -> Iterator[bytes]:
         header, salt = beginning[: len(FILE_HEADER)], beginning[len(FILE_HEADER) :]
-        aes = AESGCM(derive_key(self._key, salt, self._archive, name))
+        aes = AESGCM(derive_key(self._key, salt, self._archive_id, name))
         try:
             for nonce, chunk in chunks:
                 yield aes.decrypt(nonce, chunk, header)

@@ -47,7 +47,7 @@ class DirectoryStorage:
             raise ArchiveFileMissing(f"{self.path / name} no longer exists") from None
 
     @contextmanager
-    def opened(self, name: str) -> Iterator[Path]:
+    def local_file(self, name: str) -> Iterator[Path]:
         if not (self.path / name).exists():
             raise ArchiveFileMissing(f"{self.path / name} no longer exists")
         yield self.path / name
@@ -74,17 +74,17 @@ class DirectoryStorage:
         for leftover in (*self.path.glob(f"{INCOMING}*"), *self.path.glob(f".{INCOMING}*")):
             leftover.unlink(missing_ok=True)
 
-    def incoming(self, name: str) -> Path:
+    def temp_path(self, name: str) -> Path:
         return self.path / f"{INCOMING}-{name}"
 
     def write(self, name: str, data: bytes) -> None:
         self._write(name, data, is_durable=True)
 
-    def note(self, name: str, data: bytes) -> None:
+    def write_unsynced(self, name: str, data: bytes) -> None:
         self._write(name, data, is_durable=False)
 
     def _write(self, name: str, data: bytes, *, is_durable: bool) -> None:
-        scratch = self.incoming(name)
+        scratch = self.temp_path(name)
         with naming(scratch):
             try:
                 with open(os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
@@ -99,7 +99,7 @@ class DirectoryStorage:
             if is_durable:
                 sync_directory(self.path)
 
-    def take(self, file: Path, name: str) -> None:
+    def move_in(self, file: Path, name: str) -> None:
         with naming(self.path / name):
             with suppress(OSError):  # Some file systems, such as SMB and exFAT, have no permissions for each file.
                 file.chmod(0o600)

@@ -37,26 +37,26 @@ class EncryptedStorage(StorageWrapper):
         return self._cipher.decrypt_range(name, partial(self.inner.read_range, name), start, size, self)
 
     @contextmanager
-    def opened(self, name: str) -> Iterator[Path]:
+    def local_file(self, name: str) -> Iterator[Path]:
         with ExitStack() as kept:
-            with self.inner.opened(name) as path, path.open("rb") as file:
+            with self.inner.local_file(name) as path, path.open("rb") as file:
                 plain = kept.enter_context(temporary_copy(name, self._cipher.decrypt(name, file, self)))
             yield plain
 
-    def incoming(self, name: str) -> Path:
-        return self._local.path / self.inner.incoming(name).name
+    def temp_path(self, name: str) -> Path:
+        return self._local.path / self.inner.temp_path(name).name
 
     def write(self, name: str, data: bytes) -> None:
         self.inner.write(name, b"".join(self._cipher.encrypt(name, BytesIO(data))))
 
-    def note(self, name: str, data: bytes) -> None:
-        self.inner.note(name, b"".join(self._cipher.encrypt(name, BytesIO(data))))
+    def write_unsynced(self, name: str, data: bytes) -> None:
+        self.inner.write_unsynced(name, b"".join(self._cipher.encrypt(name, BytesIO(data))))
 
-    def take(self, file: Path, name: str) -> None:
-        encrypted = self.inner.incoming(name)
+    def move_in(self, file: Path, name: str) -> None:
+        encrypted = self.inner.temp_path(name)
         try:
             self._encrypt(name, file, encrypted)
-            self.inner.take(encrypted, name)
+            self.inner.move_in(encrypted, name)
         finally:
             encrypted.unlink(missing_ok=True)
         file.unlink()

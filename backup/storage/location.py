@@ -21,7 +21,7 @@ from .spool_directory import SpoolDirectory, default_spool
 from .storage import Storage
 
 if TYPE_CHECKING:
-    from .bucket.bucket import Bucket
+    from .bucket.bucket import BucketStorage
 
 SCHEMES = ("s3://", "gs://", "az://")
 LOCATIONS = "a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
@@ -30,7 +30,7 @@ _REMOTE = re.compile(r"([\w.-]+@)?([\w.-]+|\[[\w:]+\]):|(s3|gs|az|https?)//|\\\\
 _TIME_OF_DAY = re.compile(r"[\w.-]*(?<![.\d])\d\d:\d\d(?!\d)")
 
 
-class Writable(NamedTuple):
+class WritableArchive(NamedTuple):
     """The storage objects through which a backup process writes to a locked archive.
 
     If the archive is a directory, new files are written to it directly. If the archive is a bucket, new files are first
@@ -38,14 +38,15 @@ class Writable(NamedTuple):
 
     Attributes:
         archive: The storage of the directory or the bucket.
-        inbox: The storage to write new files to. This is ``archive`` for a directory, and the queue for a bucket.
+        write_target: The storage to write new files to. This is ``archive`` for a directory, and the queue for a
+            bucket.
         spool: The local upload queue, or None for a directory.
         finish_uploads: A function that waits for the remaining uploads at shutdown, and returns whether all files were
             uploaded.
     """
 
     archive: Storage
-    inbox: Storage
+    write_target: Storage
     spool: Spool | None = None
     finish_uploads: Callable[[], bool] = lambda: True
 
@@ -73,7 +74,7 @@ class ArchiveLocation:
         self._bucket = _bucket(self.name, self._local, notify) if "://" in name else None
         self._files: Storage = self._bucket or DirectoryStorage(Path(name))
 
-    def readable(self) -> Storage:
+    def open_for_reading(self) -> Storage:
         """Open the archive for reading.
 
         Raises:
@@ -84,22 +85,22 @@ class ArchiveLocation:
         """
         return with_decryption(self._files, self.key, self._local)
 
-    def check_matches(self, cluster: int | None = None) -> None:
-        """Check that the location is empty, or holds an archive that matches the encryption key and ``cluster``.
+    def check_matches(self, cluster_id: int | None = None) -> None:
+        """Check that the location is empty, or holds an archive that matches the encryption key and ``cluster_id``.
 
         Raises the same errors as ``check_archive_matches``.
         """
-        check_archive_matches(self._files, cluster, self.key)
+        check_archive_matches(self._files, cluster_id, self.key)
 
     @contextmanager
-    def writable(
-        self, cluster: int, limit: int, errors: ErrorTracker, on_lock_lost: Callable[[], object]
-    ) -> Iterator[Writable]:
+    def open_for_writing(
+        self, cluster_id: int, spool_bytes: int, errors: ErrorTracker, on_lock_lost: Callable[[], object]
+    ) -> Iterator[WritableArchive]:
         """Lock the archive for the duration of a ``with`` block, and yield the storage objects to write to.
 
         Args:
-            cluster: The ID of the cluster that is being backed up.
-            limit: The size limit of the local upload queue in bytes.
+            cluster_id: The ID of the cluster that is being backed up.
+            spool_bytes: The size limit of the local upload queue in bytes.
             errors: The tracker to which failed uploads are reported.
             on_lock_lost: Called if this process loses its lock on a bucket.
 
@@ -109,27 +110,27 @@ class ArchiveLocation:
             CorruptArchive: If ``archive.json`` is corrupt or is missing from an existing archive.
             EncryptionKeyError: If the encryption key does not match the archive.
         """
-        with self._lock_archive(cluster):
-            archive = self.readable()
+        with self._lock_archive(cluster_id):
+            archive = self.open_for_reading()
             if self._bucket is None:
-                yield Writable(archive, archive)
+                yield WritableArchive(archive, archive)
                 return
             from .bucket.uploader import Uploader
 
-            spool = Spool(self._bucket, self._local, limit)
+            spool = Spool(self._bucket, self._local, spool_bytes)
             uploader = Uploader(spool, self._bucket.lock, errors, on_lock_lost)
             with uploader.running():
-                yield Writable(archive, with_decryption(spool, self.key, self._local), spool, uploader.finish)
+                yield WritableArchive(archive, with_decryption(spool, self.key, self._local), spool, uploader.finish)
 
     @contextmanager
-    def _lock_archive(self, cluster: int) -> Iterator[None]:
-        self.check_matches(cluster)
+    def _lock_archive(self, cluster_id: int) -> Iterator[None]:
+        self.check_matches(cluster_id)
         with ExitStack() as held:
             if self._bucket or self.key:
                 held.enter_context(self._local.locked())
-            record = held.enter_context(lock_archive(self._files, cluster, self.key))
+            metadata = held.enter_context(lock_archive(self._files, cluster_id, self.key))
             if self._bucket:
-                self._local.assign_to(record)
+                self._local.assign_to(metadata)
             yield
 
 
@@ -157,7 +158,7 @@ def local_path(text: str) -> str:
     return path
 
 
-def _bucket(url: str, local: SpoolDirectory, notify: Callable[[str], object]) -> Bucket:
+def _bucket(url: str, local: SpoolDirectory, notify: Callable[[str], object]) -> BucketStorage:
     if re.search(r"[@?#]", url):
         raise BackupError(
             "an archive URL must not contain credentials, a query string or a fragment. "
@@ -167,6 +168,6 @@ def _bucket(url: str, local: SpoolDirectory, notify: Callable[[str], object]) ->
         raise BackupError(f"unsupported archive location {url}: expected {LOCATIONS}")
     if find_spec("obstore") is None:
         raise BackupError(f"cannot open {url}: object storage requires the obstore package. Run 'pip install obstore'")
-    from .bucket.bucket import Bucket
+    from .bucket.bucket import BucketStorage
 
-    return Bucket(url, local, notify)
+    return BucketStorage(url, local, notify)

@@ -33,9 +33,9 @@ class Spool(StorageWrapper):
         self._limit = limit
         self._lock = Lock()
         self._bases, self._changes = _queued_files(local, BaseSnapshot), _queued_files(local, ChangeFile)
-        self._notes: dict[str, bytes] = {}
-        self._sent_notes: dict[str, bytes] = {}
-        self._reached = 0
+        self._markers: dict[str, bytes] = {}
+        self._uploaded_markers: dict[str, bytes] = {}
+        self._queued_until = 0
 
     @property
     def waiting_bytes(self) -> int:
@@ -43,11 +43,13 @@ class Spool(StorageWrapper):
             return sum(self._bases.values()) + sum(self._changes.values())
 
     @property
-    def is_sent(self) -> bool:
-        return self.safe_until == self._reached and not self.waiting_bytes and self._notes == self._sent_notes
+    def is_uploaded(self) -> bool:
+        return (
+            self.safe_until == self._queued_until and not self.waiting_bytes and self._markers == self._uploaded_markers
+        )
 
     def sizes(self) -> dict[str, int]:
-        return self.local.waiting() | self.inner.sizes()  # this order cannot miss a file that is being uploaded
+        return self.local.queued_sizes() | self.inner.sizes()  # this order cannot miss a file that is being uploaded
 
     def read(self, name: str) -> bytes:
         try:
@@ -55,8 +57,8 @@ class Spool(StorageWrapper):
         except ArchiveFileMissing:
             return self.inner.read(name)
 
-    def opened(self, name: str) -> AbstractContextManager[Path]:
-        return (self.local if (self.local.path / name).exists() else self.inner).opened(name)
+    def local_file(self, name: str) -> AbstractContextManager[Path]:
+        return (self.local if (self.local.path / name).exists() else self.inner).local_file(name)
 
     def remove(self, name: str) -> None:
         self.local.remove(name)
@@ -68,19 +70,19 @@ class Spool(StorageWrapper):
         with self._lock:
             self._changes[name] = len(data)
 
-    def note(self, name: str, data: bytes) -> None:
+    def write_unsynced(self, name: str, data: bytes) -> None:
         with self._lock:
-            self._notes[name] = data
+            self._markers[name] = data
 
-    def take(self, file: Path, name: str) -> None:
+    def move_in(self, file: Path, name: str) -> None:
         size = file.stat().st_size
-        self.local.take(file, name)
+        self.local.move_in(file, name)
         with self._lock:
             self._bases[name] = size
 
-    def incoming(self, name: str) -> Path:
+    def temp_path(self, name: str) -> Path:
         self._check_capacity(self._bases)
-        return self.local.incoming(name)
+        return self.local.temp_path(name)
 
     def _check_capacity(self, waiting: dict[str, int]) -> None:
         with self._lock:
@@ -91,43 +93,43 @@ class Spool(StorageWrapper):
                 )
                 raise OSError(ENOSPC, problem, str(self.local.path))
 
-    def reached(self, timestamp: int) -> None:
+    def mark_queued_until(self, timestamp: int) -> None:
         """Record that all data up to ``timestamp`` is queued. ``safe_until`` advances after the upload."""
-        self._reached = timestamp
+        self._queued_until = timestamp
         self.safe_until = min(self.safe_until, timestamp)
         self.has_new_data.set()
 
-    def send_changes(self) -> None:
+    def upload_changes(self) -> None:
         """Upload the change files in order, so that the archive never has a gap.
 
         Then upload the idle marker, which records the latest time at which the source still had no new changes.
         """
         with self._lock:
-            timestamp, names = self._reached, list(self._changes)
-            notes = dict(self._notes.items() - self._sent_notes.items())
-        self._send(names, self._changes)
-        for name, data in notes.items():
-            self.inner.note(name, data)
-            self._sent_notes[name] = data
+            timestamp, names = self._queued_until, list(self._changes)
+            markers = dict(self._markers.items() - self._uploaded_markers.items())
+        self._upload(names, self._changes)
+        for name, data in markers.items():
+            self.inner.write_unsynced(name, data)
+            self._uploaded_markers[name] = data
         if not self._bases:
-            self.safe_until = min(timestamp, self._reached)
+            self.safe_until = min(timestamp, self._queued_until)
 
-    def send_bases(self) -> None:
+    def upload_snapshots(self) -> None:
         with self._lock:
             names = list(self._bases)
-        self._send(names, self._bases)
+        self._upload(names, self._bases)
 
-    def _send(self, names: list[str], waiting: dict[str, int]) -> None:
+    def _upload(self, names: list[str], waiting: dict[str, int]) -> None:
         for name in names:
             if (self.local.path / name).exists():  # A corrupt file may have been removed from the queue.
-                self.inner.take(self.local.path / name, name)
+                self.inner.move_in(self.local.path / name, name)
             with self._lock:
                 del waiting[name]
 
 
 def _queued_files(local: SpoolDirectory, kind: type[BaseSnapshot | ChangeFile]) -> dict[str, int]:
     """Return the sizes of the files of one kind that an earlier run left in the spool, oldest first."""
-    sizes = local.waiting()
+    sizes = local.queued_sizes()
     return {
         each.name: sizes[each.name]
         for each in sorted(each for each in map(parse_name, sizes) if isinstance(each, kind))

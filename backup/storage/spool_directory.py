@@ -15,7 +15,7 @@ from ..file_names import parse_name
 from .archive_metadata import ArchiveMetadata, find_unrelated_file
 from .directory import DirectoryStorage
 
-RECORD = "spool.json"
+SPOOL_FILE = "spool.json"
 
 
 def default_spool(archive: str) -> Path:
@@ -31,11 +31,11 @@ class SpoolDirectory(DirectoryStorage):
     """The local directory in which a backup process keeps files until they are uploaded or encrypted.
 
     Attributes:
-        writer: An ID that is stored in the directory and loaded by ``locked``. A restarted backup process uses this ID
-            to recognize its own lock on a bucket.
+        writer_id: An ID that is stored in the directory and loaded by ``locked``. A restarted backup process uses this
+            ID to recognize its own lock on a bucket.
     """
 
-    writer = ""
+    writer_id = ""
     _archive = ""
 
     def __str__(self) -> str:
@@ -48,7 +48,7 @@ class SpoolDirectory(DirectoryStorage):
         Raises ArchiveInUse if another process holds the lock. Raises ArchiveMismatch if the directory is used for
         unrelated files, and CorruptArchive if ``spool.json`` is corrupt.
         """
-        if unrelated_file := find_unrelated_file(self.sizes(), RECORD):
+        if unrelated_file := find_unrelated_file(self.sizes(), SPOOL_FILE):
             raise ArchiveMismatch(
                 f"{self} contains unrelated files, such as {unrelated_file}. Pass an empty directory to --spool"
             )
@@ -57,32 +57,32 @@ class SpoolDirectory(DirectoryStorage):
             self.remove_leftovers()
             yield
 
-    def waiting(self) -> dict[str, int]:
+    def queued_sizes(self) -> dict[str, int]:
         """Return a map from file name to size for the files that are waiting to be uploaded."""
         return {name: size for name, size in self.sizes().items() if parse_name(name)}
 
-    def assign_to(self, record: ArchiveMetadata) -> None:
+    def assign_to(self, metadata: ArchiveMetadata) -> None:
         """Record which archive the files in this directory are for.
 
         Raises ArchiveMismatch if the directory still holds files that are queued for another archive.
         """
-        archive = f"{record.cluster:x}/{record.id}"
-        if archive != self._archive and self.waiting():
+        archive = f"{metadata.cluster_id:x}/{metadata.id}"
+        if archive != self._archive and self.queued_sizes():
             raise ArchiveMismatch(
                 f"{self} contains files that are queued for upload to a different archive. Pass an empty directory to "
                 "--spool"
             )
-        self._save(self.writer, archive)
+        self._save(self.writer_id, archive)
 
     def _load(self) -> None:
         try:
-            fields = json.loads(self.read(RECORD))
-            self.writer, self._archive = fields["writer"], fields["archive"]
+            fields = json.loads(self.read(SPOOL_FILE))
+            self.writer_id, self._archive = fields["writer"], fields["archive"]
         except ArchiveFileMissing:
             self._save(secrets.token_hex(16), "")
         except (ValueError, KeyError, TypeError) as problem:
-            raise CorruptArchive(f"{self.path / RECORD} is corrupt: {type(problem).__name__}: {problem}") from None
+            raise CorruptArchive(f"{self.path / SPOOL_FILE} is corrupt: {type(problem).__name__}: {problem}") from None
 
-    def _save(self, writer: str, archive: str) -> None:
-        self.write(RECORD, json.dumps({"writer": writer, "archive": archive}).encode() + b"\n")
-        self.writer, self._archive = writer, archive
+    def _save(self, writer_id: str, archive: str) -> None:
+        self.write(SPOOL_FILE, json.dumps({"writer": writer_id, "archive": archive}).encode() + b"\n")
+        self.writer_id, self._archive = writer_id, archive

@@ -29,7 +29,7 @@ class Storage(Protocol):
         Raises ArchiveFileMissing if the file does not exist.
         """
 
-    def opened(self, name: str) -> AbstractContextManager[Path]:
+    def local_file(self, name: str) -> AbstractContextManager[Path]:
         """Return a context manager that provides the file at a local path.
 
         Entering the context manager raises ArchiveFileMissing if the file does not exist.
@@ -46,19 +46,19 @@ class Storage(Protocol):
     def remove_leftovers(self) -> None:
         """Delete the incomplete files that a killed writer left behind."""
 
-    def incoming(self, name: str) -> Path:
-        """Return a temporary local path for writing a large file, which ``take`` can then move into the archive."""
+    def temp_path(self, name: str) -> Path:
+        """Return a temporary local path for writing a large file, which ``move_in`` can then move into the archive."""
 
     def write(self, name: str, data: bytes) -> None:
         """Write a file durably, so that it survives power loss."""
 
-    def note(self, name: str, data: bytes) -> None:
+    def write_unsynced(self, name: str, data: bytes) -> None:
         """Replace a small file without syncing it to disk. A power loss can undo the latest updates."""
 
-    def take(self, file: Path, name: str) -> None:
+    def move_in(self, file: Path, name: str) -> None:
         """Move the local ``file`` into the archive under ``name``.
 
-        The caller must get the path ``file`` from ``incoming()``, and must sync the file to disk before this call.
+        The caller must get the path ``file`` from ``temp_path()``, and must sync the file to disk before this call.
         """
 
     def remove(self, name: str) -> None:
@@ -83,8 +83,8 @@ class StorageWrapper:
     def read_range(self, name: str, start: int, size: int) -> bytes:
         return self.inner.read_range(name, start, size)
 
-    def opened(self, name: str) -> AbstractContextManager[Path]:
-        return self.inner.opened(name)
+    def local_file(self, name: str) -> AbstractContextManager[Path]:
+        return self.inner.local_file(name)
 
     def locked(self) -> AbstractContextManager[None]:
         return self.inner.locked()
@@ -92,17 +92,17 @@ class StorageWrapper:
     def remove_leftovers(self) -> None:
         self.inner.remove_leftovers()
 
-    def incoming(self, name: str) -> Path:
-        return self.inner.incoming(name)
+    def temp_path(self, name: str) -> Path:
+        return self.inner.temp_path(name)
 
     def write(self, name: str, data: bytes) -> None:
         self.inner.write(name, data)
 
-    def note(self, name: str, data: bytes) -> None:
-        self.inner.note(name, data)
+    def write_unsynced(self, name: str, data: bytes) -> None:
+        self.inner.write_unsynced(name, data)
 
-    def take(self, file: Path, name: str) -> None:
-        self.inner.take(file, name)
+    def move_in(self, file: Path, name: str) -> None:
+        self.inner.move_in(file, name)
 
     def remove(self, name: str) -> None:
         self.inner.remove(name)

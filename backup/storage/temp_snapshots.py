@@ -36,10 +36,10 @@ class OpenFileCache(StorageWrapper):
         self._lock = Lock()
 
     @contextmanager
-    def opened(self, name: str) -> Iterator[Path]:
+    def local_file(self, name: str) -> Iterator[Path]:
         with self._lock:
             if name not in self._paths or not self._paths[name].exists():
-                self._paths[name] = self._open.enter_context(self.inner.opened(name))
+                self._paths[name] = self._open.enter_context(self.inner.local_file(name))
         yield self._paths[name]
 
     def close(self) -> None:

@@ -1,7 +1,7 @@
 """The JSON API of the web UI. Keys are base64-encoded in both directions, because they can be binary.
 
 Revision numbers can repeat in an archive, so the API identifies a revision by a ``step`` number. That number combines
-the revision with the number of its timeline (see ``archive_queries.Step``).
+the revision with the number of its timeline (see ``archive_queries.ArchivePosition``).
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from ..gaps import Gap
 from ..key_index import KeySelector
 from ..time_format import now
 from ..time_parser import find_zone, parse_time
-from ..value_format import changed_lines, cut, format_key, format_value, is_secret
-from .archive_queries import ArchiveView, Step
+from ..value_format import changed_lines, format_key, format_value, is_secret, truncate_lines
+from .archive_queries import ArchivePosition, ArchiveView
 from .histogram import count_revisions
-from .key_history import ChangeFinder, QueryTimeout, Version
-from .key_listing import PAGE, SLASH, Entry, keys_at, keys_changed
+from .key_history import ChangeFinder, KeyVersion, QueryTimeout
+from .key_listing import PAGE_SIZE, SLASH, ListingRow, keys_at, keys_changed
 
 T = TypeVar("T")
 VERSIONS_PAGE = 50
-LINES = 2000
+MAX_LINES = 2000
 """The maximum number of lines shown for a value."""
 Params = Mapping[str, str]
 """The parameters of a request."""
@@ -83,61 +83,61 @@ class ArchiveAPI:
 
     # -- keys at a point in time -------------------------------------------------------------------------------------
 
-    def _step(self, number: str) -> Step:
-        return self._view.restorable(Step.from_number(int(number)))
+    def _parse_position(self, number: str) -> ArchivePosition:
+        return self._view.clamp_to_restorable(ArchivePosition.from_number(int(number)))
 
-    def _select_position(self, params: Params) -> tuple[Step, dict[str, Any]]:
+    def _select_position(self, params: Params) -> tuple[ArchivePosition, dict[str, Any]]:
         """Return the revision that the request selects, and a JSON description of that revision.
 
         The request selects the revision with one of these parameters:
 
-        - ``step``: A revision, encoded as in ``Step.number``.
+        - ``position``: A revision, encoded as in ``ArchivePosition.number``.
         - ``time``: A time as text that the user typed. The optional ``zone`` parameter gives the time zone.
         - ``at``: A Unix time in milliseconds.
         """
         if params.get("step"):
-            step = self._step(params["step"])
-            return step, self._describe_position(step, None, None)
+            position = self._parse_position(params["step"])
+            return position, self._describe_position(position, None, None)
         zone = find_zone(params["zone"]) if params.get("zone") else None
         timestamp = parse_time(params["time"], now(), zone) if params.get("time") else int(params["at"])
         gap = next((gap for gap in self._view.gaps if gap.since < timestamp < gap.until), None)
         if gap and any(
-            each.history > gap.history and each.since <= timestamp <= each.until for each in self._view.ranges
+            each.timeline > gap.timeline and each.since <= timestamp <= each.until for each in self._view.ranges
         ):
             gap = None  # The clock was set back, and a newer timeline has this time.
-        step = self._view.step_at(gap.since if gap else timestamp)
-        return step, self._describe_position(step, timestamp, gap)
+        position = self._view.position_at(gap.since if gap else timestamp)
+        return position, self._describe_position(position, timestamp, gap)
 
-    def _describe_position(self, step: Step, timestamp: int | None, gap: Gap | None) -> dict[str, Any]:
-        moment, is_dated = self._view.moment_of(step)
-        option = f" --timeline {step.history}" if self._view.archive.catalog.history > 1 else ""
+    def _describe_position(self, position: ArchivePosition, timestamp: int | None, gap: Gap | None) -> dict[str, Any]:
+        changed_at, has_exact_time = self._view.timestamp_of(position)
+        option = f" --timeline {position.timeline}" if self._view.archive.catalog.newest_timeline > 1 else ""
         return {
-            **{"step": step.number, "revision": step.revision, "since": moment, "is_dated": is_dated},
-            "at": max(moment if timestamp is None else timestamp, min(each.since for each in self._view.ranges)),
+            **{"step": position.number, "revision": position.revision, "since": changed_at, "is_dated": has_exact_time},
+            "at": max(changed_at if timestamp is None else timestamp, min(each.since for each in self._view.ranges)),
             "gap": _gap(gap) if gap else None,
-            "words": f"--revision {step.revision}{option}",
+            "words": f"--revision {position.revision}{option}",
             "is_read": True,
         }
 
     def keys(self, params: Params) -> dict[str, Any]:
         """Return a page of the keys that existed at the revision that the request selects (see ``_select_position``).
 
-        The optional ``since`` parameter selects a second revision, encoded as in ``Step.number``. The page then lists
-        the keys that changed between the two revisions instead.
+        The optional ``since`` parameter selects a second revision, encoded as in ``ArchivePosition.number``. The page
+        then lists the keys that changed between the two revisions instead.
         """
-        step, position = self._select_position(params)
+        selected, position = self._select_position(params)
         if params.get("since"):
-            listing = keys_changed(self._view, self._finder, *sorted((step, self._step(params["since"]))))
+            listing = keys_changed(self._view, self._finder, *sorted((selected, self._parse_position(params["since"]))))
         else:
-            listing = keys_at(self._view, self._finder, step, with_deleted=bool(params.get("gone")))
-        text, prefix = params.get("text", "").encode(), _bytes(params.get("prefix", ""))
-        prefix = prefix if text else listing.descend_single_groups(prefix)
-        found, following = listing.page(prefix, text, _bytes(params.get("from", "")))
+            listing = keys_at(self._view, self._finder, selected, with_deleted=bool(params.get("gone")))
+        text, prefix = params.get("text", "").encode(), _decode_key(params.get("prefix", ""))
+        prefix = prefix if text else listing.descend_single_folders(prefix)
+        found, following = listing.page(prefix, text, _decode_key(params.get("from", "")))
         return {
             "place": position,
-            "path": _path(prefix),
+            "path": _breadcrumbs(prefix),
             "entries": [_entry(each, 0 if text else len(prefix)) for each in found],
-            "next": _text(following) if following else "",
+            "next": _encode_key(following) if following else "",
         }
 
     def nearest(self, params: Params) -> dict[str, Any]:
@@ -146,15 +146,15 @@ class ArchiveAPI:
         The request has these parameters:
 
         - ``key`` or ``prefix``: The keys to search for.
-        - ``step``: The position to search from, as one integer that combines a timeline number and a revision (see
-          ``Step.number``). A change at this position is not a match.
+        - ``position``: The position to search from, as one integer that combines a timeline number and a revision (see
+          ``ArchivePosition.number``). A change at this position is not a match.
         - ``earlier``: If set, search backward instead of forward.
 
-        The ``step`` field of the response is the position of the change, or 0 if there is no such change.
+        The ``position`` field of the response is the position of the change, or 0 if there is no such change.
         """
-        prefix, key = _bytes(params.get("prefix", "")), _bytes(params.get("key", ""))
-        keys, step = KeySelector(key or prefix, not key), self._step(params["step"])
-        found = self._finder.nearest(keys, step, earlier=bool(params.get("earlier")))
+        prefix, key = _decode_key(params.get("prefix", "")), _decode_key(params.get("key", ""))
+        keys, position = KeySelector(key or prefix, not key), self._parse_position(params["step"])
+        found = self._finder.nearest(keys, position, earlier=bool(params.get("earlier")))
         return {"step": found.number if found else 0}
 
     def deleted(self, params: Params) -> dict[str, Any]:
@@ -162,19 +162,23 @@ class ArchiveAPI:
 
         The request has these parameters:
 
-        - ``step``: The last position to include, as one integer that combines a timeline number and a revision.
+        - ``position``: The last position to include, as one integer that combines a timeline number and a revision.
         - ``skip``: The number of deletions to omit from the start.
         - ``prefix`` and ``text``: Include only keys that start with this prefix and contain this text.
 
-        The ``before`` field of each result is the position just before the deletion, in the same format as ``step``.
+        The ``before`` field of each result is the position just before the deletion, in the same format as
+        ``position``.
         """
-        step, skip = self._step(params["step"]), max(0, int(params.get("skip") or 0))
-        text, prefix = params.get("text", "").encode(), _bytes(params.get("prefix", ""))
-        matching = (each for each in self._finder.deletions(step) if each.key.startswith(prefix) and text in each.key)
-        found, following = _page(islice(matching, skip, None), PAGE)
+        position, skip = self._parse_position(params["step"]), max(0, int(params.get("skip") or 0))
+        text, prefix = params.get("text", "").encode(), _decode_key(params.get("prefix", ""))
+        matching = (
+            each for each in self._finder.deletions(position) if each.key.startswith(prefix) and text in each.key
+        )
+        found, following = _page(islice(matching, skip, None), PAGE_SIZE)
         return {
             "deletions": [
-                _version(each) | {"name": format_key(each.key), "key": _text(each.key), "before": each.step.number - 1}
+                _version(each)
+                | {"name": format_key(each.key), "key": _encode_key(each.key), "before": each.position.number - 1}
                 for each in found
             ],
             "is_more": following is not None,
@@ -184,8 +188,8 @@ class ArchiveAPI:
 
     def versions(self, params: Params) -> dict[str, Any]:
         """Return a page of the changes to a key, newest first, up to the revision in the ``step`` parameter."""
-        key = _bytes(params["key"])
-        found, following = _page(self._finder.versions(key, self._step(params["step"])), VERSIONS_PAGE)
+        key = _decode_key(params["key"])
+        found, following = _page(self._finder.versions(key, self._parse_position(params["step"])), VERSIONS_PAGE)
         if following and not found:
             raise QueryTimeout(following)
         return {
@@ -199,27 +203,31 @@ class ArchiveAPI:
 
         If the selected change is a deletion, return the value that the key had before the deletion.
         """
-        key, show_secrets = _bytes(params["key"]), bool(params.get("secrets"))
+        key, show_secrets = _decode_key(params["key"]), bool(params.get("secrets"))
         if is_secret(key) and not show_secrets:
             return {"is_hidden": True, "lines": [], "changed": []}
         values = map(self._finder.read_value, self._last_puts(key, params["step"], 2))
         lines = [format_value(key, value, show_secrets=show_secrets) for value in values]
         changed = list(changed_lines(lines[1], lines[0])) if len(lines) == 2 else []
-        return {"is_hidden": False, "lines": cut(lines[0], LINES) if lines else [], "changed": cut(changed, LINES)}
+        return {
+            "is_hidden": False,
+            "lines": truncate_lines(lines[0], MAX_LINES) if lines else [],
+            "changed": truncate_lines(changed, MAX_LINES),
+        }
 
     def download(self, params: Params) -> bytes:
         """Return the exact bytes of a key's value. The request parameters are the same as for the ``value`` handler."""
-        key = _bytes(params["key"])
+        key = _decode_key(params["key"])
         if is_secret(key) and not params.get("secrets"):
             raise BackupError('this value is a Kubernetes Secret. Click "Reveal Secret" before you download it')
         for version in self._last_puts(key, params["step"], 1):
             return self._finder.read_value(version)
         raise BackupError(f"the key {format_key(key)} has no archived value at or before the selected time")
 
-    def _last_puts(self, key: bytes, step: str, count: int) -> list[Version]:
-        found: list[Version] = []
+    def _last_puts(self, key: bytes, position: str, count: int) -> list[KeyVersion]:
+        found: list[KeyVersion] = []
         with suppress(QueryTimeout):
-            for version in self._finder.versions(key, self._step(step)):
+            for version in self._finder.versions(key, self._parse_position(position)):
                 if not version.is_deleted:
                     found.append(version)
                 if len(found) == count:
@@ -227,16 +235,16 @@ class ArchiveAPI:
         return found
 
 
-def _page(versions: Iterator[Version], size: int) -> tuple[list[Version], Step | None]:
+def _page(versions: Iterator[KeyVersion], size: int) -> tuple[list[KeyVersion], ArchivePosition | None]:
     """Return a page of up to ``size`` key versions, and the position in the archive at which the next page starts.
 
     The position is None if this page is the last. If the search times out, the page has fewer versions.
     """
-    found: list[Version] = []
+    found: list[KeyVersion] = []
     try:
         for version in versions:
             if len(found) == size:
-                return found, version.step
+                return found, version.position
             found.append(version)
     except QueryTimeout as timeout:
         return found, timeout.resume_at
@@ -247,15 +255,15 @@ def _gap(gap: Gap) -> dict[str, Any]:
     return {"since": gap.since, "until": gap.until, "cause": gap.cause}
 
 
-def _bytes(text: str) -> bytes:
+def _decode_key(text: str) -> bytes:
     return urlsafe_b64decode(text)
 
 
-def _text(key: bytes) -> str:
+def _encode_key(key: bytes) -> str:
     return urlsafe_b64encode(key).decode()
 
 
-def _path(prefix: bytes) -> list[dict[str, str]]:
+def _breadcrumbs(prefix: bytes) -> list[dict[str, str]]:
     """Return the breadcrumb links for a key prefix, one for each slash-separated component.
 
     Each link has the component as its ``name``, and the prefix up to that component as its ``key``.
@@ -263,20 +271,20 @@ def _path(prefix: bytes) -> list[dict[str, str]]:
     found, begin = [], 0
     while begin < len(prefix):
         end = prefix.find(SLASH, begin + 1) + 1 or len(prefix)
-        found.append({"name": format_key(prefix[begin:end]), "key": _text(prefix[:end])})
+        found.append({"name": format_key(prefix[begin:end]), "key": _encode_key(prefix[:end])})
         begin = end
     return found
 
 
-def _entry(entry: Entry, length: int) -> dict[str, Any]:
-    name = {"name": format_key(entry.name[length:]) or "(key equal to this prefix)", "key": _text(entry.name)}
-    if entry.keys:
-        return {**name, "count": entry.keys, "is_more": False}
-    return {**name, "size": entry.size, "what": entry.what, "step": entry.step}
+def _entry(entry: ListingRow, length: int) -> dict[str, Any]:
+    name = {"name": format_key(entry.name[length:]) or "(key equal to this prefix)", "key": _encode_key(entry.name)}
+    if entry.key_count:
+        return {**name, "count": entry.key_count, "is_more": False}
+    return {**name, "size": entry.size, "what": entry.status, "step": entry.position}
 
 
-def _version(version: Version) -> dict[str, Any]:
+def _version(version: KeyVersion) -> dict[str, Any]:
     return {
-        **{"step": version.step.number, "revision": version.revision, "moment": version.moment},
-        **{"is_dated": version.is_dated, "size": max(version.size, 0), "is_deleted": version.is_deleted},
+        **{"step": version.position.number, "revision": version.revision, "moment": version.timestamp},
+        **{"is_dated": version.has_exact_time, "size": max(version.size, 0), "is_deleted": version.is_deleted},
     }

@@ -1,7 +1,7 @@
 """A view of an archive for the web UI.
 
 An archive can hold several timelines, and each timeline is a separate sequence of revisions. A revision is therefore
-passed as a Step, which consists of a timeline number and a revision number.
+passed as a ArchivePosition, which consists of a timeline number and a revision number.
 
 The view works with key indexes, which list the changes in each archive file without the values. The indexes are read on
 demand, so a request reads only the indexes for the point in time that the user has selected.
@@ -20,39 +20,39 @@ from ..change_file_order import Segment, list_segments
 from ..errors import BackupError, CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
 from ..gaps import find_gaps
-from ..key_index import DELETED, KeyIndex, Rows, build_index, read_index
+from ..key_index import DELETED, KeyIndex, RowReader, build_index, read_index
 from ..restorable_ranges import RestorableRange, RestorePlan
 from ..storage.storage import Storage
 
 LISTING_SECONDS = 2.0
 CACHED_INDEX_BYTES = 48 << 20
 """The limit for the stored size of the cached indexes. In memory, an index is about three times as large."""
-CACHED_STATES = 3
+CACHED_KEYSPACES = 3
 REVISION_BITS = 44
 
 
-class Step(NamedTuple):
+class ArchivePosition(NamedTuple):
     """A position in the archive, as a pair of a timeline number and a revision.
 
     Revision numbers can repeat, for example after the source cluster is restored from an older backup. The archive then
-    starts a new sequence of revisions, called a timeline. ``history`` is the number of the revision's timeline.
+    starts a new sequence of revisions, called a timeline. ``timeline`` is the number of the revision's timeline.
     """
 
-    history: int
+    timeline: int
     revision: int
 
     @property
     def number(self) -> int:
         """The timeline number and revision as one integer, for the JSON API. Later revisions have larger numbers."""
-        return (self.history - 1 << REVISION_BITS) + self.revision
+        return (self.timeline - 1 << REVISION_BITS) + self.revision
 
     @classmethod
-    def from_number(cls, number: int) -> Step:
-        history, revision = divmod(max(number, 0), 1 << REVISION_BITS)
-        return cls(history + 1, revision)
+    def from_number(cls, number: int) -> ArchivePosition:
+        timeline, revision = divmod(max(number, 0), 1 << REVISION_BITS)
+        return cls(timeline + 1, revision)
 
 
-class State:
+class Keyspace:
     """The keys that exist at one revision of the archive.
 
     ``entries`` maps each key to the revision of its last change, its value's size and its value's checksum.
@@ -69,17 +69,17 @@ class State:
 class ArchiveView:
     """Provides the keys that existed at each restorable revision of an archive.
 
-    The argument ``rows`` is a function that reads the puts and deletions in a snapshot file.
+    The argument ``read_rows`` is a function that reads the puts and deletions in a snapshot file.
 
     This class is not thread-safe. Its methods raise BackupError or OSError if the archive cannot be read.
     """
 
-    def __init__(self, storage: Storage, rows: Rows) -> None:
+    def __init__(self, storage: Storage, read_rows: RowReader) -> None:
         self._storage = storage
-        self._rows = rows
+        self._read_rows = read_rows
         self._indexes: OrderedDict[str, KeyIndex] = OrderedDict()
         self._index_bytes = 0
-        self._states: OrderedDict[Step, State] = OrderedDict()
+        self._keyspaces: OrderedDict[ArchivePosition, Keyspace] = OrderedDict()
         self.list_files()
 
     def list_files(self) -> None:
@@ -108,7 +108,7 @@ class ArchiveView:
     def index(self, file: BaseSnapshot | ChangeFile) -> KeyIndex:
         """Return the index of a file. If the archive has no index for the file, the whole file is read."""
         if file.name not in self._indexes:
-            found = read_index(self.archive, file) or build_index(self.archive, file, self._rows)
+            found = read_index(self.archive, file) or build_index(self.archive, file, self._read_rows)
             self._index_bytes += len(found.data)
             while self._indexes and self._index_bytes > CACHED_INDEX_BYTES:
                 self._index_bytes -= len(self._indexes.popitem(last=False)[1].data)
@@ -118,27 +118,29 @@ class ArchiveView:
 
     # -- steps and times ---------------------------------------------------------------------------------------------
 
-    def restorable(self, step: Step) -> Step:
-        """Return the last restorable position (timeline and revision) at or before the position ``step``.
+    def clamp_to_restorable(self, position: ArchivePosition) -> ArchivePosition:
+        """Return the last restorable position (timeline and revision) at or before the position ``position``.
 
         If there is no such position, return the first restorable position in the archive.
         """
         for each in reversed(self.ranges):
-            if (each.history, each.first) <= step:
-                return min(step, Step(each.history, each.last))
-        return Step(*self.ranges[0][:2])
+            if (each.timeline, each.first) <= position:
+                return min(position, ArchivePosition(each.timeline, each.last))
+        return ArchivePosition(*self.ranges[0][:2])
 
-    def segments_until(self, step: Step) -> list[Segment]:
-        """Return the segments (revision ranges of archive files) up to and including the archive position ``step``.
+    def segments_until(self, position: ArchivePosition) -> list[Segment]:
+        """Return the segments (revision ranges of archive files) up to and including the archive position ``position``.
 
         The last segment is cut off at that position.
         """
-        found = self.segments[: bisect_right(self.segments, step, key=lambda each: Step(each.file.history, each.first))]
-        if found and found[-1].file.history == step.history and found[-1].last > step.revision:
-            found[-1] = found[-1]._replace(last=step.revision)
+        found = self.segments[
+            : bisect_right(self.segments, position, key=lambda each: ArchivePosition(each.file.timeline, each.first))
+        ]
+        if found and found[-1].file.timeline == position.timeline and found[-1].last > position.revision:
+            found[-1] = found[-1]._replace(last=position.revision)
         return found
 
-    def step_at(self, timestamp: int) -> Step:
+    def position_at(self, timestamp: int) -> ArchivePosition:
         """Return the last restorable revision that the backup had received by the time ``timestamp``.
 
         If the backup had received no such revision by then, return the first restorable revision.
@@ -147,66 +149,66 @@ class ArchiveView:
         earlier = [each for each in self.ranges if each.until < timestamp]
         span = (covering or earlier or self.ranges[:1])[-1]
         revision = span.last if timestamp >= span.until else self._last_arrived(span, timestamp)
-        return Step(span.history, max(revision, span.first))
+        return ArchivePosition(span.timeline, max(revision, span.first))
 
     def _last_arrived(self, span: RestorableRange, timestamp: int) -> int:
         """Return the last revision in the restorable range ``span`` that the backup had received by ``timestamp``."""
-        for file, first, last in reversed(self.segments_until(Step(span.history, span.last))):
-            if file.history != span.history or last < span.first:
+        for file, first, last in reversed(self.segments_until(ArchivePosition(span.timeline, span.last))):
+            if file.timeline != span.timeline or last < span.first:
                 break
             if isinstance(file, BaseSnapshot):
-                if first <= span.first or file.moment <= timestamp:
+                if first <= span.first or file.timestamp <= timestamp:
                     return last
-            elif file.since <= timestamp and (arrived := bisect_right(self.index(file).moments, timestamp)):
+            elif file.since <= timestamp and (arrived := bisect_right(self.index(file).timestamps, timestamp)):
                 return min(last, self.index(file).revisions[arrived - 1])
         return span.first
 
-    def moment_of(self, step: Step) -> tuple[int, bool]:
-        """Return ``(time, is_exact)`` for the change at the archive position ``step``.
+    def timestamp_of(self, position: ArchivePosition) -> tuple[int, bool]:
+        """Return ``(time, is_exact)`` for the change at the archive position ``position``.
 
         - If a change file has the change, the time is when the backup received the change, and ``is_exact`` is true.
         - If only a snapshot has the change, the time is when the snapshot was taken, and ``is_exact`` is false. For the
           archive's first snapshot, the time is 0, which means "before the archive began".
         """
-        file = self.segments_until(step)[-1].file
+        file = self.segments_until(position)[-1].file
         if isinstance(file, BaseSnapshot):
-            return self.undated_moment(file), False
+            return self.snapshot_timestamp(file), False
         index = self.index(file)
-        return index.moments[min(bisect_left(index.revisions, step.revision), len(index.moments) - 1)], True
+        return index.timestamps[min(bisect_left(index.revisions, position.revision), len(index.timestamps) - 1)], True
 
-    def undated_moment(self, base: BaseSnapshot) -> int:
+    def snapshot_timestamp(self, base: BaseSnapshot) -> int:
         """Return the time to display for changes that are known only from the snapshot ``base``.
 
         A snapshot does not record the times of its changes, so the result is the time at which the snapshot was taken.
         For the archive's first snapshot, the result is 0, which the web UI shows as "before the archive began".
         """
-        return 0 if base == self.segments[0].file else base.moment
+        return 0 if base == self.segments[0].file else base.timestamp
 
     # -- states ------------------------------------------------------------------------------------------------------
 
-    def state(self, step: Step) -> State:
-        """Return the keys that existed at the archive position ``step``. The position must be restorable.
+    def keyspace_at(self, position: ArchivePosition) -> Keyspace:
+        """Return the keys that existed at the archive position ``position``. The position must be restorable.
 
         The keys are computed from a snapshot and the change files after it. If one of those files is corrupt, the
         method starts again from another snapshot.
         """
-        if step not in self._states:
+        if position not in self._keyspaces:
             catalog, damage = self.archive.catalog, list[CorruptArchive]()
-            catalog.plan_restore(step.revision, step.history)
-            for plan in catalog.plans(step.revision, step.history):
+            catalog.plan_restore(position.revision, position.timeline)
+            for plan in catalog.plans(position.revision, position.timeline):
                 try:
-                    self._states[step] = self._replay(plan)
+                    self._keyspaces[position] = self._replay(plan)
                     break
                 except CorruptArchive as problem:
                     damage.append(problem)
             else:
                 raise damage[0]
-        self._states.move_to_end(step)
-        if len(self._states) > CACHED_STATES:
-            self._states.popitem(last=False)
-        return self._states[step]
+        self._keyspaces.move_to_end(position)
+        if len(self._keyspaces) > CACHED_KEYSPACES:
+            self._keyspaces.popitem(last=False)
+        return self._keyspaces[position]
 
-    def _replay(self, plan: RestorePlan) -> State:
+    def _replay(self, plan: RestorePlan) -> Keyspace:
         """Compute the keys that existed at ``plan.revision``.
 
         The method starts from the snapshot ``plan.base``, and applies the change files in ``plan.changes``. It reads
@@ -214,11 +216,11 @@ class ArchiveView:
         """
         base, entries = plan.base, dict[bytes, tuple[int, int, int]]()
         usable = [
-            each for each in self._states if (base.history, base.revision) <= each <= (base.history, plan.revision)
+            each for each in self._keyspaces if (base.timeline, base.revision) <= each <= (base.timeline, plan.revision)
         ]
         # Start from the closest cached revision instead of the snapshot, if possible.
         if usable:
-            known, entries = max(usable).revision, self._states[max(usable)].entries.copy()
+            known, entries = max(usable).revision, self._keyspaces[max(usable)].entries.copy()
         else:
             known = min(base.revision, plan.revision)
             self._apply(entries, base, 0, known)
@@ -226,7 +228,7 @@ class ArchiveView:
             if (last := min(file.last, plan.revision)) > known:
                 self._apply(entries, file, known + 1, last)
                 known = last
-        return State({key: entry for key, entry in entries.items() if entry[1] != DELETED})
+        return Keyspace({key: entry for key, entry in entries.items() if entry[1] != DELETED})
 
     def _apply(
         self, entries: dict[bytes, tuple[int, int, int]], file: BaseSnapshot | ChangeFile, first: int, last: int

@@ -39,7 +39,7 @@ def count_revisions(view: ArchiveView, since: int, until: int) -> list[int]:
         if budget >= 0 and end - start > 1:
             with suppress(CorruptArchive):  # Selecting a time in this file shows the error.
                 index = view.index(file)
-                arrived = (bisect_right(index.moments, edge) for edge in own_edges)
+                arrived = (bisect_right(index.timestamps, edge) for edge in own_edges)
                 before = [index.revisions[count - 1] if count else first - 1 for count in arrived]
         for bar, (low, high) in enumerate(pairwise(before), start):
             counts[bar] += high - low

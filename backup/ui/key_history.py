@@ -2,8 +2,8 @@
 
 The searches use key indexes, which list the changes in each archive file without the values.
 
-A position in the archive is a Step object. Revision numbers can repeat after the source cluster is restored, so a Step
-holds both a revision and the number of its timeline (a separate sequence of revisions).
+A position in the archive is a ArchivePosition object. Revision numbers can repeat after the source cluster is restored,
+so a ArchivePosition holds both a revision and the number of its timeline (a separate sequence of revisions).
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from ..change_file_order import Segment
 from ..errors import BackupError, CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
 from ..key_index import DELETED, KeyIndex, KeySelector
-from .archive_queries import ArchiveView, Step
+from .archive_queries import ArchivePosition, ArchiveView
 
 QUERY_SECONDS = 5.0
 CACHED_KEYS = 16
@@ -33,26 +33,26 @@ KeyAt = Callable[[Path, int, bytes], KeyValue | None]
 class QueryTimeout(BackupError):
     """A search has reached its time limit. ``resume_at`` is the revision at which the search can be continued."""
 
-    def __init__(self, resume_at: Step) -> None:
+    def __init__(self, resume_at: ArchivePosition) -> None:
         super().__init__("the search of the archive reached its time limit. Repeat the request to resume the search")
         self.resume_at = resume_at
 
 
-class Version(NamedTuple):
+class KeyVersion(NamedTuple):
     """One version of a key in the archive.
 
     Attributes:
-        step: The first archive position (timeline and revision) at which this version can be shown. The position is
+        position: The first archive position (timeline and revision) at which this version can be shown. The position is
             normally at ``revision``. It is later if the version is known only from a compacted snapshot.
         revision: The revision that wrote or deleted the key.
         file: The snapshot or change file in which the version was found.
     """
 
     key: bytes
-    step: Step
+    position: ArchivePosition
     revision: int
-    moment: int
-    is_dated: bool
+    timestamp: int
+    has_exact_time: bool
     size: int = DELETED
     checksum: int = 0
     file: BaseSnapshot | ChangeFile | None = None
@@ -73,73 +73,81 @@ class ChangeFinder:
     def __init__(self, view: ArchiveView, key_at: KeyAt) -> None:
         self._view = view
         self._key_at = key_at
-        self._versions: dict[bytes, dict[str, list[Version]]] = {}
-        self._deletions: dict[str, list[Version]] = {}
-        self._vanished: dict[tuple[Step, Step], list[bytes]] = {}
+        self._versions: dict[bytes, dict[str, list[KeyVersion]]] = {}
+        self._deletions: dict[str, list[KeyVersion]] = {}
+        self._vanished: dict[tuple[ArchivePosition, ArchivePosition], list[bytes]] = {}
         self._verified: dict[Path, int] = {}
 
-    def versions(self, key: bytes, step: Step) -> Iterator[Version]:
-        """Yield the changes to ``key`` at or before the archive position ``step``, newest first.
+    def versions(self, key: bytes, position: ArchivePosition) -> Iterator[KeyVersion]:
+        """Yield the changes to ``key`` at or before the archive position ``position``, newest first.
 
         The position must be restorable. Raises QueryTimeout if the search takes longer than QUERY_SECONDS.
         """
-        current = self._view.state(step).entries.get(key)
+        current = self._view.keyspace_at(position).entries.get(key)
         cache = self._versions[key] = self._versions.pop(key, {})
         if len(self._versions) > CACHED_KEYS:
             del self._versions[next(iter(self._versions))]
-        segments = self._view.segments_until(Step(step.history, current[0]) if current else step)
+        segments = self._view.segments_until(ArchivePosition(position.timeline, current[0]) if current else position)
         found = self._search(segments, cache, lambda index: dict.fromkeys(index.find(KeySelector(key, False)), key))
         for number, version in enumerate(found):
             if not (number or current or version.is_deleted):  # The key was deleted in a gap or by a restore.
-                after = min([step, *(Step(*each[:2]) for each in self._view.ranges if each[:2] > version.step)])
-                yield Version(key, after, after.revision, *self._view.moment_of(after))
+                after = min(
+                    [
+                        position,
+                        *(ArchivePosition(*each[:2]) for each in self._view.ranges if each[:2] > version.position),
+                    ]
+                )
+                yield KeyVersion(key, after, after.revision, *self._view.timestamp_of(after))
             yield version
 
-    def deletions(self, step: Step, after: Step | None = None) -> Iterator[Version]:
-        """Yield the key deletions at or before the archive position ``step``, newest first.
+    def deletions(self, position: ArchivePosition, after: ArchivePosition | None = None) -> Iterator[KeyVersion]:
+        """Yield the key deletions at or before the archive position ``position``, newest first.
 
         If the position ``after`` is given, only the deletions that are later than ``after`` are included.
 
         Raises QueryTimeout if the search takes longer than QUERY_SECONDS.
         """
-        start = after or Step(0, 0)
-        segments = [each for each in self._view.segments_until(step) if (each.file.history, each.last) > start]
-        return (each for each in self._search(segments, self._deletions, _deleted_keys) if each.step > start)
+        start = after or ArchivePosition(0, 0)
+        segments = [each for each in self._view.segments_until(position) if (each.file.timeline, each.last) > start]
+        return (each for each in self._search(segments, self._deletions, _deleted_keys) if each.position > start)
 
-    def vanished_keys(self, step: Step) -> Iterator[tuple[bytes, Step]]:
+    def vanished_keys(self, position: ArchivePosition) -> Iterator[tuple[bytes, ArchivePosition]]:
         """Yield the keys that existed before a gap in the archive but not after the gap.
 
-        Each item is ``(key, position)``, where ``position`` is the first restorable Step after the gap. Gaps that end
-        after ``step`` are ignored.
+        Each item is ``(key, position)``, where ``position`` is the first restorable ArchivePosition after the gap. Gaps
+        that end after ``position`` are ignored.
         """
         for before, after in pairwise(self._view.ranges):
-            ends = Step(before.history, before.last), Step(after.history, after.first)
-            if ends[1] <= step:
+            ends = ArchivePosition(before.timeline, before.last), ArchivePosition(after.timeline, after.first)
+            if ends[1] <= position:
                 if ends not in self._vanished:
-                    old, new = (self._view.state(each).entries for each in ends)
+                    old, new = (self._view.keyspace_at(each).entries for each in ends)
                     self._vanished[ends] = list(old.keys() - new.keys())
                 yield from ((key, ends[1]) for key in self._vanished[ends])
 
-    def nearest(self, keys: KeySelector, step: Step, *, earlier: bool) -> Step | None:
-        """Find the first change to ``keys`` after the archive position ``step``, and return that change's position.
+    def nearest(self, keys: KeySelector, position: ArchivePosition, *, earlier: bool) -> ArchivePosition | None:
+        """Find the first change to ``keys`` after the archive position ``position``, and return that change's position.
 
         If ``earlier`` is true, find the last change before the position instead. The result is None if there is no such
         change. Raises QueryTimeout if the search takes longer than QUERY_SECONDS.
         """
-        segments = self._view.segments_until(step)
+        segments = self._view.segments_until(position)
         later = self._view.segments[max(len(segments) - 1, 0) :]
         for file, first, last in _within_time_limit(reversed(segments) if earlier else later):
             index = self._view.index(file)
             revisions = [index.revisions[at] for at in index.find(keys)]
-            steps = [_step_of(file, each) for each in revisions if first <= each <= last]
-            if steps := [each for each in steps if (each < step if earlier else each > step)]:
-                return steps[-1] if earlier else steps[0]
+            positions = [_position_of(file, each) for each in revisions if first <= each <= last]
+            if positions := [each for each in positions if (each < position if earlier else each > position)]:
+                return positions[-1] if earlier else positions[0]
         return None
 
     def _search(
-        self, segments: list[Segment], cache: dict[str, list[Version]], select: Callable[[KeyIndex], dict[int, bytes]]
-    ) -> Iterator[Version]:
-        """Search archive files for changes to keys, and yield a Version for each match, newest first.
+        self,
+        segments: list[Segment],
+        cache: dict[str, list[KeyVersion]],
+        select: Callable[[KeyIndex], dict[int, bytes]],
+    ) -> Iterator[KeyVersion]:
+        """Search archive files for changes to keys, and yield a KeyVersion for each match, newest first.
 
         Raises QueryTimeout if the search takes longer than QUERY_SECONDS.
 
@@ -157,22 +165,24 @@ class ChangeFinder:
                 cache[file.name] = list({(each.revision, each.key): each for each in found}.values())
             yield from (each for each in reversed(cache[file.name]) if first <= each.revision <= last)
 
-    def _version(self, file: BaseSnapshot | ChangeFile, index: KeyIndex, at: int, key: bytes) -> Version:
-        revision, is_dated = index.revisions[at], isinstance(file, ChangeFile)
-        moment = self._view.undated_moment(file) if isinstance(file, BaseSnapshot) else index.moments[at]
-        step = _step_of(file, revision)
-        return Version(key, step, revision, moment, is_dated, index.sizes[at], index.checksums[at], file)
+    def _version(self, file: BaseSnapshot | ChangeFile, index: KeyIndex, at: int, key: bytes) -> KeyVersion:
+        revision, has_exact_time = index.revisions[at], isinstance(file, ChangeFile)
+        timestamp = self._view.snapshot_timestamp(file) if isinstance(file, BaseSnapshot) else index.timestamps[at]
+        position = _position_of(file, revision)
+        return KeyVersion(
+            key, position, revision, timestamp, has_exact_time, index.sizes[at], index.checksums[at], file
+        )
 
     # -- values ------------------------------------------------------------------------------------------------------
 
-    def read_value(self, version: Version) -> bytes:
+    def read_value(self, version: KeyVersion) -> bytes:
         """Read the value of one version of a key, and verify its checksum. The version must not be a deletion."""
         file, archive = version.file, self._view.archive
         assert file is not None
         if isinstance(file, BaseSnapshot):
             found = self._read_from_snapshot(file, version)
         else:
-            (block,) = self._view.index(file).blocks(archive, [version.revision])
+            (block,) = self._view.index(file).read_blocks(archive, [version.revision])
             events = dict(iter_changes(block, archive.path_of(file.name))).get(version.revision, [])
             found = next((each.kv for each in reversed(events) if each.kv.key == version.key), None)
         if found is None or zlib.crc32(found.value) != version.checksum:
@@ -182,13 +192,13 @@ class ChangeFinder:
             )
         return found.value
 
-    def _read_from_snapshot(self, base: BaseSnapshot, version: Version) -> KeyValue | None:
+    def _read_from_snapshot(self, base: BaseSnapshot, version: KeyVersion) -> KeyValue | None:
         """Read one version of a key from the snapshot ``base``. ``version`` specifies the key and the revision.
 
         The snapshot's checksum is verified again only if the file has been modified since the last read.
         """
         archive = self._view.archive
-        with archive.storage.opened(base.name) as path:
+        with archive.storage.local_file(base.name) as path:
             if self._verified.get(path) != (modified := path.stat().st_mtime_ns):
                 archive.verify(base)
                 self._verified[path] = modified
@@ -201,13 +211,13 @@ def _deleted_keys(index: KeyIndex) -> dict[int, bytes]:
     return {at: key for at, (key, size) in enumerate(zip(index.keys(), index.sizes, strict=True)) if size == DELETED}
 
 
-def _step_of(file: BaseSnapshot | ChangeFile, revision: int) -> Step:
-    return Step(file.history, max(revision, file.oldest) if isinstance(file, BaseSnapshot) else revision)
+def _position_of(file: BaseSnapshot | ChangeFile, revision: int) -> ArchivePosition:
+    return ArchivePosition(file.timeline, max(revision, file.oldest) if isinstance(file, BaseSnapshot) else revision)
 
 
 def _within_time_limit(segments: Iterable[Segment]) -> Iterator[Segment]:
     deadline = time.monotonic() + QUERY_SECONDS
     for segment in segments:
         if time.monotonic() > deadline:
-            raise QueryTimeout(Step(segment.file.history, segment.last))
+            raise QueryTimeout(ArchivePosition(segment.file.timeline, segment.last))
         yield segment

@@ -2,8 +2,8 @@
 
 The listing groups keys into folders, with the slash as the separator.
 
-Revision numbers can repeat in an archive, so this module identifies a revision by a Step, which also holds a timeline
-number (see ``archive_queries.Step``).
+Revision numbers can repeat in an archive, so this module identifies a revision by a ArchivePosition, which also holds a
+timeline number (see ``archive_queries.ArchivePosition``).
 """
 
 from __future__ import annotations
@@ -13,60 +13,64 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import NamedTuple
 
-from .archive_queries import ArchiveView, Step
+from .archive_queries import ArchivePosition, ArchiveView
 from .key_history import ChangeFinder
 
-PAGE = 100
+PAGE_SIZE = 100
 SLASH = b"/"
 
 
-class Entry(NamedTuple):
+class ListingRow(NamedTuple):
     """One row of a key listing in the web UI. A row is either a key or a folder of keys that share a prefix.
 
     Attributes:
         name: The full key, or the folder's prefix.
-        keys: The number of keys in the folder, or 0 if the row is a key.
-        step: The timeline and revision of the key's last change, encoded as one integer (see ``Step.number``).
+        key_count: The number of keys in the folder, or 0 if the row is a key.
+        position: The timeline and revision of the key's last change, encoded as one integer (see
+            ``ArchivePosition.number``).
         size: The size of the key's value in bytes.
-        what: The key's status. When one revision is listed, the status is "" or "deleted". When two revisions are
+        status: The key's status. When one revision is listed, the status is "" or "deleted". When two revisions are
             compared, it is "new", "changed", "deleted" or "passing" (created and deleted in between).
     """
 
     name: bytes
-    keys: int = 0
-    step: int = 0
+    key_count: int = 0
+    position: int = 0
     size: int = 0
-    what: str = ""
+    status: str = ""
 
 
 class Listing(NamedTuple):
-    """A sorted list of keys that can be read in pages. ``describe`` is a function that returns the Entry for a key."""
+    """A sorted list of keys that can be read in pages.
+
+    ``describe`` is a function that returns the ListingRow for a key.
+    """
 
     keys: list[bytes]
-    describe: Callable[[bytes], Entry]
+    describe: Callable[[bytes], ListingRow]
 
-    def page(self, prefix: bytes, text: bytes = b"", begin: bytes = b"") -> tuple[list[Entry], bytes | None]:
+    def page(self, prefix: bytes, text: bytes = b"", begin: bytes = b"") -> tuple[list[ListingRow], bytes | None]:
         """Return ``(entries, next_key)`` for the page of entries under ``prefix`` that starts at the key ``begin``.
 
         ``next_key`` is where the next page starts, or None for the last page. If ``text`` is set, only the keys that
         contain ``text`` are listed, and they are not grouped into folders.
         """
-        found = list(islice(self._entries(prefix, text, max(begin, prefix)), PAGE + 1))
-        return found[:PAGE], found[PAGE].name if len(found) > PAGE else None
+        found = list(islice(self._entries(prefix, text, max(begin, prefix)), PAGE_SIZE + 1))
+        return found[:PAGE_SIZE], found[PAGE_SIZE].name if len(found) > PAGE_SIZE else None
 
-    def descend_single_groups(self, prefix: bytes) -> bytes:
+    def descend_single_folders(self, prefix: bytes) -> bytes:
         """Descend from the folder ``prefix`` while the only entry is a subfolder, and return the final prefix."""
-        while len(below := list(islice(self._entries(prefix, b"", prefix), 2))) == 1 and below[0].keys:
+        while len(below := list(islice(self._entries(prefix, b"", prefix), 2))) == 1 and below[0].key_count:
             prefix = below[0].name
         return prefix
 
-    def _entries(self, prefix: bytes, text: bytes, begin: bytes) -> Iterator[Entry]:
+    def _entries(self, prefix: bytes, text: bytes, begin: bytes) -> Iterator[ListingRow]:
         at, end = bisect_left(self.keys, begin), self._end_of(prefix)
         while at < end:
             key = self.keys[at]
             if group := b"" if text else key[: key.find(SLASH, len(prefix) + 1) + 1]:
                 following = self._end_of(group)
-                yield Entry(group, following - at)
+                yield ListingRow(group, following - at)
                 at = following
             else:
                 if text in key:
@@ -78,35 +82,42 @@ class Listing(NamedTuple):
         return bisect_left(self.keys, True, key=lambda key: key[: len(prefix)] > prefix)
 
 
-def keys_at(view: ArchiveView, finder: ChangeFinder, step: Step, *, with_deleted: bool = False) -> Listing:
-    """List the keys that existed at the archive position ``step``.
+def keys_at(
+    view: ArchiveView, finder: ChangeFinder, position: ArchivePosition, *, with_deleted: bool = False
+) -> Listing:
+    """List the keys that existed at the archive position ``position``.
 
     If ``with_deleted`` is true, the listing also includes the keys that were deleted at or before that position.
     """
-    state, deleted = view.state(step), dict[bytes, Step]()
+    state, deleted = view.keyspace_at(position), dict[bytes, ArchivePosition]()
     if with_deleted:
-        for key, at in (*((each.key, each.step) for each in finder.deletions(step)), *finder.vanished_keys(step)):
+        for key, at in (
+            *((each.key, each.position) for each in finder.deletions(position)),
+            *finder.vanished_keys(position),
+        ):
             deleted[key] = max(at, deleted.get(key, at))
 
-    def describe(key: bytes) -> Entry:
+    def describe(key: bytes) -> ListingRow:
         if key not in state.entries:
-            return Entry(key, 0, deleted[key].number, 0, "deleted")
+            return ListingRow(key, 0, deleted[key].number, 0, "deleted")
         revision, size, _ = state.entries[key]
-        return Entry(key, 0, Step(step.history, revision).number, size)
+        return ListingRow(key, 0, ArchivePosition(position.timeline, revision).number, size)
 
     return Listing(sorted(state.entries.keys() | deleted.keys()) if deleted else state.keys, describe)
 
 
-def keys_changed(view: ArchiveView, finder: ChangeFinder, since: Step, step: Step) -> Listing:
-    """List the keys that were written or deleted between two points in time, ``since`` (exclusive) and ``step``."""
-    old, new = view.state(since).entries, view.state(step).entries
-    deleted = {each.key: each.step for each in reversed(list(finder.deletions(step, since)))}
+def keys_changed(view: ArchiveView, finder: ChangeFinder, since: ArchivePosition, until: ArchivePosition) -> Listing:
+    """List the keys that were written or deleted between two points in time, ``since`` (exclusive) and ``until``."""
+    old, new = view.keyspace_at(since).entries, view.keyspace_at(until).entries
+    deleted = {each.key: each.position for each in reversed(list(finder.deletions(until, since)))}
     changed = {key for key, entry in new.items() if old.get(key) != entry}
 
-    def describe(key: bytes) -> Entry:
+    def describe(key: bytes) -> ListingRow:
         if key not in new:
-            return Entry(key, 0, deleted.get(key, step).number, 0, "deleted" if key in old else "passing")
+            return ListingRow(key, 0, deleted.get(key, until).number, 0, "deleted" if key in old else "passing")
         revision, size, _ = new[key]
-        return Entry(key, 0, Step(step.history, revision).number, size, "changed" if key in old else "new")
+        return ListingRow(
+            key, 0, ArchivePosition(until.timeline, revision).number, size, "changed" if key in old else "new"
+        )
 
     return Listing(sorted(changed | ((old.keys() | deleted.keys()) - new.keys())), describe)

@@ -34,14 +34,14 @@ class BackupUIServer:
     The constructor raises PageError if ``address`` is invalid, or if the server cannot listen on that address.
     """
 
-    def __init__(self, address: str, answers: ArchiveAPI, on_error: Callable[[BaseException | None], object]) -> None:
-        read, key = partial(read_asset, __package__), secrets.token_urlsafe(24)
+    def __init__(self, address: str, api: ArchiveAPI, on_error: Callable[[BaseException | None], object]) -> None:
+        read, token = partial(read_asset, __package__), secrets.token_urlsafe(24)
         page = Page(
             "pyetcd backup", "the part of that URL after #", read("past.html"), read("past.css"), read("past.js")
         )
         self._server = PageServer(address, self._handler, on_error)
-        self._handler_args = (answers, page, create_access_check(self._server.host, key))
-        self.url = page_url(self._server.host, self._server.port, key)
+        self._handler_args = (api, page, create_access_check(self._server.host, token))
+        self.url = page_url(self._server.host, self._server.port, token)
         self._thread = threading.Thread(target=self._server.serve_forever, name="page", daemon=True)
         self._thread.start()
 
@@ -57,8 +57,8 @@ class BackupUIServer:
 class _Handler(PageHandler):
     refusals: ClassVar[tuple[type[Exception], ...]] = (BackupError, OSError)
 
-    def __init__(self, answers: ArchiveAPI, *arguments: Any) -> None:
-        self.answers = answers
+    def __init__(self, api: ArchiveAPI, *arguments: Any) -> None:
+        self.api = api
         super().__init__(*arguments)
 
     def do_GET(self) -> None:
@@ -73,7 +73,7 @@ class _Handler(PageHandler):
 
     def _respond(self, name: str, params: dict[str, str]) -> None:
         try:
-            result = self.answers.handle(getattr(self.answers, name), params)
+            result = self.api.handle(getattr(self.api, name), params)
         except (ValueError, KeyError, OverflowError) as problem:
             self.refuse(HTTPStatus.BAD_REQUEST, f"missing or invalid query parameter: {problem}")
             return

@@ -51,11 +51,11 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _show(counter: WriteCounter, args: argparse.Namespace) -> None:
-    counter.wait(CONNECT_SECONDS)
-    counter.take()
+    counter.wait_until_connected(CONNECT_SECONDS)
+    counter.take_counts()
     while args.count != 0:
         time.sleep(args.every)
-        print(f"{CLEAR if sys.stdout.isatty() else ''}{table(*counter.take(), args.lines)}", flush=True)
+        print(f"{CLEAR if sys.stdout.isatty() else ''}{table(*counter.take_counts(), args.lines)}", flush=True)
         if counter.problem:
             print(
                 f"Changes are not being counted while the watch reconnects: {counter.problem}",

@@ -78,10 +78,12 @@ class BackupProcess(Program):
 
     def is_ready(self) -> bool:
         """Return whether the process has logged a status line and the archive has restorable data."""
-        return "revision" in self.log_text(self.log_start) and bool(self.last_revision() and self.read().catalog.last)
+        return "revision" in self.log_text(self.log_start) and bool(
+            self.last_revision() and self.read().catalog.last_file
+        )
 
     def read(self) -> Archive:
-        return Archive(self.place.readable())
+        return Archive(self.place.open_for_reading())
 
     def metric(self, name: str) -> float:
         return scrape_metrics(self.metrics_port)[f"pyetcd_backup_{name}"]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pyetcd.backup.file_names import BaseSnapshot
 from pyetcd.backup.recording.buffer import ChangeBuffer
-from pyetcd.backup.recording.change_file_writer import Writer
+from pyetcd.backup.recording.change_file_writer import ChangeFileWriter
 from pyetcd.backup.recording.manifest_updater import ManifestUpdater
 from pyetcd.backup.storage.archive_metadata import lock_archive
 from pyetcd.backup.storage.directory import DirectoryStorage
@@ -91,10 +91,10 @@ class Recording:
         self.source = source
         with lock_archive(DirectoryStorage(folder), CLUSTER, key):
             self.storage = with_decryption(DirectoryStorage(folder), key, DirectoryStorage(folder.parent))
-        self.writer = Writer(self.storage, lambda _: None)
+        self.writer = ChangeFileWriter(self.storage, lambda _: None)
         self.compacted = 0
         self.buffer = ChangeBuffer(1, source.revision, RevisionTimestamp(source.now, source.revision))
-        self.buffer.leases({}, (), are_all=True)
+        self.buffer.record_leases({}, (), is_full_list=True)
         self.base()
         self.manifest_updater = ManifestUpdater(self.storage)
         self.manifest_updater.save()
@@ -107,18 +107,20 @@ class Recording:
     def new_timeline(self, source: Source, *, is_restored: bool) -> None:
         """Start a new timeline, as after a restore of the source or else after a change of the clock."""
         self.write(ends=True)
-        mark = RevisionTimestamp(*((self.buffer.opening.moment, 0) if is_restored else (source.now, source.revision)))
-        self.source, self.buffer = source, ChangeBuffer(self.buffer.history + 1, source.revision, mark)
-        self.buffer.leases({}, (), are_all=True)
+        mark = RevisionTimestamp(
+            *((self.buffer.start_mark.timestamp, 0) if is_restored else (source.now, source.revision))
+        )
+        self.source, self.buffer = source, ChangeBuffer(self.buffer.timeline + 1, source.revision, mark)
+        self.buffer.record_leases({}, (), is_full_list=True)
         self.base()
 
     def base(self) -> None:
         """Add a base snapshot of the current revision to the archive."""
-        incoming = self.storage.incoming("base")
+        incoming = self.storage.temp_path("base")
         self.source.snapshot(incoming, self.compacted)
         revision = self.source.revision
-        self.storage.take(
-            incoming, BaseSnapshot(self.buffer.history, revision, self.compacted, 2, self.source.now).name
+        self.storage.move_in(
+            incoming, BaseSnapshot(self.buffer.timeline, revision, self.compacted, 2, self.source.now).name
         )
 
     def hear(self) -> None:
@@ -129,11 +131,11 @@ class Recording:
 
     def ask(self) -> None:
         """Record the source's current revision, as polling would."""
-        self.buffer.mark(RevisionTimestamp(self.source.now, self.source.revision))
+        self.buffer.record_mark(RevisionTimestamp(self.source.now, self.source.revision))
 
     def write(self, *, ends: bool = False) -> None:
         """Write the buffered data to the archive."""
-        self.writer.write(self.buffer, ends=ends)
+        self.writer.write(self.buffer, is_final=ends)
 
     def second(self, *writes: Write) -> None:
         """Advance the clock by one second, apply a transaction, and write it to the archive."""
@@ -147,6 +149,6 @@ class Recording:
         """Resume from a new base snapshot, as if the source had compacted revisions before the watch received them."""
         self.write(ends=True)
         self.compacted = compacted
-        self.buffer = ChangeBuffer(self.buffer.history, compacted, self.buffer.opening)
-        self.buffer.leases({}, (), are_all=True)
+        self.buffer = ChangeBuffer(self.buffer.timeline, compacted, self.buffer.start_mark)
+        self.buffer.record_leases({}, (), is_full_list=True)
         self.base()

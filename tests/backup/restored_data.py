@@ -20,8 +20,8 @@ from tests.upstream_tools import require_tool
 
 def restored_keys(archive: Archive, revision: int, moment: int = 0) -> State:
     """Restore a revision from the archive, and return the keys that exist in it."""
-    with open_restore_point(archive, archive.catalog.plan_restore(revision, moment=moment)) as found:
-        state = PastState(found.base, found.changes, found.revision, found.compacted)
+    with open_restore_point(archive, archive.catalog.plan_restore(revision, timestamp=moment)) as found:
+        state = PastState(found.base_path, found.changes, found.revision, found.compacted)
         living: State = {}
         for row, body in state.rows(Bucket.KEY):
             kv = KeyValue.FromString(body)

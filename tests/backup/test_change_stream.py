@@ -96,7 +96,7 @@ def watch() -> Iterator[Callable[[Source], ChangeStream]]:
 
 
 def changes_in(draft: ChangeBuffer) -> Sequence[Event]:
-    found = draft.cut()
+    found = draft.drain()
     assert found is not None
     return rpc.WatchResponse.FromString(found[1].changes).events
 

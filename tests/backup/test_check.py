@@ -80,7 +80,7 @@ def test_check_fails_when_archive_file_is_missing(
 def test_check_fails_when_the_archived_data_does_not_match_the_hash_from_the_source(
     recording: Recording, capsys: Output
 ) -> None:
-    recording.buffer.hash(SourceHash(revision=3, hash=5))
+    recording.buffer.record_hash(SourceHash(revision=3, hash=5))
     recording.second()
     assert "but the cluster reported 5" in checked(recording.storage, 1, capsys)
 

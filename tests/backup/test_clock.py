@@ -89,7 +89,7 @@ def test_restore_by_time_works_before_and_after_a_period_with_a_wrong_system_clo
 ) -> None:
     """The clock jumps ahead by one day and is then corrected. A restore to a time in between fails."""
     recording.source.now += DAY
-    recording.buffer.leases({}, (), are_all=True)
+    recording.buffer.record_leases({}, (), is_full_list=True)
     recording.second()
     recording.second((b"a", b"written at second 7"))
     archive = change_clock(recording, NOON + 10_000)

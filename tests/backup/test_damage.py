@@ -22,7 +22,7 @@ from pyetcd.backup.restore_point import open_with_fallback
 from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.storage.encrypted import with_decryption
 from pyetcd.backup.time_to_revision import ResolvedRevision, revision_at
-from pyetcd.backup.ui.archive_queries import ArchiveView, Step
+from pyetcd.backup.ui.archive_queries import ArchivePosition, ArchiveView
 from pyetcd.backup.ui.key_history import ChangeFinder
 
 from pyetcd.cli.backup.restore_point import to_server_state
@@ -64,14 +64,14 @@ def record(path: Path, key: bytes) -> Sample:
         recording.second((b"k%d" % (number % 3), b"%d" % number), (b"gone", None if number % 2 else b"1"))
         if number == 4:
             with pytest.MonkeyPatch.context() as patch:
-                patch.setattr(merge_change_files, "COUNT", 3)
+                patch.setattr(merge_change_files, "MAX_FILES", 3)
                 for _ in range(2):
                     merge_change_files.merge_small_files(recording.storage)
         if number == 5:
             recording.compacted = source.revision - 1
             recording.base()
         if number == 6:
-            recording.buffer.leases({7: 500}, ())
+            recording.buffer.record_leases({7: 500}, ())
             recording.second()
     recording.second()
     recording.stop()
@@ -107,8 +107,8 @@ def assert_readers_are_correct_or_fail(sample: Sample) -> None:
         with suppress(BackupError):
             assert restored(archive, ResolvedRevision(revision)) == source.states[revision]
         with suppress(BackupError):
-            step = Step(1, revision)
-            shown = {key: finder.read_value(next(finder.versions(key, step))) for key in view.state(step).keys}
+            step = ArchivePosition(1, revision)
+            shown = {key: finder.read_value(next(finder.versions(key, step))) for key in view.keyspace_at(step).keys}
             assert shown == {key: kv.value for key, kv in source.states[revision].items()}
     for moment in range(NOON, source.now + 3000, 1000):
         with suppress(BackupError):
@@ -223,7 +223,7 @@ def test_merge_keeps_the_original_change_files_if_an_input_or_its_output_is_corr
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The merge fails with an error that names the corrupt file."""
-    monkeypatch.setattr(merge_change_files, "COUNT", 3)
+    monkeypatch.setattr(merge_change_files, "MAX_FILES", 3)
     recording = Recording(Source(), tmp_path / "archive")
     for number in range(7):
         recording.second((b"a", b"%d" % number))
@@ -244,5 +244,5 @@ def test_repair_keeps_the_intact_blocks_of_a_truncated_change_file_at_the_end_of
         file.write_bytes(b"")
     merged.write_bytes(merged.read_bytes()[:-1])
     archive = repair_end(sample.open(), lambda *_: None)
-    assert archive.catalog.last is not None and archive.catalog.last[1:3] == (4, 5)
+    assert archive.catalog.last_file is not None and archive.catalog.last_file[1:3] == (4, 5)
     assert restored(archive, ResolvedRevision(5)) == sample.source.states[5]

@@ -42,7 +42,7 @@ def test_key_index_finds_exactly_the_keys_that_match_a_key_or_prefix(
 @pytest.fixture
 def recording(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Recording:
     """Return a backup with two merged files that are large enough to be indexed."""
-    monkeypatch.setattr(merge_change_files, "COUNT", 10)
+    monkeypatch.setattr(merge_change_files, "MAX_FILES", 10)
     monkeypatch.setattr(indexing, "MIN_REVISIONS", 10)
     monkeypatch.setattr(indexing, "MIN_SNAPSHOT_BYTES", 0)
     source = Source()

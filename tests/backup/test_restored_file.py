@@ -25,7 +25,7 @@ def archive(tmp_path: Path) -> Path:
     recording = Recording(Source(), tmp_path / "archive")
     for number in range(10):
         recording.second((b"k", b"%d" % number))
-    recording.buffer.compacted(10)
+    recording.buffer.record_compaction(10)
     recording.second()
     return tmp_path / "archive"
 

@@ -44,7 +44,7 @@ def recording(tmp_path: Path) -> Recording:
         recording.hear()
         recording.ask()
         if number % 10 == 9:
-            recording.buffer.compacted(source.revision - 5)
+            recording.buffer.record_compaction(source.revision - 5)
         recording.write()
     return recording
 
@@ -136,7 +136,7 @@ def test_backup_adds_a_snapshot_to_the_archive_after_many_changes(
 
 def test_restore_has_the_correct_leases_after_retention_deletes_old_archive_files(recording: Recording) -> None:
     for granted, ended in (({1: 10, 2: 20}, []), ({}, []), ({}, []), ({3: 30}, [1])):
-        recording.buffer.leases(granted, ended)
+        recording.buffer.record_leases(granted, ended)
         recording.second((b"k", b"v"))
     apply_retention(recording.storage, NOON + 32 * SECOND, 0, BaseMaker(str(recording.storage)))
     archive = Archive(recording.storage)
@@ -151,8 +151,8 @@ def test_idle_cluster_stays_restorable_after_retention_cleanup(recording: Record
     assert revision_at(Archive(recording.storage), NOON + 41 * SECOND).revision == recording.source.revision
 
 
-def in_process(recording: Recording) -> retention.MakeBase:
-    return lambda base, target: make(recording.storage, base.history, base.revision, base.moment, target)
+def in_process(recording: Recording) -> retention.BuildBase:
+    return lambda base, target: make(recording.storage, base.timeline, base.revision, base.timestamp, target)
 
 
 def test_retention_cleanup_frees_space_even_if_the_disk_is_too_full_for_the_new_snapshot(

@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from pyetcd.backup.recording.merge_change_files import merge_small_files
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.backup.ui.api import ArchiveAPI
-from pyetcd.backup.ui.archive_queries import ArchiveView, Step
+from pyetcd.backup.ui.archive_queries import ArchivePosition, ArchiveView
 from pyetcd.backup.ui.key_history import ChangeFinder
-from pyetcd.backup.ui.key_listing import PAGE, keys_at, keys_changed
+from pyetcd.backup.ui.key_listing import PAGE_SIZE, keys_at, keys_changed
 
 from pyetcd.server.datadir.state_at_revision import key_at, key_rows
 from tests.backup.random_histories import STEPS, replay
@@ -29,7 +29,7 @@ class UI:
         self.finder = ChangeFinder(self.view, key_at)
         self.api = ArchiveAPI(str(storage), "", self.view, self.finder)
 
-    def values_at(self, step: Step) -> dict[bytes, bytes]:
+    def values_at(self, step: ArchivePosition) -> dict[bytes, bytes]:
         """Return the keys and values that the web UI shows at a step."""
         keys = keys_at(self.view, self.finder, step).keys
         return {key: self.finder.read_value(next(self.finder.versions(key, step))) for key in keys}
@@ -46,7 +46,7 @@ def test_ui_has_the_correct_keys_and_values_at_every_revision(steps_made: list[t
         source, recording, lost = replay(steps_made, Path(folder, "archive"))
         ui = UI(recording.storage)
         for revision in range(2, source.revision + 1):
-            step = ui.view.restorable(Step(1, revision))
+            step = ui.view.clamp_to_restorable(ArchivePosition(1, revision))
             assert step.revision == revision or revision in lost
             assert ui.values_at(step) == values(source.states[step.revision])
             for key in {b"a", b"b", b"c"} - source.states[step.revision].keys():
@@ -62,8 +62,8 @@ def test_ui_shows_new_revisions_while_the_archive_grows_and_its_files_are_merged
         if number % 57 == 1:
             merge_small_files(recording.storage)
             ui.view.list_files()
-            assert ui.values_at(ui.view.step_at(recording.source.now)) == values(recording.source.states[-1])
-    assert [ui.view.step_at(NOON + 1000 * second + 500).revision for second in (0, 50, 229)] == [1, 51, 230]
+            assert ui.values_at(ui.view.position_at(recording.source.now)) == values(recording.source.states[-1])
+    assert [ui.view.position_at(NOON + 1000 * second + 500).revision for second in (0, 50, 229)] == [1, 51, 230]
     assert sum(ui.api.timeline({})["counts"]) == 230
 
 
@@ -80,12 +80,12 @@ def test_ui_shows_correct_values_from_before_and_after_a_restore_of_the_source_c
     recording.new_timeline(restored, is_restored=True)
     recording.second((b"later", b"1"))
     ui = UI(recording.storage)
-    before, last = ui.view.step_at(source.now), ui.view.step_at(restored.now)
+    before, last = ui.view.position_at(source.now), ui.view.position_at(restored.now)
     assert ui.values_at(last) == {b"kept": b"1", b"changed": b"NEW", b"later": b"1"}
     assert ui.values_at(before) == {b"kept": b"1", b"changed": b"new", b"lost": b"1"}
-    changed = {each.name: each.what for each in keys_changed(ui.view, ui.finder, before, last).page(b"")[0]}
+    changed = {each.name: each.status for each in keys_changed(ui.view, ui.finder, before, last).page(b"")[0]}
     assert changed == {b"changed": "changed", b"lost": "deleted", b"later": "new"}
-    assert keys_at(ui.view, ui.finder, last, with_deleted=True).describe(b"lost").what == "deleted"
+    assert keys_at(ui.view, ui.finder, last, with_deleted=True).describe(b"lost").status == "deleted"
     for step in (before, last):
         options = ui.api.keys({"step": str(step.number)})["place"]["words"].replace("n ", "n=").replace("e ", "e=")
         assert values_in(restore(tmp_path / "archive", *options.split())) == ui.values_at(step)
@@ -95,18 +95,18 @@ def test_key_listing_groups_keys_by_prefix(
     tmp_path: Path,
 ) -> None:
     """Each group shows its number of keys. A long list is split into pages."""
-    source, keys = Source(), [b"/registry/pods/shop/%04d" % number for number in range(2 * PAGE + 50)]
+    source, keys = Source(), [b"/registry/pods/shop/%04d" % number for number in range(2 * PAGE_SIZE + 50)]
     source.write([(key, b"x") for key in (*keys, b"/registry/pods/other")])
     ui = UI(Recording(source, tmp_path / "archive").storage)
-    listing = keys_at(ui.view, ui.finder, Step(1, 2))
-    assert listing.descend_single_groups(b"") == b"/registry/pods/"
+    listing = keys_at(ui.view, ui.finder, ArchivePosition(1, 2))
+    assert listing.descend_single_folders(b"") == b"/registry/pods/"
     below, following = listing.page(b"/registry/pods/")
     assert [each[:2] for each in below] == [(b"/registry/pods/other", 0), (b"/registry/pods/shop/", len(keys))]
     assert following is None
     names, begin = [], b""
     while begin is not None:
         page, begin = listing.page(b"/registry/pods/shop/", begin=begin)
-        assert len(page) <= PAGE
+        assert len(page) <= PAGE_SIZE
         names += [each.name for each in page]
     assert names == keys
     assert [each.name for each in listing.page(b"", b"/0042")[0]] == [b"/registry/pods/shop/0042"]

@@ -11,7 +11,7 @@ from pyetcd.backup.archive import Archive
 from pyetcd.backup.gaps import find_gaps
 from pyetcd.backup.key_history import HistoryQuery, HistoryReader
 from pyetcd.backup.recording import buffer as drafts
-from pyetcd.backup.recording.merge_change_files import COUNT, merge_small_files
+from pyetcd.backup.recording.merge_change_files import MAX_FILES, merge_small_files
 from pyetcd.backup.restore_point import open_restore_point
 
 from pyetcd.pb.rpc_pb2 import WatchResponse
@@ -72,7 +72,7 @@ def test_backup_stops_reading_watch_events_while_its_write_buffer_is_full(
 
 
 def test_small_change_files_are_merged(recording: Recording) -> None:
-    for number in range(2 * COUNT + 5):
+    for number in range(2 * MAX_FILES + 5):
         step(recording, number)
         recording.write()
     parts = recording.storage.sizes().keys()
@@ -80,7 +80,7 @@ def test_small_change_files_are_merged(recording: Recording) -> None:
     assert recording.storage.sizes().keys() > parts  # the original files stay for readers that have listed them
     merge_small_files(recording.storage)
     archive = Archive(recording.storage)
-    assert len(archive.sizes) < COUNT and not find_gaps(archive.catalog)
+    assert len(archive.sizes) < MAX_FILES and not find_gaps(archive.catalog)
     for revision in range(2, recording.source.revision, 50):
         assert restored_keys(archive, revision) == recording.source.states[revision]
 
@@ -100,7 +100,7 @@ def test_merging_small_archive_files_again_leaves_large_merged_files_unchanged(r
 @pytest.mark.parametrize("last", [3, 4, 5, 6])
 def test_restore_applies_each_revision_once_if_two_archive_files_contain_it(recording: Recording, last: int) -> None:
     """The second file comes from a previous backup process."""
-    source, replaced = recording.source, drafts.ChangeBuffer(1, 2, recording.buffer.opening)
+    source, replaced = recording.source, drafts.ChangeBuffer(1, 2, recording.buffer.start_mark)
     for number in range(3):
         source.write([(b"b", b"%d" % number)])
         recording.second((b"a", b"%d" % number))
@@ -120,9 +120,9 @@ def test_restore_includes_a_lease_that_was_granted_between_two_writes_to_the_arc
     recording: Recording,
 ) -> None:
     recording.second((b"a", b"1"))
-    recording.buffer.leases({7: 500}, ())
+    recording.buffer.record_leases({7: 500}, ())
     recording.write()
     recording.second((b"a", b"2"))
     archive = Archive(recording.storage)
     with open_restore_point(archive, archive.catalog.plan_restore(4)) as found:
-        assert found.leases.seconds == {7: 500}
+        assert found.leases.ttls == {7: 500}

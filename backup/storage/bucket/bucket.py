@@ -10,10 +10,10 @@ from pathlib import Path
 from ..spool_directory import SpoolDirectory
 from ..temp_snapshots import temporary_copy
 from .lock import BucketLock
-from .objects import Objects
+from .objects import BucketClient
 
 
-class Bucket:
+class BucketStorage:
     """Archive storage in an object storage bucket.
 
     ``local`` is the directory in which files wait for upload. Before writing or deleting a file, the caller must enter
@@ -21,7 +21,7 @@ class Bucket:
     """
 
     def __init__(self, url: str, local: SpoolDirectory, notify: Callable[[str], object]) -> None:
-        self._objects = Objects(url)
+        self._objects = BucketClient(url)
         self._local = local
         self._notify = notify
 
@@ -37,12 +37,12 @@ class Bucket:
     def read_range(self, name: str, start: int, size: int) -> bytes:
         return self._objects.get_range(name, start, size)
 
-    def opened(self, name: str) -> AbstractContextManager[Path]:
+    def local_file(self, name: str) -> AbstractContextManager[Path]:
         return temporary_copy(name, self._objects.read_chunks(name))
 
     @cached_property
     def lock(self) -> BucketLock:
-        return BucketLock(self._objects, self._local.writer, self._notify)
+        return BucketLock(self._objects, self._local.writer_id, self._notify)
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -55,19 +55,19 @@ class Bucket:
     def remove_leftovers(self) -> None:
         """Do nothing. Objects are written atomically, so a bucket has no incomplete files to delete."""
 
-    def incoming(self, name: str) -> Path:
-        return self._local.incoming(name)
+    def temp_path(self, name: str) -> Path:
+        return self._local.temp_path(name)
 
     def write(self, name: str, data: bytes | Path) -> None:
-        self.lock.hold()
+        self.lock.renew_if_due()
         self._objects.put(name, data)
 
-    note = write
+    write_unsynced = write
 
-    def take(self, file: Path, name: str) -> None:
+    def move_in(self, file: Path, name: str) -> None:
         self.write(name, file)
         file.unlink()
 
     def remove(self, name: str) -> None:
-        self.lock.hold()
+        self.lock.renew_if_due()
         self._objects.delete(name)

@@ -18,12 +18,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from ...errors import ArchiveFileMissing, ArchiveInUse, ArchiveMismatch, BackupError
 from ..storage import LOCK
-from .objects import Objects
+from .objects import BucketClient
 
 if TYPE_CHECKING:
     from obstore import UpdateVersion
 
-SECONDS = 30.0
+LOCK_TTL_SECONDS = 30.0
 RENEWALS = 6
 """The number of renewals within each lock duration."""
 ATTEMPTS = 3
@@ -55,15 +55,17 @@ class BucketLock:
 
     Args:
         objects: The client for the bucket.
-        writer: An ID that stays the same when the backup process restarts. If the lock is held under this ID,
+        writer_id: An ID that stays the same when the backup process restarts. If the lock is held under this ID,
             ``acquire`` takes the lock over without waiting for it to expire.
         notify: A function that is called with a message when ``acquire`` has to wait.
     """
 
-    def __init__(self, objects: Objects, writer: str, notify: Callable[[str], object]) -> None:
+    def __init__(self, objects: BucketClient, writer_id: str, notify: Callable[[str], object]) -> None:
         self._objects = objects
         self._notify = notify
-        self._own = Holder(writer, secrets.token_hex(16), f"process {os.getpid()} on {socket.gethostname()}", SECONDS)
+        self._own = Holder(
+            writer_id, secrets.token_hex(16), f"process {os.getpid()} on {socket.gethostname()}", LOCK_TTL_SECONDS
+        )
         self._due = 0.0
         self._strips_quotes = False  # Ceph RGW returns an ETag in quotes, but accepts it only without quotes.
         self._renewing = Lock()
@@ -87,7 +89,7 @@ class BucketLock:
             "backup process, or use a different archive"
         )
 
-    def hold(self) -> None:
+    def renew_if_due(self) -> None:
         """Renew the lock if a renewal is due. Call this method before each write to the bucket.
 
         Raises ArchiveInUse if this process no longer holds the lock. Raises OSError if the renewal fails and it is
@@ -150,7 +152,7 @@ class BucketLock:
                 "Use a different storage service or a local directory"
             ) from None
         nonexistent_version: UpdateVersion = {"e_tag": f'"{0:032}"', "version": "1"}
-        if any(self._swap(version) for version in (None, nonexistent_version)):
+        if any(self._conditional_put(version) for version in (None, nonexistent_version)):
             self.release()
             raise BackupError(
                 f"{self._objects.url} ignores conditional writes, which the archive lock requires. "
@@ -161,7 +163,7 @@ class BucketLock:
         started = time.monotonic()
         self._own = self._own._replace(renewal=self._own.renewal + 1)  # different contents produce a new object version
         for _ in range(2):
-            if not self._swap(version) and (current := self._read())[0] != self._own:
+            if not self._conditional_put(version) and (current := self._read())[0] != self._own:
                 if version is None or current[1] != version:
                     return False
                 self._strips_quotes = not self._strips_quotes  # The condition was true, so try the other spelling.
@@ -170,10 +172,10 @@ class BucketLock:
                 return True
         return False
 
-    def _swap(self, version: UpdateVersion | None) -> bool:
+    def _conditional_put(self, version: UpdateVersion | None) -> bool:
         if version and self._strips_quotes:
             version = {**version, "e_tag": (version["e_tag"] or "").strip('"')}
-        return self._objects.swap(LOCK, self._content(), version)
+        return self._objects.conditional_put(LOCK, self._content(), version)
 
     def _content(self) -> bytes:
         return json.dumps(self._own._asdict()).encode() + b"\n"

@@ -42,7 +42,7 @@ CAUSE_ADVICE = {
 }
 
 
-class Objects:
+class BucketClient:
     """A client for the objects under one bucket URL.
 
     The endpoint and credentials come from the environment. Every method can raise OSError.
@@ -88,7 +88,7 @@ class Objects:
         with self._translate_errors(name):
             self._put(name, content, chunk_size=CHUNK_BYTES, max_concurrency=CONCURRENT_CHUNKS)
 
-    def swap(self, name: str, data: bytes, version: UpdateVersion | None) -> bool:
+    def conditional_put(self, name: str, data: bytes, version: UpdateVersion | None) -> bool:
         """Write an object only if its current version is ``version``, and return whether the write was confirmed.
 
         If ``version`` is None, the object is written only if it does not exist.

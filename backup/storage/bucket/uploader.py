@@ -33,9 +33,13 @@ class Uploader:
         self._lost: ArchiveInUse | None = None
         self._deadline = 0.0
         self._work = [
-            Supervised("uploading change files", self._send_changes, errors, on_failure=self._handle_failure),
+            Supervised("uploading change files", self._upload_changes, errors, on_failure=self._handle_failure),
             Supervised(
-                "uploading snapshots", spool.send_bases, errors, every=INTERVAL_SECONDS, on_failure=self._handle_failure
+                "uploading snapshots",
+                spool.upload_snapshots,
+                errors,
+                every=INTERVAL_SECONDS,
+                on_failure=self._handle_failure,
             ),
         ]
 
@@ -60,16 +64,16 @@ class Uploader:
         Raises ArchiveInUse if this process has lost the bucket lock.
         """
         self._deadline = self._deadline or time.monotonic() + SHUTDOWN_SECONDS
-        while not (self._spool.is_sent or self._lost) and time.monotonic() < self._deadline:
+        while not (self._spool.is_uploaded or self._lost) and time.monotonic() < self._deadline:
             time.sleep(0.02)
         if self._lost:
             raise self._lost
-        return self._spool.is_sent
+        return self._spool.is_uploaded
 
-    def _send_changes(self) -> None:
-        self._lock.hold()
+    def _upload_changes(self) -> None:
+        self._lock.renew_if_due()
         self._spool.has_new_data.clear()
-        self._spool.send_changes()
+        self._spool.upload_changes()
         self._spool.has_new_data.wait(INTERVAL_SECONDS)
 
     def _handle_failure(self, problem: Exception) -> float:

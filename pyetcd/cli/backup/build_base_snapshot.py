@@ -57,7 +57,7 @@ class BaseMaker:
             OSError: If the disk is full, or if the child process cannot be started.
             BackupError: If the child process fails for any other reason.
         """
-        argv = [str(each) for each in (self.archive, base.history, base.revision, base.moment, target)]
+        argv = [str(each) for each in (self.archive, base.timeline, base.revision, base.timestamp, target)]
         command = [*python_module(__name__), *argv]
         with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as self._process:
             printed, problem = self._process.communicate(self._key.hex())
@@ -93,7 +93,7 @@ if __name__ == "__main__":
     # SystemExit removes the temporary files.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("the child process received SIGTERM"))
     place, history, revision, moment, file = sys.argv[1:]
-    storage = ArchiveLocation(place, bytes.fromhex(sys.stdin.read())).readable()
+    storage = ArchiveLocation(place, bytes.fromhex(sys.stdin.read())).open_for_reading()
     try:
         print(make(storage, int(history), int(revision), int(moment), Path(file)))
     except BackupError as problem:

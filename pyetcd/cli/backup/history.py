@@ -17,7 +17,7 @@ from pyetcd.backup.key_history import FOREVER, HistoryQuery, HistoryReader, KeyC
 from pyetcd.backup.key_index import KeySelector
 from pyetcd.backup.time_format import format_time, format_utc_time, now
 from pyetcd.backup.time_parser import parse_time
-from pyetcd.backup.value_format import HIDDEN, cut, difference, format_key, format_value, is_secret
+from pyetcd.backup.value_format import HIDDEN, diff_values, format_key, format_value, is_secret, truncate_lines
 from pyetcd.cli.backup.open_archive import open_storage
 from pyetcd.server.datadir.state_at_revision import key_rows
 
@@ -90,7 +90,7 @@ class _Printer:
         """Print the changes that match the query and have not been printed yet. Then report gaps in the archive."""
         reader, resume_at, skipped = HistoryReader(archive, key_rows), self.last or (0, 0), self._printed_of_last
         for change in reader.changes(self._query):
-            position = change.history, change.revision
+            position = change.timeline, change.revision
             if position < resume_at or (position == resume_at and (skipped := skipped - 1) >= 0):
                 continue
             print(self._as_json(change) if self._args.json else self._as_text(change, archive, reader))
@@ -105,7 +105,7 @@ class _Printer:
         for gap in gaps:
             text = f"the archive has a gap after {format_time(gap.since)}: {gap.cause}"
             if gap.since <= self._query.until and self._query.since <= max(gap.since, gap.until):
-                if gap.is_damage and gap.last >= gap.first:
+                if gap.is_file_loss and gap.last >= gap.first:
                     raise CorruptArchive(f"the history is incomplete, because {text}")
                 if gap.kind is not GapKind.LATE:
                     print(f"Warning: {text}.", file=sys.stderr)
@@ -117,13 +117,13 @@ class _Printer:
         line.
         """
         kv, catalog = change.kv, archive.catalog
-        is_first_snapshot = catalog.bases and (change.history, change.revision) <= catalog.bases[0][:2]
+        is_first_snapshot = catalog.bases and (change.timeline, change.revision) <= catalog.bases[0][:2]
         undated = "before the archive" if is_first_snapshot else "time unknown"
-        timestamp = format_time(change.moment) if change.moment else undated
+        timestamp = format_time(change.timestamp) if change.timestamp else undated
         what = "deleted" if change.is_delete else f"version {kv.version}"
         header = f"{timestamp:<25}revision {change.revision:<9} {format_key(kv.key)}  {what}"
         if self._args.deleted:
-            option = f" --timeline {change.history}" if catalog.history > 1 else ""
+            option = f" --timeline {change.timeline}" if catalog.newest_timeline > 1 else ""
             return f"{header}  (before: --revision {change.revision - 1}{option})"
         previous = self._swap_previous(change)
         if change.is_delete:
@@ -132,7 +132,7 @@ class _Printer:
             earlier = reader.previous(change)
             previous = earlier.kv.value if earlier else None
         before = [] if previous is None else self._lines(kv.key, previous)
-        return "\n    ".join([header, *cut(list(difference(before, self._lines(kv.key, kv.value))), LINES)])
+        return "\n    ".join([header, *truncate_lines(list(diff_values(before, self._lines(kv.key, kv.value))), LINES)])
 
     def _lines(self, key: bytes, value: bytes) -> list[str]:
         return format_value(key, value, show_secrets=self._args.show_secrets)
@@ -153,9 +153,9 @@ class _Printer:
     def _as_json(self, change: KeyChange) -> str:
         kv, hidden = change.kv, is_secret(change.kv.key) and not self._args.show_secrets
         fields = {
-            "at": format_utc_time(change.moment) if change.moment else None,
+            "at": format_utc_time(change.timestamp) if change.timestamp else None,
             "revision": change.revision,
-            "timeline": change.history,
+            "timeline": change.timeline,
             "key": b64encode(kv.key).decode(),
             "deleted": change.is_delete,
         }

@@ -17,7 +17,7 @@ def open_storage(args: argparse.Namespace) -> Storage:
     Raises BackupError if the location holds no usable archive, or if the encryption key is invalid or does not match
     the archive. Raises OSError if the location or the key file cannot be read.
     """
-    return ArchiveLocation(args.archive, read_encryption_key(args)).readable()
+    return ArchiveLocation(args.archive, read_encryption_key(args)).open_for_reading()
 
 
 def read_encryption_key(args: argparse.Namespace) -> bytes:

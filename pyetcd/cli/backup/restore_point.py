@@ -43,8 +43,8 @@ def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevi
     """Return the revision to restore, and print to standard error how the options were interpreted."""
     catalog = archive.catalog
     if args.at is None:
-        history = args.timeline or catalog.history_of(args.revision)
-        if not args.timeline and len({each.history for each in catalog.bases}) > 1:
+        history = args.timeline or catalog.timeline_of(args.revision)
+        if not args.timeline and len({each.timeline for each in catalog.bases}) > 1:
             print(f"Restoring revision {args.revision} of timeline {history}.", file=sys.stderr, flush=True)
         return ResolvedRevision(args.revision, history)
     if args.timeline:
@@ -54,10 +54,10 @@ def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevi
         )
     current_time = now()
     latest = _latest(archive) if args.at == LATEST else None
-    timestamp = latest.moment if latest else parse_time(args.at, current_time)
+    timestamp = latest.timestamp if latest else parse_time(args.at, current_time)
     age = format_duration(abs(current_time - timestamp)) + (" ago" if timestamp <= current_time else " from now")
     print(f"Restoring to {format_time(timestamp)} ({format_utc_time(timestamp)}), {age}", end=": ", file=sys.stderr)
-    resolved = latest._replace(moment=0) if latest else revision_at(archive, timestamp)
+    resolved = latest._replace(timestamp=0) if latest else revision_at(archive, timestamp)
     print(f"revision {resolved.revision}", file=sys.stderr, flush=True)
     return resolved
 
@@ -76,18 +76,18 @@ def _latest(archive: Archive) -> ResolvedRevision:
             "started, try again after it has stored its first snapshot"
         )
     end = ranges[-1]
-    if (end.history, end.last) < catalog.newest:
+    if (end.timeline, end.last) < catalog.newest_position:
         gaps = find_gaps(catalog)
         cause = gaps[-1].cause if gaps else "a snapshot is missing from the archive"
-        if any(catalog.losses) or not gaps or gaps[-1].is_damage:
+        if any(catalog.losses) or not gaps or gaps[-1].is_file_loss:
             raise NotRestorable(
                 f"cannot restore the latest revision: {cause}. "
-                f"To restore the newest intact data, use --revision {end.last} --timeline {end.history}"
+                f"To restore the newest intact data, use --revision {end.last} --timeline {end.timeline}"
             )
         warn(cause)
     elif catalog.absent.revisions != catalog.losses.revisions:
         warn(describe_early_end(archive))
-    return ResolvedRevision(end.last, end.history, end.until)
+    return ResolvedRevision(end.last, end.timeline, end.until)
 
 
 def describe_early_end(archive: Archive) -> str:
@@ -133,17 +133,17 @@ def to_server_state(
     if the snapshot is not a valid bbolt database, and OSError if the snapshot cannot be read.
     """
     leases = restore_point.leases
-    check_snapshot_revision(restore_point.archive, restore_point.way.base, restore_point.base)
+    check_snapshot_revision(restore_point.archive, restore_point.plan.base, restore_point.base_path)
 
     def changes() -> Iterator[Change]:
         return progress.over(restore_point.changes(), restore_point.revision) if progress else restore_point.changes()
 
     return PastState(
-        restore_point.base,
+        restore_point.base_path,
         changes,
         restore_point.revision,
         restore_point.compacted,
-        leases.seconds,
+        leases.ttls,
         leases.live_leases,
         is_dense,
     )

@@ -16,8 +16,8 @@ from pyetcd.backup.recording.archive_maintenance import create_maintenance_threa
 from pyetcd.backup.recording.cluster_id_guard import PinnedClient
 from pyetcd.backup.recording.manifest_updater import ManifestUpdater
 from pyetcd.backup.recording.recorder import Recorder
-from pyetcd.backup.recording.restorability_check import Auditor
-from pyetcd.backup.storage.location import ArchiveLocation, Writable
+from pyetcd.backup.recording.restorability_check import RestorabilityChecker
+from pyetcd.backup.storage.location import ArchiveLocation, WritableArchive
 from pyetcd.backup.time_format import format_duration, parse_retention
 from pyetcd.cli.backup.build_base_snapshot import BaseMaker
 from pyetcd.cli.backup.logger import PlainLog
@@ -61,13 +61,16 @@ def run_backup(args: argparse.Namespace) -> int:
 @contextmanager
 def _recorder(
     args: argparse.Namespace, location: ArchiveLocation, log: PlainLog
-) -> Iterator[tuple[Recorder, Writable]]:
+) -> Iterator[tuple[Recorder, WritableArchive]]:
     source = PinnedClient(split_endpoints(args.source), access_from_args(args))
     cluster, errors, stopped = _cluster_id(source, log), ErrorTracker(log, "backup"), Event()
-    with location.writable(cluster, args.spool_bytes, errors, stopped.set) as writable:
+    with location.open_for_writing(cluster, args.spool_bytes, errors, stopped.set) as writable:
         _stop_on_signals(stopped)
         manifest_updater = ManifestUpdater(writable.archive)
-        yield Recorder(source, cluster, writable.inbox, manifest_updater, describe_snapshot, errors, stopped), writable
+        yield (
+            Recorder(source, cluster, writable.write_target, manifest_updater, describe_snapshot, errors, stopped),
+            writable,
+        )
 
 
 def _save_final_manifest(recorder: Recorder) -> None:
@@ -82,17 +85,17 @@ def _save_final_manifest(recorder: Recorder) -> None:
 
 def _after_each_second(status: Status) -> None:
     if status.spool:
-        status.spool.reached(status.recorder.safe_until)
+        status.spool.mark_queued_until(status.recorder.safe_until)
     status.report()
 
 
 @contextmanager
 def _run_maintenance(
-    location: ArchiveLocation, writable: Writable, retention: int, recorder: Recorder
+    location: ArchiveLocation, writable: WritableArchive, retention: int, recorder: Recorder
 ) -> Iterator[None]:
     maker = BaseMaker(location.name, location.key)
     work = create_maintenance_thread(writable.archive, retention, maker, key_rows, recorder)
-    auditor = Auditor(writable.archive, writable.spool, recorder)
+    auditor = RestorabilityChecker(writable.archive, writable.spool, recorder)
     auditor.start()
     work.start()
     try:

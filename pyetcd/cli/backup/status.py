@@ -77,8 +77,8 @@ class Status(Collector):
         safe = f"safe until {format_time(self.safe_until)}" if self.safe_until else "no new restorable data yet"
         if recorder.safe_until - self.safe_until > UPLOAD_LAG_MILLISECONDS:
             safe += f", {human_bytes(self.waiting_bytes)} to upload"
-        gaps = f"{recorder.gaps or 'no'} gap{'' if recorder.gaps == 1 else 's'}"
-        return f"{safe}, revision {session.buffer.last}, {human_bytes(recorder.writer.bytes)} written, {gaps}"
+        gaps = f"{recorder.gap_count or 'no'} gap{'' if recorder.gap_count == 1 else 's'}"
+        return f"{safe}, revision {session.buffer.last}, {human_bytes(recorder.writer.bytes_written)} written, {gaps}"
 
     def collect(self) -> Iterator[Metric]:
         recorder = self.recorder
@@ -93,7 +93,7 @@ class Status(Collector):
                 "gaps",
                 "Number of gaps (periods that cannot be restored by time) found in the archive at startup or since "
                 "then.",
-                recorder.gaps,
+                recorder.gap_count,
             ),
             ("spool_bytes", "Size of the files that are queued for upload, in bytes.", self.waiting_bytes),
             (
@@ -106,5 +106,5 @@ class Status(Collector):
         yield CounterMetricFamily(
             "pyetcd_backup_written_bytes",
             "Total size of the changes written to the archive, in bytes. Snapshots are not included.",
-            recorder.writer.bytes,
+            recorder.writer.bytes_written,
         )

@@ -8,13 +8,13 @@ from pathlib import Path
 from random import Random
 
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.change_file_format import encode, join
+from pyetcd.backup.change_file_format import encode, merge_files
 from pyetcd.backup.file_names import BaseSnapshot, ChangeFile
 from pyetcd.backup.key_index import build_index, index_name
 from pyetcd.backup.recording.buffer import ChangeBuffer
 from pyetcd.backup.recording.indexing import needs_index
 from pyetcd.backup.recording.manifest_updater import ManifestUpdater
-from pyetcd.backup.recording.merge_change_files import COUNT
+from pyetcd.backup.recording.merge_change_files import MAX_FILES
 from pyetcd.backup.recording.retention import BASE_REVISIONS
 from pyetcd.backup.storage.archive_metadata import lock_archive
 from pyetcd.backup.storage.directory import DirectoryStorage
@@ -80,7 +80,8 @@ class _Cluster:
 def generate_archive(directory: Path, revisions: int) -> None:
     """Write an archive with this many revisions after the first snapshot.
 
-    The files are merged and indexed, except those of the last COUNT seconds. The last snapshot is as old as possible.
+    The files are merged and indexed, except those of the last MAX_FILES seconds. The last snapshot is as old as
+    possible.
     """
     storage, cluster, seconds = DirectoryStorage(directory), _Cluster(), revisions // PER_SECOND
     buffer = ChangeBuffer(1, cluster.revision, RevisionTimestamp(NOON, cluster.revision))
@@ -93,15 +94,15 @@ def generate_archive(directory: Path, revisions: int) -> None:
                 write_snapshot(directory / base.name, cluster.rows)
             body = cluster.write(PER_SECOND)
             buffer.add(moment + 1000, cluster.revision, body)
-            buffer.mark(RevisionTimestamp(moment + 1000, cluster.revision))
+            buffer.record_mark(RevisionTimestamp(moment + 1000, cluster.revision))
             if second and second % COMPACTION_SECONDS == 0:
-                buffer.compacted(cluster.revision - COMPACTION_SECONDS * PER_SECOND)
-            cut = buffer.cut()
+                buffer.record_compaction(cluster.revision - COMPACTION_SECONDS * PER_SECOND)
+            cut = buffer.drain()
             assert cut is not None
             unmerged.append((cut[0], encode(cut[1])))
-            if len(unmerged) == COUNT or second >= seconds - COUNT:
+            if len(unmerged) == MAX_FILES or second >= seconds - MAX_FILES:
                 merged = unmerged[0][0]._replace(last=cut[0].last, until=cut[0].until)
-                storage.note(merged.name, join(data for _, data in unmerged))
+                storage.write_unsynced(merged.name, merge_files(data for _, data in unmerged))
                 unmerged.clear()
         _add_indexes(Archive(storage))
         ManifestUpdater(storage).save()
@@ -110,4 +111,4 @@ def generate_archive(directory: Path, revisions: int) -> None:
 def _add_indexes(archive: Archive) -> None:
     for file in (*archive.catalog.bases, *archive.catalog.changes):
         if needs_index(file, archive.sizes[file.name]):
-            archive.storage.note(index_name(file), build_index(archive, file, key_rows).data)
+            archive.storage.write_unsynced(index_name(file), build_index(archive, file, key_rows).data)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from pyetcd.backup.file_names import BaseSnapshot
 from pyetcd.backup.recording.buffer import ChangeBuffer
-from pyetcd.backup.recording.change_file_writer import Writer
+from pyetcd.backup.recording.change_file_writer import ChangeFileWriter
 from pyetcd.backup.storage.archive_metadata import lock_archive
 from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.time_to_revision import RevisionTimestamp
@@ -71,11 +71,11 @@ def _write_archive(storage: DirectoryStorage) -> None:
     """Write an archive with a base snapshot of all keys, followed by one update of each key."""
     with lock_archive(storage, CLUSTER):
         write_snapshot(storage.path / BaseSnapshot(1, KEYS + 1, 0, 0, NOON).name, _rows)
-        draft, writer = ChangeBuffer(1, KEYS + 1, RevisionTimestamp(NOON, KEYS + 1)), Writer(storage, print)
+        draft, writer = ChangeBuffer(1, KEYS + 1, RevisionTimestamp(NOON, KEYS + 1)), ChangeFileWriter(storage, print)
         for end in range(PER_SECOND, KEYS + 1, PER_SECOND):
             events = [Event(kv=_key(number, 2)) for number in range(end - PER_SECOND, end)]
             draft.add(NOON + end, KEYS + end + 1, rpc.WatchResponse(events=events).SerializeToString())
-            draft.mark(RevisionTimestamp(NOON + end, draft.last))
+            draft.record_mark(RevisionTimestamp(NOON + end, draft.last))
             writer.write(draft)
 
 

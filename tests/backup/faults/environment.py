@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 from tempfile import mkdtemp
 
-from pyetcd.backup.storage.bucket.objects import Objects
+from pyetcd.backup.storage.bucket.objects import BucketClient
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
@@ -81,11 +81,11 @@ class FaultEnvironment:
 
     def read_raw(self, name: str) -> bytes:
         """Return a file of the archive without decrypting it."""
-        return Objects(self.bucket).get(name)[0] if self.bucket else (self.folder / "archive" / name).read_bytes()
+        return BucketClient(self.bucket).get(name)[0] if self.bucket else (self.folder / "archive" / name).read_bytes()
 
     def write_raw(self, name: str, data: bytes | None) -> None:
         """Replace a file of the archive, or delete the file if ``data`` is None."""
-        files = Objects(self.bucket) if self.bucket else None
+        files = BucketClient(self.bucket) if self.bucket else None
         if data is None:
             files.delete(name) if files else (self.folder / "archive" / name).unlink(missing_ok=True)
         else:
@@ -126,7 +126,7 @@ class FaultEnvironment:
         self.stack.enter_context(self.other)
         write_sample_data(Client(self.other.endpoint), "other", keys=200)
         self._bystander = Bystander(self.other.endpoint)
-        self._unrelated_prefix = Objects(f"{self.bucket or store.new_url()}-old")
+        self._unrelated_prefix = BucketClient(f"{self.bucket or store.new_url()}-old")
         self._unrelated_prefix.put(UNRELATED_OBJECT, b"mine")
 
     def _start_recording(self, seed: int) -> None:
@@ -139,5 +139,5 @@ class FaultEnvironment:
 
     def _archived_revision(self) -> int:
         """Return the revision up to which the source can be compacted without causing a gap."""
-        last = self.archiver.read().catalog.last
+        last = self.archiver.read().catalog.last_file
         return last.last if last and self.may_compact else 0

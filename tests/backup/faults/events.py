@@ -118,7 +118,7 @@ def clock_moved(world: FaultEnvironment) -> None:
         assert world.archiver.metric("safe_until_timestamp_seconds") <= time.time() + 1, "the time is in the future"
     world.clock.shift(0)
     if is_restarted:
-        assert until(lambda: world.archiver.read().catalog.restorable_ranges()[-1].history > 1), "no new timeline"
+        assert until(lambda: world.archiver.read().catalog.restorable_ranges()[-1].timeline > 1), "no new timeline"
     assert until(lambda: world.archiver.read().catalog.until <= time.time() * 1000 + 1000), "the time stays ahead"
 
 
@@ -167,7 +167,9 @@ def _damage_last_snapshot(world: FaultEnvironment) -> None:
     data = _damage(world, base.name)
     _assert_check_fails(world, base.name)
     _start(world)
-    assert until(lambda: world.archiver.read().catalog.bases[-1].moment > base.moment), "no new snapshot was taken"
+    assert until(lambda: world.archiver.read().catalog.bases[-1].timestamp > base.timestamp), (
+        "no new snapshot was taken"
+    )
     _stop(world)
     if base.name in world.archiver.read().catalog.manifest.files:  # Otherwise, the snapshot has expired.
         world.write_raw(base.name, data)

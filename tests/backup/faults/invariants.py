@@ -48,7 +48,9 @@ def _stop_load_and_backup(world: FaultEnvironment) -> rpc.RangeResponse:
 
 def _check_unrelated_data(world: FaultEnvironment, archive: Archive) -> None:
     world.check_bystanders()
-    assert archive.catalog.history <= 1 + world.clock_changes, "the backup started a new timeline without a cause"
+    assert archive.catalog.newest_timeline <= 1 + world.clock_changes, (
+        "the backup started a new timeline without a cause"
+    )
     for base in archive.catalog.bases:
         assert b"/other/held" not in archive.storage.read(base.name), (
             f"{base.name} is a snapshot of the unrelated cluster"

@@ -14,7 +14,7 @@ import pytest
 from pyetcd.backup.errors import ArchiveInUse, ArchiveMismatch, BackupError
 from pyetcd.backup.storage.bucket import lock as locks
 from pyetcd.backup.storage.bucket.lock import BucketLock
-from pyetcd.backup.storage.bucket.objects import CHUNK_BYTES, Objects
+from pyetcd.backup.storage.bucket.objects import CHUNK_BYTES, BucketClient
 from pyetcd.backup.storage.location import ArchiveLocation
 
 from pyetcd.launch.etcd_process import EtcdProcess
@@ -35,9 +35,9 @@ def store() -> Iterator[ObjectStore]:
 
 
 @pytest.fixture
-def objects(store: ObjectStore) -> Iterator[Objects]:
+def objects(store: ObjectStore) -> Iterator[BucketClient]:
     with store.in_environment():
-        yield Objects(store.new_url())
+        yield BucketClient(store.new_url())
 
 
 @pytest.fixture
@@ -46,14 +46,14 @@ def gateway(store: ObjectStore) -> Iterator[BadGateway]:
         yield started
 
 
-def acquired(objects: Objects, writer: str) -> BucketLock:
+def acquired(objects: BucketClient, writer: str) -> BucketLock:
     lock = BucketLock(objects, writer, print)
     lock.acquire()
     return lock
 
 
 def test_backup_loses_no_revision_when_it_is_killed_during_a_bucket_outage(
-    objects: Objects, gateway: BadGateway, tmp_path: Path
+    objects: BucketClient, gateway: BadGateway, tmp_path: Path
 ) -> None:
     """The source compacts the revisions before the backup restarts, so only the spool still has them."""
     with EtcdProcess(str(require_tool("etcd"))) as source:
@@ -79,7 +79,7 @@ def test_backup_loses_no_revision_when_it_is_killed_during_a_bucket_outage(
     assert backup("check", *archiver.words).returncode == 0
 
 
-def test_backup_process_exits_when_it_loses_the_lock(objects: Objects, tmp_path: Path) -> None:
+def test_backup_process_exits_when_it_loses_the_lock(objects: BucketClient, tmp_path: Path) -> None:
     with (
         EtcdProcess(str(require_tool("etcd"))) as source,
         BackupProcess(source.url, tmp_path / "a", place=objects.url) as archiver,
@@ -90,28 +90,28 @@ def test_backup_process_exits_when_it_loses_the_lock(objects: Objects, tmp_path:
 
 
 def test_bucket_lock_cannot_be_acquired_while_its_holder_keeps_renewing_it(
-    objects: Objects, monkeypatch: pytest.MonkeyPatch
+    objects: BucketClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(locks, "SECONDS", 1e-6)
+    monkeypatch.setattr(locks, "LOCK_TTL_SECONDS", 1e-6)
     first = acquired(objects, "first")
     with pytest.raises(ArchiveInUse, match="is locked by process"):
-        BucketLock(objects, "second", lambda _: first.hold()).acquire()
+        BucketLock(objects, "second", lambda _: first.renew_if_due()).acquire()
 
 
 def test_backup_process_that_lost_the_archive_lock_cannot_unlock_it_for_the_new_owner(
-    objects: Objects, monkeypatch: pytest.MonkeyPatch
+    objects: BucketClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first process loses the lock because that process does not renew the lock in time."""
-    monkeypatch.setattr(locks, "SECONDS", 1e-6)
+    monkeypatch.setattr(locks, "LOCK_TTL_SECONDS", 1e-6)
     first, second = acquired(objects, "first"), acquired(objects, "second")
     with pytest.raises(ArchiveInUse, match="has taken over the lock"):
-        first.hold()
+        first.renew_if_due()
     first.release()
-    second.hold()
+    second.renew_if_due()
 
 
 def test_backup_process_acquires_a_free_archive_lock_or_its_own_lock_without_waiting(
-    objects: Objects,
+    objects: BucketClient,
 ) -> None:
     waits = list[str]()
     acquired(objects, "first").release()
@@ -122,22 +122,24 @@ def test_backup_process_acquires_a_free_archive_lock_or_its_own_lock_without_wai
 
 @pytest.mark.parametrize("fault", ["lost answer", "lost request", "error"])
 def test_lock_is_acquired_even_if_the_first_write_to_the_bucket_fails(
-    objects: Objects, gateway: BadGateway, fault: str
+    objects: BucketClient, gateway: BadGateway, fault: str
 ) -> None:
     gateway.next_puts = [fault]
     with patch.dict(os.environ, AWS_ENDPOINT_URL=gateway.url):
-        acquired(Objects(objects.url), "first")
+        acquired(BucketClient(objects.url), "first")
     assert gateway.done[fault] == 1 and b'"first"' in objects.get("lock")[0]
 
 
-def test_object_store_without_conditional_writes_is_rejected(objects: Objects, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(objects, "swap", lambda name, data, _: not objects.put(name, data))
+def test_object_store_without_conditional_writes_is_rejected(
+    objects: BucketClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(objects, "conditional_put", lambda name, data, _: not objects.put(name, data))
     with pytest.raises(BackupError, match="ignores conditional writes"):
         acquired(objects, "first")
 
 
 @pytest.mark.parametrize("name", ["letter.txt", "photos/cat.png", "lock"])
-def test_bucket_with_unrelated_objects_is_rejected_and_unchanged(objects: Objects, name: str) -> None:
+def test_bucket_with_unrelated_objects_is_rejected_and_unchanged(objects: BucketClient, name: str) -> None:
     objects.put(name, b"mine")
     with pytest.raises(ArchiveMismatch, match=name.partition("/")[0]):
         ArchiveLocation(objects.url).check_matches()
@@ -145,7 +147,7 @@ def test_bucket_with_unrelated_objects_is_rejected_and_unchanged(objects: Object
     assert objects.get(name)[0] == b"mine" and len(objects.sizes()) == 1
 
 
-def test_large_file_round_trips_through_object_storage(objects: Objects, tmp_path: Path) -> None:
+def test_large_file_round_trips_through_object_storage(objects: BucketClient, tmp_path: Path) -> None:
     data = random.randbytes(2 * CHUNK_BYTES + 1)
     (tmp_path / "large").write_bytes(data)
     objects.put("large", tmp_path / "large")
@@ -159,7 +161,7 @@ def test_large_file_round_trips_through_object_storage(objects: Objects, tmp_pat
         ({"AWS_ALLOW_HTTP": "false"}, "AWS_ALLOW_HTTP=true"),
     ],
 )
-def test_wrong_storage_setting_is_reported_in_one_line(objects: Objects, wrong: dict[str, str], said: str) -> None:
+def test_wrong_storage_setting_is_reported_in_one_line(objects: BucketClient, wrong: dict[str, str], said: str) -> None:
     with patch.dict(os.environ, wrong):
         done = backup("list", objects.url)
     (line,) = done.stderr.splitlines()

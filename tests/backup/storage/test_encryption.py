@@ -105,7 +105,7 @@ def test_snapshot_that_is_opened_twice_is_decrypted_only_once(
     """The decrypted copy is in a temporary directory that only its owner can read."""
     storage = OpenFileCache(Recording(Source(), tmp_path / "archive", KEY).storage)
     (base,) = Archive(storage).catalog.bases
-    with storage.opened(base.name) as first, storage.opened(base.name) as second:
+    with storage.local_file(base.name) as first, storage.local_file(base.name) as second:
         assert first == second and first.parent.stat().st_mode & 0o777 == 0o700
     storage.close()
     assert not first.parent.exists()

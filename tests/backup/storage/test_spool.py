@@ -26,8 +26,8 @@ def spool(tmp_path: Path) -> Iterator[Spool]:
         made = Spool(DirectoryStorage(tmp_path / "archive"), local, limit=20)
         for name in NAMES[:2]:
             made.write(name, bytes(10))
-        made.note("latest.json", b"{}")
-        made.reached(5)
+        made.write_unsynced("latest.json", b"{}")
+        made.mark_queued_until(5)
         yield made
 
 
@@ -35,14 +35,14 @@ def test_latest_restorable_time_advances_only_after_changes_and_snapshot_are_upl
     spool: Spool, tmp_path: Path
 ) -> None:
     with pytest.raises(FileNotFoundError):
-        spool.send_changes()
+        spool.upload_changes()
     (tmp_path / "archive").mkdir()
-    spool.incoming("base").write_bytes(b"snapshot")
-    spool.take(spool.incoming("base"), BaseSnapshot(1, 1, 0, 0, 1).name)
-    spool.send_changes()
+    spool.temp_path("base").write_bytes(b"snapshot")
+    spool.move_in(spool.temp_path("base"), BaseSnapshot(1, 1, 0, 0, 1).name)
+    spool.upload_changes()
     assert spool.safe_until == 0
-    spool.send_bases()
-    spool.send_changes()
+    spool.upload_snapshots()
+    spool.upload_changes()
     assert (spool.safe_until, spool.waiting_bytes, len(spool.inner.sizes())) == (5, 0, 4)
 
 
@@ -56,8 +56,8 @@ def test_next_backup_run_uploads_the_remaining_spooled_files_in_order(
     spool: Spool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent = list[str]()
-    monkeypatch.setattr(spool.inner, "take", lambda _, name: sent.append(name))
-    Spool(spool.inner, spool.local, 20).send_changes()
+    monkeypatch.setattr(spool.inner, "move_in", lambda _, name: sent.append(name))
+    Spool(spool.inner, spool.local, 20).upload_changes()
     assert sent == NAMES[:2]
 
 

@@ -14,7 +14,7 @@ from pyetcd.backup.errors import BackupError
 from pyetcd.backup.storage.bucket import lock as locks
 from pyetcd.backup.storage.bucket import objects as objects_module
 from pyetcd.backup.storage.bucket.lock import BucketLock
-from pyetcd.backup.storage.bucket.objects import Objects
+from pyetcd.backup.storage.bucket.objects import BucketClient
 
 URL = "s3://bucket/prefix"
 
@@ -94,25 +94,25 @@ def test_lock_file_in_object_storage_is_acquired_renewed_and_released(
     store: Store, quirk: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store.quirk = quirk
-    monkeypatch.setattr(locks, "SECONDS", 1e-6)
-    lock = BucketLock(Objects(URL), "first", pytest.fail)
+    monkeypatch.setattr(locks, "LOCK_TTL_SECONDS", 1e-6)
+    lock = BucketLock(BucketClient(URL), "first", pytest.fail)
     lock.acquire()
-    lock.hold()
+    lock.renew_if_due()
     lock.release()
-    BucketLock(Objects(URL), "second", pytest.fail).acquire()
+    BucketLock(BucketClient(URL), "second", pytest.fail).acquire()
     assert b'"second"' in store.objects["/bucket/prefix/lock"]
 
 
 def test_bucket_lock_cannot_be_acquired_if_the_object_store_rejects_conditional_writes(store: Store) -> None:
     store.quirk = "no If-Match"
     with pytest.raises(BackupError, match="rejects conditional writes"):
-        BucketLock(Objects(URL), "first", print).acquire()
+        BucketLock(BucketClient(URL), "first", print).acquire()
 
 
 def test_upload_error_includes_the_message_from_the_object_store(store: Store) -> None:
     store.quirk = "read-only"
     with pytest.raises(OSError, match="AccessDenied: The bucket is over its quota & read-only"):
-        Objects(URL).put("file", b"")
+        BucketClient(URL).put("file", b"")
 
 
 @pytest.mark.parametrize(
@@ -130,5 +130,5 @@ def test_error_for_an_invalid_aws_environment_variable_shows_the_name_but_not_th
 ) -> None:
     monkeypatch.setenv(name, value)
     with pytest.raises(BackupError, match=f"the variable {name} is invalid") as refusal:
-        Objects(URL)
+        BucketClient(URL)
     assert "hush" not in str(refusal.value)

@@ -57,7 +57,7 @@ def check_archive(archive: Archive, findings: Findings) -> None:
     if not findings.problems:
         _compare(archive, [each for each in hashes if is_comparable(archive, each.answer, each.history)], findings)
     for gap in gaps:
-        if not gap.is_damage:
+        if not gap.is_file_loss:
             findings.print_result("gap", gap.cause)
 
 
@@ -69,7 +69,7 @@ def _missing_files(archive: Archive, gaps: list[Gap]) -> Iterator[str]:
     for span in losses.revisions:
         yield f"the change file with revisions {span.first} to {span.last} is missing"
     if not any(losses):  # The archive has no manifest, or the files were lost before the manifest was saved.
-        yield from (f"{gap.cause} (after {format_time(gap.since)})" for gap in gaps if gap.is_damage)
+        yield from (f"{gap.cause} (after {format_time(gap.since)})" for gap in gaps if gap.is_file_loss)
 
 
 def _check_indexes(archive: Archive) -> Iterator[str]:
@@ -109,7 +109,7 @@ def _compare(archive: Archive, hashes: list[RecordedHash], findings: Findings) -
 def _check_snapshots(archive: Archive) -> Iterator[str]:
     for base in archive.catalog.bases:
         try:
-            with archive.snapshot(base) as path:
+            with archive.open_snapshot(base) as path:
                 check_snapshot_revision(archive, base, path)
                 read_status(str(path))
         except (BrokenFile, CorruptArchive) as damage:
@@ -123,9 +123,9 @@ def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], obje
     """
     for changes in (*archive.catalog.changes, *archive.catalog.redundant):
         try:
-            for path, block in archive.blocks(changes):
+            for path, block in archive.read_blocks(changes):
                 for answer in block.hashes:
-                    on_hash(RecordedHash(changes.history, answer))
+                    on_hash(RecordedHash(changes.timeline, answer))
                 for _ in iter_changes(block, path):
                     pass
         except CorruptArchive as damage:

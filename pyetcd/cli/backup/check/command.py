@@ -57,7 +57,7 @@ def _check_archive(archive: Archive, args: argparse.Namespace, findings: Finding
 
 def _newest_state(archive: Archive, target: Path) -> Path:
     catalog = archive.catalog
-    history, revision = catalog.newest
+    history, revision = catalog.newest_position
     with open_restore_point(archive, catalog.plan_restore(revision, history)) as found:
         write_past(to_server_state(found, is_dense=True), target)
     return target
