@@ -17,17 +17,17 @@ def all_clients() -> list[Client]:
     return [DirectoryClient(path.parent) for pattern in CLIENT_PATTERNS for path in sorted(ROOT.glob(pattern))]
 
 
-def select(names: list[str], without: list[str] | None = None, *, fast: bool = False) -> list[Client]:
-    """Return the clients that match a pattern in ``names`` and no pattern in ``without``.
+def select(names: list[str], exclude: list[str] | None = None, *, fast: bool = False) -> list[Client]:
+    """Return the clients that match a pattern in ``names`` and no pattern in ``exclude``.
 
     An empty ``names`` matches all clients. Raises LookupError for a pattern that matches no client.
     """
     known = all_clients()
-    for name in [*names, *(without or [])]:
+    for name in [*names, *(exclude or [])]:
         if not any(fnmatchcase(client.name, name) for client in known):
             raise LookupError(f"unknown client {name}; choose from {', '.join(client.name for client in known)}")
     chosen = [client for client in known if not names or _matches(client, names)]
-    return [client for client in chosen if (client.fast or not fast) and not _matches(client, without or [])]
+    return [client for client in chosen if (client.fast or not fast) and not _matches(client, exclude or [])]
 
 
 def _matches(client: Client, names: list[str]) -> bool:

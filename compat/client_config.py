@@ -36,8 +36,8 @@ class DirectoryClient:
         self.fast = bool(settings.get("fast", False))
         self.measured = bool(settings.get("measured", False))
         self.flags: Sequence[str] = list(settings.get("flags", []))
-        self.known: dict[str, str] = dict(settings.get("known", {}))
-        self.seconds = float(settings.get("seconds", 120))
+        self.known_differences: dict[str, str] = dict(settings.get("known", {}))
+        self.timeout = float(settings.get("seconds", 120))
         self.masks: list[Mask] = [(re.compile(mask["pattern"]), mask["by"]) for mask in settings.get("mask", [])]
         self._settings = settings
         self._environment: Path | None = None
@@ -58,4 +58,4 @@ class DirectoryClient:
         program = self._settings["program"]
         command = [argument.format_map(placeholders) for argument in program["command"]]
         extra_env = {name: value.format_map(placeholders) for name, value in program.get("environment", {}).items()}
-        return run_program(command, extra_env, target, self.masks, self.seconds)
+        return run_program(command, extra_env, target, self.masks, self.timeout)

@@ -24,9 +24,9 @@ Mask = tuple[re.Pattern[str], str]
 
 
 def run_program(
-    command: Sequence[str], environment: Mapping[str, str], target: Target, masks: Sequence[Mask], seconds: float
+    command: Sequence[str], environment: Mapping[str, str], target: Target, masks: Sequence[Mask], timeout: float
 ) -> Transcript:
-    """Run a client's test program with a time limit of ``seconds``, and return its parsed output.
+    """Run a client's test program with a time limit of ``timeout``, and return its parsed output.
 
     Raises NotRun if the program cannot be started, or if it reports that it cannot run on this machine (exit status
     77).
@@ -55,7 +55,7 @@ def run_program(
         timed_out.set()
         _stop(process)
 
-    watchdog = threading.Timer(seconds, time_out)
+    watchdog = threading.Timer(timeout, time_out)
     watchdog.start()
     try:
         reader.read(process)
@@ -63,12 +63,14 @@ def run_program(
     finally:
         watchdog.cancel()
         _stop(process)
-    noise = _unparsed_output(reader.noise, errors)
+    unparsed = _unparsed_output(reader.unparsed, errors)
     if status == CANNOT_RUN:
         raise NotRun(
-            noise[-1] if noise else "the test program reported that it cannot run on this machine (exit status 77)"
+            unparsed[-1]
+            if unparsed
+            else "the test program reported that it cannot run on this machine (exit status 77)"
         )
-    failure = f"timed out after {seconds:.0f} s" if timed_out.is_set() else _failure(status, noise)
+    failure = f"timed out after {timeout:.0f} s" if timed_out.is_set() else _failure(status, unparsed)
     return Transcript(tuple(reader.lines), failure, time.monotonic() - started_at, reader.measures)
 
 
@@ -98,15 +100,15 @@ class _Reader:
             *masks,
         ]
         self.lines: list[Line] = []
-        self.noise: list[str] = []
+        self.unparsed: list[str] = []
         self.measures: dict[str, float] = {}
 
     def read(self, process: subprocess.Popen[str]) -> None:
         assert process.stdout is not None and process.stdin is not None
         for raw in process.stdout:
-            self._take(raw.rstrip("\r\n"), process.stdin)
+            self._handle_line(raw.rstrip("\r\n"), process.stdin)
 
-    def _take(self, text: str, stdin: IO[str]) -> None:
+    def _handle_line(self, text: str, stdin: IO[str]) -> None:
         if text == "!restart":
             self.target.restart()
             _write_stdin(stdin, "restarted\n")
@@ -116,7 +118,7 @@ class _Reader:
         elif found := LINE.fullmatch(text):
             self.lines.append(Line(found[1], self._masked(found[2])))
         else:
-            self.noise.append(text)
+            self.unparsed.append(text)
 
     def _masked(self, text: str) -> str:
         for pattern, by in self.masks:
@@ -132,10 +134,10 @@ def _write_stdin(stdin: IO[str], text: str) -> None:
         return
 
 
-def _failure(status: int, noise: Sequence[str]) -> str:
+def _failure(status: int, unparsed: Sequence[str]) -> str:
     if status == 0:
         return ""
-    return " | ".join([f"exit status {status}", *noise[-MAX_UNPARSED_LINES:]])
+    return " | ".join([f"exit status {status}", *unparsed[-MAX_UNPARSED_LINES:]])
 
 
 def _unparsed_output(stdout: Sequence[str], errors: Path) -> list[str]:

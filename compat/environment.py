@@ -21,7 +21,7 @@ BUILD_SECONDS = 3600
 PROTOC = "grpcio-tools==1.85.1"
 
 
-def cache() -> Path:
+def cache_dir() -> Path:
     """Return the directory under which the clients are installed, each in its own environment.
 
     The directory is $PYETCD_COMPAT_CACHE if that variable is set, or else a directory in the user's cache.
@@ -44,9 +44,9 @@ def prepare(name: str, folder: Path, settings: Settings) -> Path:
     if kind not in KINDS:
         raise NotRun(f"{name}: unknown environment kind {kind} in client.toml; choose from {', '.join(KINDS)}")
     files, build = KINDS[kind]
-    environment = cache() / f"{name}-{_key(folder, files, settings)}"
+    environment = cache_dir() / f"{name}-{_cache_key(folder, files, settings)}"
     stamp = environment / ".complete"
-    with _locked(cache() / f".{name}.lock"):
+    with _locked(cache_dir() / f".{name}.lock"):
         if not stamp.exists():
             shutil.rmtree(environment, ignore_errors=True)
             environment.mkdir(parents=True)
@@ -55,7 +55,7 @@ def prepare(name: str, folder: Path, settings: Settings) -> Path:
     return environment
 
 
-def _key(folder: Path, patterns: Sequence[str], settings: Settings) -> str:
+def _cache_key(folder: Path, patterns: Sequence[str], settings: Settings) -> str:
     """Return a digest of the settings and files that define a client's environment, for use as its cache key."""
     digest = hashlib.sha256(repr(sorted(settings.items())).encode())
     for pattern in patterns:

@@ -69,7 +69,7 @@ class Transcript:
     measures: dict[str, float] = field(default_factory=dict)
     """Measurements such as ``objects/s``, which are shown side by side but never compared."""
 
-    def of(self, feature: str) -> tuple[str, ...]:
+    def lines_for(self, feature: str) -> tuple[str, ...]:
         return tuple(line.text for line in self.lines if line.feature == feature)
 
 
@@ -85,7 +85,7 @@ class Client(Protocol):
     title: str
     features: Sequence[str]
     flags: Sequence[str]
-    known: dict[str, str]
+    known_differences: dict[str, str]
     fast: bool
     measured: bool
     """True if the client takes measurements, in which case the two targets run sequentially."""
@@ -151,12 +151,14 @@ def compare_transcripts(client: Client, official: Transcript, ours: Transcript) 
     seen = dict.fromkeys([*declared, *(line.feature for line in (*official.lines, *ours.lines))])
     cells = [_cell(client, feature, official, ours) for feature in seen]
     if bool(official.failure) != bool(ours.failure):
-        cells.append(Cell(client.name, "exit", (official.failure,), (ours.failure,), client.known.get("exit", "")))
+        cells.append(
+            Cell(client.name, "exit", (official.failure,), (ours.failure,), client.known_differences.get("exit", ""))
+        )
     return tuple(cells)
 
 
 def _cell(client: Client, feature: str, official: Transcript, ours: Transcript) -> Cell:
-    expected, actual = official.of(feature), ours.of(feature)
+    expected, actual = official.lines_for(feature), ours.lines_for(feature)
     if broken := [text for text in expected if text.startswith(BROKEN)]:
         return Cell(
             client.name, feature, note=f"the client's test program failed on upstream etcd: {broken[0]}", ran=False
@@ -164,4 +166,4 @@ def _cell(client: Client, feature: str, official: Transcript, ours: Transcript) 
     if not expected and not actual:
         reason = official.failure or "the test program printed no results for this feature"
         return Cell(client.name, feature, note=reason, ran=False)
-    return Cell(client.name, feature, expected, actual, client.known.get(feature, ""))
+    return Cell(client.name, feature, expected, actual, client.known_differences.get(feature, ""))

@@ -11,7 +11,7 @@ from pathlib import Path
 from pyetcd.launch.program import NotReady
 
 from .result_types import Cell, Client, NotRun, Row, Transcript, compare_transcripts
-from .server_launcher import running
+from .server_launcher import running_server
 
 
 @dataclass(frozen=True)
@@ -23,7 +23,7 @@ class Commands:
     tools: Path
 
 
-def run_client(client: Client, pair: Commands) -> Row:
+def run_client(client: Client, commands: Commands) -> Row:
     """Test a client and return its results.
 
     If the client cannot be installed or started, its features are marked as not run.
@@ -31,7 +31,7 @@ def run_client(client: Client, pair: Commands) -> Row:
     started_at = time.monotonic()
     try:
         client.prepare()
-        official, ours = _run_on_both(client, pair)
+        official, ours = _run_on_both(client, commands)
     except NotRun as reason:
         return Row(client.name, client.title, not_run(client, str(reason)))
     measurements = {
@@ -50,28 +50,28 @@ def not_run(client: Client, reason: str) -> tuple[Cell, ...]:
     return tuple(Cell(client.name, feature, note=reason, ran=False) for feature in client.features)
 
 
-def _run_on_both(client: Client, pair: Commands) -> tuple[Transcript, Transcript]:
+def _run_on_both(client: Client, commands: Commands) -> tuple[Transcript, Transcript]:
     """Run a client against both servers.
 
     If the client measures performance, the two runs are sequential. Otherwise, they are concurrent, because they mostly
     wait for lease expiries and restarts.
     """
     jobs: list[Callable[[], Transcript]] = [
-        lambda: _run_on_server(client, pair, "official", pair.official),
-        lambda: _run_on_server(client, pair, "ours", pair.ours),
+        lambda: _run_on_server(client, commands, "official", commands.official),
+        lambda: _run_on_server(client, commands, "ours", commands.ours),
     ]
     with ThreadPoolExecutor(1 if client.measured else 2) as pool:
         futures = [pool.submit(job) for job in jobs]
         return futures[0].result(), futures[1].result()
 
 
-def _run_on_server(client: Client, pair: Commands, name: str, command: str) -> Transcript:
+def _run_on_server(client: Client, commands: Commands, name: str, command: str) -> Transcript:
     """Run a client's test program against one server, and return its output.
 
     If the server under test fails to start or restart, the test is reported as failed and not as skipped.
     """
     try:
-        with running(name, command, pair.tools, client.flags) as target:
+        with running_server(name, command, commands.tools, client.flags) as target:
             return client.run(target)
     except NotReady as error:
         if name == "official":

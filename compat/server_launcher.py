@@ -18,7 +18,7 @@ from .result_types import NotRun, Target
 
 
 @contextmanager
-def running(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> Iterator[Target]:
+def running_server(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> Iterator[Target]:
     """Start a new server with ``command``, and yield a Target that describes the server.
 
     When the ``with`` block exits, the function stops the server, and deletes its data and its scratch directory.

@@ -26,20 +26,20 @@ PARTS = {"script": HERE, "members": HERE.with_name("kubernetes_members"), "stora
 
 def main() -> int:
     """Run the selected tests. Return 0 if the results match, 1 if they differ, and 2 if nothing was compared."""
-    options = _options()
-    for path in filter(None, (options.results, options.report)):
+    args = _parse_args()
+    for path in filter(None, (args.results, args.report)):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.open("a").close()  # fail now rather than after half an hour
     load = os.getloadavg()[0]
-    official, ours = _absolute(options.official), _absolute(options.ours)
-    pair = Commands(official, ours, Path(words_of(official)[0]).parent)
-    rows = [run_client(DirectoryClient(PARTS[part]), pair) for part in options.only or PARTS]
-    rows = _with_earlier(options.results, rows)
-    facts = report.RunConditions(build.version(), read_version(official), read_version(ours), load)
-    text = report.page(rows, facts)
+    official, ours = _absolute(args.official), _absolute(args.ours)
+    commands = Commands(official, ours, Path(words_of(official)[0]).parent)
+    rows = [run_client(DirectoryClient(PARTS[part]), commands) for part in args.only or PARTS]
+    rows = _merge_saved_results(args.results, rows)
+    conditions = report.RunConditions(build.version(), read_version(official), read_version(ours), load)
+    text = report.render_markdown(rows, conditions)
     print(text)
-    if options.report:
-        options.report.write_text(text)
+    if args.report:
+        args.report.write_text(text)
     return _exit_code(rows)
 
 
@@ -50,7 +50,7 @@ def _absolute(command: str) -> str:
     return shlex.join([str(found), *flags])
 
 
-def _options() -> argparse.Namespace:
+def _parse_args() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m pyetcd.compat.kubernetes", description=__doc__)
     parser.add_argument("--official", default=".peers/bin/etcd", help="Command that starts upstream etcd.")
     parser.add_argument("--ours", default="pyetcd", help="Command that starts the server under test.")
@@ -71,7 +71,7 @@ def _options() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def _with_earlier(results: Path | None, rows: list[Row]) -> list[Row]:
+def _merge_saved_results(results: Path | None, rows: list[Row]) -> list[Row]:
     """Merge the test results ``rows`` into the JSON file ``results``, and return the merged list.
 
     A new result replaces an earlier result of the same test. If ``results`` is None, return ``rows`` unchanged.

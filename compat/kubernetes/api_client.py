@@ -20,23 +20,23 @@ APPLY_PATCH = "application/apply-patch+yaml"
 class Api:
     """An HTTPS client for the Kubernetes API server, authenticated as an administrator.
 
-    ``token`` is a bearer token with all permissions. ``authority`` is the path of the certificate to trust.
+    ``token`` is a bearer token with all permissions. ``ca_file`` is the path of the certificate to trust.
     """
 
-    def __init__(self, port: int, token: str, authority: str) -> None:
+    def __init__(self, port: int, token: str, ca_file: str) -> None:
         self.port, self.token = port, token
-        self._context = ssl.create_default_context(cafile=authority)
+        self._context = ssl.create_default_context(cafile=ca_file)
         self._local = threading.local()
 
     def call(
-        self, method: str, path: str, body: Json | None = None, kind: str = "application/json", /, **query: str
+        self, method: str, path: str, body: Json | None = None, content_type: str = "application/json", /, **query: str
     ) -> tuple[int, Json]:
         """Return the HTTP status and the decoded body, or ``NO_RESPONSE`` and ``{}`` if the connection failed."""
         try:
-            response = self._send(self._connection(), method, _target(path, query), body, kind)
+            response = self._send(self._connection(), method, _target(path, query), body, content_type)
             text = response.read()
         except (OSError, http.client.HTTPException):
-            self.forget()
+            self.disconnect()
             return NO_RESPONSE, {}
         return response.status, _decoded(text)
 
@@ -69,7 +69,7 @@ class Api:
         finally:
             connection.close()
 
-    def forget(self) -> None:
+    def disconnect(self) -> None:
         """Close the calling thread's connection, so that its next request reconnects."""
         if connection := getattr(self._local, "connection", None):
             connection.close()
@@ -85,11 +85,11 @@ class Api:
         return http.client.HTTPSConnection("127.0.0.1", self.port, timeout=timeout, context=self._context)
 
     def _send(
-        self, connection: http.client.HTTPSConnection, method: str, target: str, body: Json | None, kind: str
+        self, connection: http.client.HTTPSConnection, method: str, target: str, body: Json | None, content_type: str
     ) -> http.client.HTTPResponse:
         headers = {"Authorization": f"Bearer {self.token}", "Accept": "application/json"}
         if body is not None:
-            headers["Content-Type"] = kind
+            headers["Content-Type"] = content_type
         connection.request(method, target, json.dumps(body) if body is not None else None, headers)
         return connection.getresponse()
 

@@ -27,7 +27,7 @@ VOLATILE = (
 )
 
 
-def kinds(lines: Iterable[str]) -> set[str]:
+def distinct_errors(lines: Iterable[str]) -> set[str]:
     """Return the distinct errors in the API server's log, each as the name of a Go source file and a message."""
     found = set()
     for line in lines:
@@ -44,11 +44,11 @@ class ErrorLogReader:
     """Reads the part of a log that was added since the last read."""
 
     def __init__(self, log: Path) -> None:
-        self._log, self._at = log, 0
+        self._log, self._offset = log, 0
 
-    def kinds(self) -> list[str]:
+    def read_new_errors(self) -> list[str]:
         with self._log.open(errors="replace") as file:
-            file.seek(self._at)
+            file.seek(self._offset)
             text = file.read()
-            self._at = file.tell()
-        return sorted(kinds(text.splitlines()))
+            self._offset = file.tell()
+        return sorted(distinct_errors(text.splitlines()))

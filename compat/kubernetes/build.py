@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from ..environment import cache
+from ..environment import cache_dir
 from ..result_types import NotRun
 
 MODULE = Path(__file__).with_name("go")
@@ -40,22 +40,24 @@ def programs() -> Path:
     The first build takes half an hour on one core. Raises NotRun if Go is missing or the build fails. Cached binaries
     do not need Go.
     """
-    directory = cache() / f"kubernetes-{version()}-{_digest('go.mod', 'go.sum')}"
-    with _once(directory) as todo:
+    directory = cache_dir() / f"kubernetes-{version()}-{_digest('go.mod', 'go.sum')}"
+    with _build_once(directory) as todo:
         if todo:
             packages = [f"k8s.io/kubernetes/cmd/{name}" for name in PROGRAMS]
             _go(MODULE, "build", "-mod=readonly", "-ldflags", _link_flags(), "-o", f"{directory}/", *packages)
     return directory
 
 
-def storage_tests() -> tuple[Path, Path]:
+def build_storage_tests() -> tuple[Path, Path]:
     """Build the Kubernetes storage tests unless they are cached, and return ``(binary_directory, source_directory)``.
 
     Raises NotRun if the build fails, for example because Go is missing.
     """
-    directory = cache() / f"kubernetes-storage-{version()}-{_digest('go.mod', 'go.sum', 'testserver/test_server.go')}"
+    directory = (
+        cache_dir() / f"kubernetes-storage-{version()}-{_digest('go.mod', 'go.sum', 'testserver/test_server.go')}"
+    )
     source = directory / "apiserver"
-    with _once(directory) as todo:
+    with _build_once(directory) as todo:
         if todo:
             # Build from a copy of the module, because Go cannot overlay or edit files in its module cache. Only the
             # file that starts an etcd server is replaced. The module's own go.mod and go.sum pin the dependency
@@ -85,7 +87,7 @@ def _digest(*names: str) -> str:
 
 
 @contextmanager
-def _once(folder: Path) -> Iterator[bool]:
+def _build_once(folder: Path) -> Iterator[bool]:
     """Lock the build directory ``folder``, and yield whether the caller still has to run the build.
 
     If the ``with`` block succeeds, later calls yield False.

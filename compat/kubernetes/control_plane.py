@@ -57,14 +57,14 @@ class ControlPlane:
         self.manager.stop()
         self.server.stop()
 
-    def kubectl(self, *words: str, given: str = "") -> str:
-        """Run kubectl with ``given`` as its standard input, and return its standard output and standard error.
+    def kubectl(self, *argv: str, stdin: str = "") -> str:
+        """Run kubectl with ``stdin`` as its standard input, and return its standard output and standard error.
 
         A nonzero exit status is appended to the returned text.
         """
         done = subprocess.run(
-            [str(self.programs / "kubectl"), f"--kubeconfig={self._access.kubeconfig}", *words],
-            input=given,
+            [str(self.programs / "kubectl"), f"--kubeconfig={self._access.kubeconfig}", *argv],
+            input=stdin,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,

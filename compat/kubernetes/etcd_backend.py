@@ -29,7 +29,7 @@ class MemberAddress(NamedTuple):
     peer: str
 
 
-class Store:
+class EtcdBackend:
     """The etcd server or cluster in which the Kubernetes API server stores its data.
 
     Each member listens on its own ports, and keeps its data when it is restarted.
@@ -58,7 +58,7 @@ class Store:
 
     def kill_leader(self) -> None:
         """Kill the leader with SIGKILL, restart that member, and wait until the member is healthy."""
-        leader = next(member for member in self._members if member.leads())
+        leader = next(member for member in self._members if member.is_leader())
         leader.stop(signal.SIGKILL)
         leader.start()
         leader.wait()
@@ -70,10 +70,10 @@ class Store:
 class Member(Process):
     """One member process of the etcd cluster behind the API server."""
 
-    def __init__(self, place: MemberAddress, command: Sequence[str], folder: Path) -> None:
-        listening = [f"--listen-client-urls={place.client}", f"--listen-peer-urls={place.peer}"]
-        super().__init__([*command, f"--data-dir={folder / place.name}", *listening], folder / f"{place.name}.log")
-        self.url = place.client
+    def __init__(self, address: MemberAddress, command: Sequence[str], folder: Path) -> None:
+        listening = [f"--listen-client-urls={address.client}", f"--listen-peer-urls={address.peer}"]
+        super().__init__([*command, f"--data-dir={folder / address.name}", *listening], folder / f"{address.name}.log")
+        self.url = address.client
 
     def wait(self) -> None:
         """Wait until the member is healthy.
@@ -82,7 +82,7 @@ class Member(Process):
         """
         wait_until(self._healthy, f"{self.command[0]} is healthy", HEALTHY_SECONDS, 0.02)
 
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         with urllib.request.urlopen(f"{self.url}/v3/maintenance/status", b"{}", timeout=30) as response:
             status = json.load(response)
         return bool(status["leader"] == status["header"]["member_id"])
@@ -99,21 +99,21 @@ class Member(Process):
             return False
 
 
-def _flags(place: MemberAddress, addresses: Sequence[MemberAddress]) -> list[str]:
+def _flags(address: MemberAddress, addresses: Sequence[MemberAddress]) -> list[str]:
     """Return the command-line flags that set one member's name and advertised URLs.
 
     A single node advertises fixed URLs instead of its real URLs, so that etcd and pyetcd compute the same member ID and
     cluster ID. In a multi-node cluster, the members advertise their real URLs, because they must reach each other.
 
     Args:
-        place: The name and URLs of the member.
-        addresses: The names and URLs of all members, including ``place``.
+        address: The name and URLs of the member.
+        addresses: The names and URLs of all members, including ``address``.
     """
     if len(addresses) == 1:
         return LOCALHOST.flags()
     return [
-        f"--name={place.name}",
-        f"--advertise-client-urls={place.client}",
-        f"--initial-advertise-peer-urls={place.peer}",
+        f"--name={address.name}",
+        f"--advertise-client-urls={address.client}",
+        f"--initial-advertise-peer-urls={address.peer}",
         f"--initial-cluster={','.join(f'{each.name}={each.peer}' for each in addresses)}",
     ]

@@ -18,16 +18,16 @@ class ScenarioFailed(RuntimeError):
     """A process did not start, or an expected event did not occur. This ends the scenario."""
 
 
-def wait_until(holds: Callable[[], bool], what: str, seconds: float, pause: float = 0.1) -> float:
-    """Call the function ``holds`` until it returns true, and return the elapsed seconds.
+def wait_until(condition: Callable[[], bool], what: str, timeout: float, interval: float = 0.1) -> float:
+    """Call the function ``condition`` until it returns true, and return the elapsed seconds.
 
-    Raises ScenarioFailed if the timeout ``seconds`` is exceeded. ``what`` describes the condition for that error.
+    Raises ScenarioFailed if the timeout ``timeout`` is exceeded. ``what`` describes the condition for that error.
     """
     started_at = time.monotonic()
-    while not holds():
-        if time.monotonic() - started_at > seconds:
-            raise ScenarioFailed(f"timed out after {seconds:.0f} s waiting for this condition: {what}")
-        time.sleep(pause)
+    while not condition():
+        if time.monotonic() - started_at > timeout:
+            raise ScenarioFailed(f"timed out after {timeout:.0f} s waiting for this condition: {what}")
+        time.sleep(interval)
     return time.monotonic() - started_at
 
 
@@ -61,12 +61,12 @@ class Process:
         fields = Path(f"/proc/{self._process.pid}/stat").read_text().rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / TICKS
 
-    def stop(self, how: signal.Signals = signal.SIGTERM) -> None:
-        """Send the signal ``how`` and wait for the process to exit. If that takes over STOP_SECONDS, kill it."""
+    def stop(self, signum: signal.Signals = signal.SIGTERM) -> None:
+        """Send the signal ``signum`` and wait for the process to exit. If that takes over STOP_SECONDS, kill it."""
         if self._process is None or not self.running:
             return
         self.cpu_before += self._own_cpu()
-        self._process.send_signal(how)
+        self._process.send_signal(signum)
         try:
             self._process.wait(STOP_SECONDS)
         except subprocess.TimeoutExpired:

@@ -19,8 +19,8 @@ from ..result_types import NotRun
 from . import build, cleanup_checks, read_checks, restart_checks, write_checks
 from .api_server_errors import ErrorLogReader
 from .control_plane import ControlPlane
-from .etcd_backend import Store
-from .scenario_context import Run
+from .etcd_backend import EtcdBackend
+from .scenario_context import ScenarioRun
 
 CANNOT_RUN = 77
 
@@ -38,11 +38,11 @@ def main() -> int:
         print(reason, file=sys.stderr)
         return CANNOT_RUN
     directory = Path(tempfile.mkdtemp(prefix="kubernetes-"))
-    store = Store(os.environ["COMPAT_SERVER"], directory, options.members)
+    store = EtcdBackend(os.environ["COMPAT_SERVER"], directory, options.members)
     plane = ControlPlane(programs, ",".join(store.urls), directory)
     try:
         store.start()
-        script(Run(store, plane, options.scale))
+        run_scenario(ScenarioRun(store, plane, options.scale))
     finally:
         plane.stop()
         store.stop()
@@ -51,7 +51,7 @@ def main() -> int:
     return 0
 
 
-def script(run: Run) -> None:
+def run_scenario(run: ScenarioRun) -> None:
     started_at = time.monotonic()
     run.measure("API server ready s", run.plane.start())
     log = ErrorLogReader(run.plane.server.log)
@@ -61,38 +61,38 @@ def script(run: Run) -> None:
     _print_errors(run, log, "errors-logged")
     run.measure("store CPU s", run.store.cpu_seconds())
     run.measure("API server CPU s", run.plane.server.cpu_seconds())
-    restart_checks.server_restart(run)
+    restart_checks.check_apiserver_restart(run)
     _print_errors(run, log, "errors-logged-restart")
-    restart_checks.store_killed(run)
-    run.measure("kinds of error lines around kill -9", len(log.kinds()))
-    read_checks.inventory(run)
-    read_checks.watch_list(run)
+    restart_checks.check_leader_kill(run)
+    run.measure("kinds of error lines around kill -9", len(log.read_new_errors()))
+    read_checks.report_inventory(run)
+    read_checks.check_watch_list(run)
     _print_errors(run, log, "errors-logged-after-kill")
     run.measure("whole script s", time.monotonic() - started_at)
 
 
-def _steps_without_faults(run: Run) -> None:
+def _steps_without_faults(run: ScenarioRun) -> None:
     """Run all steps that inject no faults."""
-    write_checks.namespaces(run)
-    write_checks.many_config_maps(run)
-    old = run.api.get(write_checks.config_maps("one"))["metadata"]["resourceVersion"]
-    write_checks.custom_objects(run)
-    write_checks.conflicts(run)
-    write_checks.apply(run)
-    read_checks.lists(run)
-    read_checks.watch_list(run)
-    read_checks.watches(run)
-    cleanup_checks.events(run)
-    cleanup_checks.garbage(run)
-    cleanup_checks.namespace(run)
-    cleanup_checks.compaction(run, old)
-    cleanup_checks.calls(run)
+    write_checks.check_namespaces(run)
+    write_checks.check_concurrent_creates(run)
+    old = run.api.get(write_checks.config_maps_path("one"))["metadata"]["resourceVersion"]
+    write_checks.check_custom_objects(run)
+    write_checks.check_conflicts(run)
+    write_checks.check_server_side_apply(run)
+    read_checks.check_lists(run)
+    read_checks.check_watch_list(run)
+    read_checks.check_watches(run)
+    cleanup_checks.check_event_ttl(run)
+    cleanup_checks.check_garbage_collection(run)
+    cleanup_checks.check_namespace_deletion(run)
+    cleanup_checks.check_compaction(run, old)
+    cleanup_checks.report_called_rpcs(run)
 
 
-def _print_errors(run: Run, log: ErrorLogReader, feature: str) -> None:
-    for kind in log.kinds():
-        run.say(feature, kind)
-    run.say(feature, "(end)")
+def _print_errors(run: ScenarioRun, log: ErrorLogReader, feature: str) -> None:
+    for kind in log.read_new_errors():
+        run.report(feature, kind)
+    run.report(feature, "(end)")
 
 
 def _keep_logs(folder: Path) -> None:

@@ -44,20 +44,21 @@ class RunConditions:
     load: float
 
 
-def page(rows: Sequence[Row], facts: RunConditions) -> str:
-    return "\n".join([*_head(facts), *(line for row in rows for line in _section(row)), METHOD])
+def render_markdown(rows: Sequence[Row], conditions: RunConditions) -> str:
+    return "\n".join([*_head(conditions), *(line for row in rows for line in _section(row)), METHOD])
 
 
-def _head(facts: RunConditions) -> Iterator[str]:
+def _head(conditions: RunConditions) -> Iterator[str]:
     yield "# Kubernetes on pyetcd\n"
     yield "`make kubernetes` ran the same checks on upstream etcd and then on pyetcd, and wrote this report."
     yield "Both runs used the same machine, and each run had its own API server.\n"
     yield (
-        f"- Kubernetes {facts.kubernetes} (kube-apiserver, kube-controller-manager, kubectl), `EtcdRangeStream` enabled"
+        f"- Kubernetes {conditions.kubernetes} (kube-apiserver, kube-controller-manager, kubectl), `EtcdRangeStream` "
+        "enabled"
     )
-    yield f"- etcd {facts.official}; pyetcd emulating etcd {facts.ours}, Python {platform.python_version()}"
+    yield f"- etcd {conditions.official}; pyetcd emulating etcd {conditions.ours}, Python {platform.python_version()}"
     yield f"- {_processor()}, {os.cpu_count()} cores, {platform.system()} {platform.release()}; load average"
-    yield f"  {facts.load:.1f} before the run; {time.strftime('%Y-%m-%d', time.gmtime())}"
+    yield f"  {conditions.load:.1f} before the run; {time.strftime('%Y-%m-%d', time.gmtime())}"
 
 
 def _processor() -> str:

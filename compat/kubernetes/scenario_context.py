@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from .api_client import Api
 from .control_plane import ControlPlane
-from .etcd_backend import Store
+from .etcd_backend import EtcdBackend
 
 WORKERS = 8
 
@@ -20,30 +20,30 @@ R = TypeVar("R")
 
 
 @dataclass
-class Run:
+class ScenarioRun:
     """The context of one run of the Kubernetes test scenario: an etcd server and a control plane that uses it.
 
-    The scenario runs once for each etcd implementation. A check calls ``say()`` to print a result that must be the same
-    in all runs. A check calls ``measure()`` to report a number that may differ between runs.
+    The scenario runs once for each etcd implementation. A check calls ``report()`` to print a result that must be the
+    same in all runs. A check calls ``measure()`` to report a number that may differ between runs.
     """
 
-    store: Store
+    store: EtcdBackend
     plane: ControlPlane
     scale: float = 1.0
-    figures: dict[str, float] = field(default_factory=dict)
+    measurements: dict[str, float] = field(default_factory=dict)
 
     @property
     def api(self) -> Api:
         return self.plane.api
 
-    def say(self, feature: str, text: object) -> None:
+    def report(self, feature: str, text: object) -> None:
         print(f"{feature}: {' '.join(str(text).split())}", flush=True)
 
     def measure(self, name: str, value: float) -> None:
-        self.figures[name] = value
+        self.measurements[name] = value
         print(f"!measure {name} {value:.4g}", flush=True)
 
-    def sized(self, count: int) -> int:
+    def scaled(self, count: int) -> int:
         """Return ``count`` multiplied by ``--scale``, but at least 10. A scale below 1 shortens the test."""
         return max(10, int(count * self.scale))
 

@@ -29,7 +29,7 @@ def run_tests(feature: str, command: str, only: str = "") -> Iterator[tuple[str,
 
     Raises NotRun if the tests cannot be built.
     """
-    directory, source = build.storage_tests()
+    directory, source = build.build_storage_tests()
     arguments = [
         str(directory / f"{feature}.test"),
         "-test.v",

@@ -6,7 +6,7 @@ from collections import Counter
 
 from .api_client import APPLY_PATCH, MERGE_PATCH, Json
 from .processes import wait_until
-from .scenario_context import Run, run_concurrently
+from .scenario_context import ScenarioRun, run_concurrently
 
 NAMESPACES = ("one", "two", "three", "four", "five")
 CONFIG_MAPS, WIDGETS, INCREMENTS, CONFLICTING_UPDATES = 5000, 2000, 200, 50
@@ -40,7 +40,7 @@ WIDGET_CRD: Json = {
 }
 
 
-def config_maps(namespace: str) -> str:
+def config_maps_path(namespace: str) -> str:
     return f"/api/v1/namespaces/{namespace}/configmaps"
 
 
@@ -56,74 +56,74 @@ def revision(resource: Json) -> int:
     return int(resource["metadata"]["resourceVersion"])
 
 
-def namespaces(run: Run) -> None:
+def check_namespaces(run: ScenarioRun) -> None:
     for name in NAMESPACES:
-        run.say("namespaces", run.plane.kubectl("create", "namespace", name).strip())
-    run.say("namespaces", run.plane.kubectl("create", "namespace", NAMESPACES[0]).strip())
+        run.report("namespaces", run.plane.kubectl("create", "namespace", name).strip())
+    run.report("namespaces", run.plane.kubectl("create", "namespace", NAMESPACES[0]).strip())
     found = run.plane.kubectl("get", "namespaces", "-o", "name").split()
-    run.say("namespaces", " ".join(found))
+    run.report("namespaces", " ".join(found))
 
 
-def many_config_maps(run: Run) -> None:
+def check_concurrent_creates(run: ScenarioRun) -> None:
     """Create ConfigMaps from eight concurrent clients.
 
     Each ConfigMap must get its own resourceVersion. The resourceVersion of a subsequent list must be at least as high
     as that of every ConfigMap.
     """
-    count = run.sized(CONFIG_MAPS)
+    count = run.scaled(CONFIG_MAPS)
 
     def create(number: int) -> int:
         namespace = NAMESPACES[number % len(NAMESPACES)]
         made = run.api.create(
-            config_maps(namespace), config_map(f"map-{number:05}", number=str(number), text="x" * 400)
+            config_maps_path(namespace), config_map(f"map-{number:05}", number=str(number), text="x" * 400)
         )
         return revision(made)
 
     with run.timed("ConfigMap created", count):
         revisions = run_concurrently(create, range(count))
     listed = run.api.get("/api/v1/configmaps")
-    run.say("configmaps", f"{len(listed['items'])} listed, {len(set(revisions))} resourceVersions")
-    run.say("configmaps", f"the list includes the latest resourceVersion: {revision(listed) >= max(revisions)}")
+    run.report("configmaps", f"{len(listed['items'])} listed, {len(set(revisions))} resourceVersions")
+    run.report("configmaps", f"the list includes the latest resourceVersion: {revision(listed) >= max(revisions)}")
     stored = {item["metadata"]["name"]: item["metadata"]["resourceVersion"] for item in listed["items"]}
     same = sum(stored[f"map-{number:05}"] == str(made) for number, made in enumerate(revisions))
-    run.say("configmaps", f"{same} ConfigMaps in the list still have their original resourceVersion")
-    run.say("configmaps", Counter(item["metadata"]["namespace"] for item in listed["items"]).most_common())
+    run.report("configmaps", f"{same} ConfigMaps in the list still have their original resourceVersion")
+    run.report("configmaps", Counter(item["metadata"]["namespace"] for item in listed["items"]).most_common())
 
 
-def custom_objects(run: Run) -> None:
-    run.say(
+def check_custom_objects(run: ScenarioRun) -> None:
+    run.report(
         "custom-objects", run.api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", WIDGET_CRD)["kind"]
     )
     wait_until(lambda: run.api.call("GET", WIDGET_PATH)[0] == 200, "the custom resource is served", 60)
-    run.say(
+    run.report(
         "custom-objects", run.plane.kubectl("wait", "--for=condition=Established", "crd/widgets.compat.example").strip()
     )
-    count = run.sized(WIDGETS)
+    count = run.scaled(WIDGETS)
     with run.timed("custom object created", count):
         run_concurrently(lambda n: run.api.create(WIDGET_PATH, widget(f"widget-{n:05}", n)), range(count))
     listed = run.api.get(WIDGET_PATH)["items"]
-    run.say(
+    run.report(
         "custom-objects",
         f"{len(listed)} objects are listed, and their sizes add up to {sum(item['spec']['size'] for item in listed)}",
     )
     status, response = run.api.call("POST", WIDGET_PATH, widget("negative", -1))
-    run.say("custom-objects", f"{status} {response['message']}")
+    run.report("custom-objects", f"{status} {response['message']}")
     status, response = run.api.call("POST", WIDGET_PATH, widget("widget-00000", 1))
-    run.say("custom-objects", f"{status} {response['message']}")
+    run.report("custom-objects", f"{status} {response['message']}")
     path = f"{WIDGET_PATH}/widget-00000"
     changed = run.api.call("PATCH", f"{path}/status", {"status": {"phase": "Done"}}, MERGE_PATCH)[1]
-    run.say("custom-objects", f"generation {changed['metadata']['generation']} {changed['status']}")
+    run.report("custom-objects", f"generation {changed['metadata']['generation']} {changed['status']}")
 
 
-def conflicts(run: Run) -> None:
+def check_conflicts(run: ScenarioRun) -> None:
     """Check that conflicting updates of a ConfigMap do not overwrite each other.
 
     Exactly one of two concurrent updates must succeed. Eight clients then increment a counter and retry after each
     conflict, and the final count must include every increment.
     """
-    path = config_maps("one")
+    path = config_maps_path("one")
     outcomes: Counter[tuple[int, ...]] = Counter()
-    for number in range(min(CONFLICTING_UPDATES, run.sized(CONFIG_MAPS) // len(NAMESPACES))):
+    for number in range(min(CONFLICTING_UPDATES, run.scaled(CONFIG_MAPS) // len(NAMESPACES))):
         read = run.api.get(f"{path}/map-{number * len(NAMESPACES):05}")
 
         def replace(who: str, read: Json = read) -> int:
@@ -131,23 +131,23 @@ def conflicts(run: Run) -> None:
             return run.api.call("PUT", target, {**read, "data": {**read["data"], "who": who}})[0]
 
         outcomes[tuple(sorted(run_concurrently(replace, ("a", "b"), 2)))] += 1
-    run.say("conflicts", f"status codes for two concurrent updates: {sorted(outcomes)}")
+    run.report("conflicts", f"status codes for two concurrent updates: {sorted(outcomes)}")
     run.api.create(path, config_map("counter", count="0"))
-    with run.timed("counted", run.sized(INCREMENTS)):
-        rounds = run_concurrently(lambda _: _increment(run, f"{path}/counter"), range(run.sized(INCREMENTS)))
-    run.say("conflicts", f"counted to {run.api.get(f'{path}/counter')['data']['count']}")
+    with run.timed("counted", run.scaled(INCREMENTS)):
+        rounds = run_concurrently(lambda _: _increment(run, f"{path}/counter"), range(run.scaled(INCREMENTS)))
+    run.report("conflicts", f"counted to {run.api.get(f'{path}/counter')['data']['count']}")
     run.measure("conflicts while counting", sum(rounds))
     status, response = run.api.call("DELETE", f"{path}/counter", {"preconditions": {"resourceVersion": "1"}})
-    run.say("conflicts", f"status of a delete that requires resourceVersion 1: {status} {response['reason']}")
+    run.report("conflicts", f"status of a delete that requires resourceVersion 1: {status} {response['reason']}")
     before = revision(run.api.get(f"{path}/counter"))
     _increment(run, f"{path}/counter")
     after = revision(run.api.get(f"{path}/counter"))
-    run.say("conflicts", f"an update gives a higher resourceVersion: {after > before}")
+    run.report("conflicts", f"an update gives a higher resourceVersion: {after > before}")
     same = run.api.call("PATCH", f"{path}/counter", {"metadata": {}}, MERGE_PATCH)[1]
-    run.say("conflicts", f"a no-op update keeps the resourceVersion: {revision(same) == after}")
+    run.report("conflicts", f"a no-op update keeps the resourceVersion: {revision(same) == after}")
 
 
-def _increment(run: Run, path: str) -> int:
+def _increment(run: ScenarioRun, path: str) -> int:
     """Increment the counter, retrying after each conflict, and return the number of conflicts."""
     for tries in range(10_000):
         read = run.api.get(path)
@@ -159,23 +159,23 @@ def _increment(run: Run, path: str) -> int:
     raise RuntimeError(f"PUT {path} conflicted with another writer in every attempt")
 
 
-def apply(run: Run) -> None:
+def check_server_side_apply(run: ScenarioRun) -> None:
     """Use server-side apply with two field managers, through the API and through kubectl."""
-    path = f"{config_maps('two')}/applied"
+    path = f"{config_maps_path('two')}/applied"
 
     def patch(manager: str, force: str = "false", **data: str) -> str:
         body = config_map("applied", **data)
         status, response = run.api.call("PATCH", path, body, APPLY_PATCH, fieldManager=manager, force=force)
         return f"{manager}: {status} {response.get('data') or response.get('message')}"
 
-    run.say("apply", patch("alice", color="red", size="1"))
-    run.say("apply", patch("bob", color="blue"))
-    run.say("apply", patch("bob", "true", color="blue"))
-    run.say("apply", patch("alice", size="1"))
-    run.say("apply", patch("alice", size="2"))
+    run.report("apply", patch("alice", color="red", size="1"))
+    run.report("apply", patch("bob", color="blue"))
+    run.report("apply", patch("bob", "true", color="blue"))
+    run.report("apply", patch("alice", size="1"))
+    run.report("apply", patch("alice", size="2"))
     managed = run.api.get(path)["metadata"]["managedFields"]
-    run.say("apply", sorted((entry["manager"], sorted(entry["fieldsV1"]["f:data"])) for entry in managed))
+    run.report("apply", sorted((entry["manager"], sorted(entry["fieldsV1"]["f:data"])) for entry in managed))
     text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: applied, namespace: two}\ndata: {color: green}\n"
-    run.say("apply", run.plane.kubectl("apply", "--server-side", "-f", "-", given=text).splitlines()[0])
-    run.say("apply", run.plane.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", given=text).strip())
-    run.say("apply", run.api.get(path)["data"])
+    run.report("apply", run.plane.kubectl("apply", "--server-side", "-f", "-", stdin=text).splitlines()[0])
+    run.report("apply", run.plane.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=text).strip())
+    run.report("apply", run.api.get(path)["data"])

@@ -13,7 +13,7 @@ from pyetcd.go_compat.flag_values import parse_duration
 from pyetcd.remote_cluster.connection_flags import access_flags
 from pyetcd.traffic_recording.limit_options import parse_size
 
-from .console_output import say
+from .console_output import print_message
 
 CANNOT_START = 2
 
@@ -121,9 +121,9 @@ def run(arguments: argparse.Namespace) -> int:
     try:
         return 0 if record(arguments) else 1
     except (RecordingError, SourceError, KeyFileError, OSError) as problem:
-        say(sentence(problem))
+        print_message(sentence(problem))
     except KeyboardInterrupt:
-        say("interrupted before the recording started")
+        print_message("interrupted before the recording started")
     return CANNOT_START
 
 

@@ -13,7 +13,7 @@ MAX_WARNING_LENGTH = 400
 """Together, these limits keep the output smaller than the buffer of a pipe that nobody reads."""
 
 
-def say(text: str) -> None:
+def print_message(text: str) -> None:
     """Print a line to standard error. Control characters are replaced, because clients can choose parts of the text."""
     line = "".join(each if each.isprintable() else " " for each in text)
     with suppress(OSError, ValueError):
@@ -32,7 +32,7 @@ class Warnings:
             return
         self._printed.add(text)
         details = ", ".join(f"{name.replace('_', ' ')}: {_plain(value)}" for name, value in more.items())
-        say((f"{text} ({details})" if details else text)[:MAX_WARNING_LENGTH])
+        print_message((f"{text} ({details})" if details else text)[:MAX_WARNING_LENGTH])
 
     debug = info = error = warn
 

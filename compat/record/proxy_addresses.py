@@ -30,7 +30,7 @@ class Route(NamedTuple):
         return f"{'https' if self.member.secure else 'http'}://{self.member.target}"
 
 
-def parse_routes(given: Sequence[str], access: Access, *, has_certificate: bool) -> list[Route]:
+def parse_routes(values: Sequence[str], access: Access, *, has_certificate: bool) -> list[Route]:
     """Parse the values of ``--route``.
 
     ``has_certificate`` is true if the user passed ``--cert-file``.
@@ -40,7 +40,7 @@ def parse_routes(given: Sequence[str], access: Access, *, has_certificate: bool)
             Also raised if a route accepts unencrypted connections for a member that uses TLS.
         SourceError: If the member's endpoint in a route is invalid.
     """
-    return [_parse_route(without_url_passwords(text), access, has_certificate) for text in given]
+    return [_parse_route(without_url_passwords(text), access, has_certificate) for text in values]
 
 
 def _parse_route(text: str, access: Access, has_certificate: bool) -> Route:

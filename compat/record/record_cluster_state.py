@@ -32,11 +32,11 @@ from .console_output import Warnings
 CONNECT_SECONDS = 5.0
 POLL_SECONDS = 1.0
 HASH_SECONDS = 15.0  # The member reads all of its data.
-FINAL_PATIENCE_SECONDS = 3.0  # the time for each request at the end of the recording
+FINAL_TIMEOUT_SECONDS = 3.0  # the time for each request at the end of the recording
 CATCH_UP_SECONDS = 5.0  # the time for which the watch may make no progress at the end of the recording
 
 
-class Observer:
+class ClusterStateRecorder:
     """Records the state of the cluster: first a snapshot, and then all changes.
 
     The constructor saves the snapshot through ``writer``, and starts background threads that watch and poll the
@@ -64,7 +64,7 @@ class Observer:
         self._polls.start()
 
     @property
-    def gap(self) -> str:
+    def gap_reason(self) -> str:
         """The reason why the cluster's changes can no longer be recorded, or "" while they are being recorded."""
         if isinstance(self._watch.ending, WatchCompacted):
             return f"the cluster compacted revision {self._changes.last} before the next revision was recorded"
@@ -81,7 +81,7 @@ class Observer:
         not.
         """
         self._polls.stop()
-        self._source.patience = FINAL_PATIENCE_SECONDS
+        self._source.patience = FINAL_TIMEOUT_SECONDS
         current = 0
         with suppress(grpc.RpcError, SourceError):
             current = self._poll(is_final=True)
@@ -93,14 +93,14 @@ class Observer:
                 self._record_hash(last)
         if last >= required:
             return ""
-        return self.gap or (
+        return self.gap_reason or (
             f"the last changes are missing: clients saw revision {required}, but the recorder received changes only "
             f"up to revision {last}"
         )
 
     def _catch_up(self, revision: int) -> None:
         last, progressed = self._changes.last, time.monotonic()
-        while last < revision and not self.gap and time.monotonic() < progressed + CATCH_UP_SECONDS:
+        while last < revision and not self.gap_reason and time.monotonic() < progressed + CATCH_UP_SECONDS:
             time.sleep(0.02)
             if self._changes.last > last:
                 last, progressed = self._changes.last, time.monotonic()

@@ -24,7 +24,7 @@ from pyetcd.traffic_recording.writer import RecordingWriter
 
 from .console_output import Warnings
 from .decoding.connections import Decoder
-from .record_cluster_state import Observer
+from .record_cluster_state import ClusterStateRecorder
 from .settings import Settings
 
 FLUSH_SECONDS = 0.25
@@ -60,11 +60,11 @@ def main() -> None:
         _report(complete=not writer.has_failed, reason=writer.ending, undecoded=undecoded, size=writer.size)
 
 
-def _start(settings: Settings, warnings: Warnings) -> tuple[RecordingWriter, Observer]:
+def _start(settings: Settings, warnings: Warnings) -> tuple[RecordingWriter, ClusterStateRecorder]:
     source = ClusterClient(settings.members, settings.access)
     writer = RecordingWriter(settings.directory, key=settings.key, max_bytes=settings.max_bytes)
     try:
-        observer = Observer(source, writer, warnings)
+        observer = ClusterStateRecorder(source, writer, warnings)
         _ignore_signals()
     except BaseException:
         writer.close("the recording could not start", complete=False)
@@ -72,7 +72,7 @@ def _start(settings: Settings, warnings: Warnings) -> tuple[RecordingWriter, Obs
     return writer, observer
 
 
-def _decode(decoder: Decoder, writer: RecordingWriter, observer: Observer) -> tuple[str, bool]:
+def _decode(decoder: Decoder, writer: RecordingWriter, observer: ClusterStateRecorder) -> tuple[str, bool]:
     """Decode the traffic until the recording ends, and return ``(reason, is_complete)``.
 
     ``reason`` says why the recording ended. ``is_complete`` is False if the proxy failed or changes were missed. A
@@ -80,7 +80,7 @@ def _decode(decoder: Decoder, writer: RecordingWriter, observer: Observer) -> tu
     """
     readable, flushed = select.poll(), monotonic()
     readable.register(TRAFFIC, select.POLLIN)
-    while not (decoder.ending or writer.ending or observer.gap):
+    while not (decoder.end_status or writer.ending or observer.gap_reason):
         if readable.poll(FLUSH_SECONDS * 1000):
             if not (data := os.read(TRAFFIC, READ_BYTES)):
                 return "the proxy was killed", False
@@ -89,7 +89,7 @@ def _decode(decoder: Decoder, writer: RecordingWriter, observer: Observer) -> tu
             observer.flush()
             writer.calls.flush()
             flushed = monotonic()
-    return (observer.gap, False) if observer.gap else decoder.ending or (writer.ending, True)
+    return (observer.gap_reason, False) if observer.gap_reason else decoder.end_status or (writer.ending, True)
 
 
 def _ignore_signals() -> None:

@@ -28,7 +28,7 @@ from pyetcd.transport.net.address import BACKLOG, bind, host_port
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.tls.settings import TLSInfo
 
-from .console_output import Warnings, say
+from .console_output import Warnings, print_message
 from .proxy import Proxy
 from .proxy_addresses import Route, parse_routes
 from .settings import Settings
@@ -81,7 +81,7 @@ def _listen(proxy: Proxy, routes: list[Route], sockets: list[socket.socket]) -> 
         with listening:
             listening.listen(BACKLOG)
             proxy.listen(listening, route)
-            say(f"forwarding {route.listen.scheme}://{host_port(listening)} to {route.member_url}")
+            print_message(f"forwarding {route.listen.scheme}://{host_port(listening)} to {route.member_url}")
 
 
 def _forward(reactor: Any, proxy: Proxy, recorder: _Recorder) -> None:
@@ -98,7 +98,7 @@ def _forward(reactor: Any, proxy: Proxy, recorder: _Recorder) -> None:
         reactor.callLater(0.01, reactor.crash)
 
     _on_signals(lambda: reactor.callFromThread(stop))
-    say(f"recording to {recorder.directory}. If you stop the proxy, its clients lose their connections")
+    print_message(f"recording to {recorder.directory}. If you stop the proxy, its clients lose their connections")
     recorder.supervise()
     reactor.run(installSignalHandlers=False)
 
@@ -173,7 +173,7 @@ class _Recorder:
         text += f": {report.get('error') or report['reason']}"
         if "size" in report:
             text += f" (size: {human_bytes(report['size'])}, undecoded requests or connections: {report['undecoded']})"
-        say(f"{text}. The proxy continues to forward traffic" if self.is_forwarding else text)
+        print_message(f"{text}. The proxy continues to forward traffic" if self.is_forwarding else text)
 
 
 def _on_signals(action: Callable[[], object]) -> None:

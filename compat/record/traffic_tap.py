@@ -10,7 +10,7 @@ from contextlib import suppress
 from time import monotonic
 from typing import IO, Final
 
-from .console_output import say
+from .console_output import print_message
 
 EVENT: Final = struct.Struct("<BQdI")
 """The kind, the connection's number, the time, and the size of the data that follows."""
@@ -49,7 +49,7 @@ class Tap:
         self._added += EVENT.size + len(data) + EVENT_OVERHEAD
         if self._added - self._removed > self._max_backlog:
             reason = "the decoder was too slow for the traffic"
-            say(f"recording stopped early, because {reason}. The proxy continues to forward traffic")
+            print_message(f"recording stopped early, because {reason}. The proxy continues to forward traffic")
             self.stop(reason, complete=False)
 
     def stop(self, reason: str, *, complete: bool = True) -> None:

@@ -16,11 +16,11 @@ from pyetcd.traffic_recording.reader import Recording
 from rich.progress import track
 
 from ..result_types import NotRun
-from ..traffic_analysis.open_recording import opened
+from ..traffic_analysis.open_recording import open_recording
 from ..traffic_analysis.report_tables import console_for
-from .comparison import shown_text
+from .comparison import display_text
 from .plan.planner import Plan
-from .plan_runner import Player
+from .plan_runner import PlanRunner
 from .replay_state import ReplayStopped
 from .reports import ReplayReport, show, write_html, write_json, write_junit
 from .server_under_test.cleanup_process import workspace
@@ -38,7 +38,7 @@ def run(arguments: argparse.Namespace) -> int:
         OSError: If a file of the recording cannot be read, or a report or temporary file cannot be written.
     """
     command = parse_command(arguments.server)
-    with _interruptible(), opened(arguments) as (recording, database):
+    with _interruptible(), open_recording(arguments) as (recording, database):
         report = replay(recording, database, command, arguments.show_values)
     write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
     show(report, console_for(arguments))
@@ -67,9 +67,9 @@ def replay(
         steps = track(
             plan.steps(), "Replaying", plan.size, console=console, transient=True, disable=not console.is_terminal
         )
-        Player(plan, candidate, snapshot, results, show_values).play(steps)
-    recorded_version = shown_text(recording.manifest.server_version)
-    _add_remarks(results, plan.timeline.failure, recorded_version, version)
+        PlanRunner(plan, candidate, snapshot, results, show_values).run(steps)
+    recorded_version = display_text(recording.manifest.server_version)
+    _add_notes_and_problems(results, plan.index.failure, recorded_version, version)
     return ReplayReport(process.name, version, recorded_version, results)
 
 
@@ -86,19 +86,19 @@ def _started(process: CandidateProcess, snapshot: Snapshot) -> Iterator[tuple[Ca
         raise NotRun(f"cannot start the server under test: {error.sentence}") from None
     with closing(Candidate(process, snapshot.has_auth)) as candidate:
         try:
-            if not candidate.is_on_own_directory():
+            if not candidate.uses_replay_data_dir():
                 raise NotRun(
                     f"{process.name} is not using the data directory that the replay prepared, so the replay was "
                     "canceled before writing any data. The --server command must start a new server that loads its "
                     "etcd data from that directory"
                 )
-            status = candidate.ask("Maintenance.Status", rpc.StatusRequest())
+            status = candidate.send_as_root("Maintenance.Status", rpc.StatusRequest())
         except ReplayStopped as error:
             raise NotRun(str(error)) from None
-        yield candidate, "unknown version" if status is None else shown_text(status.version)
+        yield candidate, "unknown version" if status is None else display_text(status.version)
 
 
-def _add_remarks(results: Results, failure: str, recorded_version: str, version: str) -> None:
+def _add_notes_and_problems(results: Results, failure: str, recorded_version: str, version: str) -> None:
     totals = results.totals()
     if version != recorded_version:
         results.notes.append(
@@ -107,7 +107,7 @@ def _add_remarks(results: Results, failure: str, recorded_version: str, version:
             "send requests that the recording does not contain."
         )
     if failure:
-        results.problems.append(f"The recording is incomplete: {shown_text(failure)}.")
+        results.problems.append(f"The recording is incomplete: {display_text(failure)}.")
     if not any(totals.values()):
         results.problems.append("The recording is empty. Check that the clients connect to the recorder.")
     elif not (totals[SAME] or totals[DIFFERENT]):

@@ -40,7 +40,7 @@ def recorded_status(call: UnaryCall) -> Status:
 
 def status_differences(recorded: Status, actual: Status) -> list[Difference]:
     texts = [normalize_spaces(f"{each.code}: {each.text}" if each.text else each.code) for each in (recorded, actual)]
-    return [] if texts[0] == texts[1] else [Difference("status", *map(shown_text, texts))]
+    return [] if texts[0] == texts[1] else [Difference("status", *map(display_text, texts))]
 
 
 def normalize(name: str, recorded: Any, actual: Any, revision: int) -> None:
@@ -95,7 +95,7 @@ def message_differences(recorded: Any, actual: Any, show_values: bool, prefix: s
             resized += (f"{each.where}[",)
         if field not in found:
             texts = (text if show_values else _without_value(field, text) for text in (each.recorded, each.actual))
-            found[field] = Difference(field, *map(shown_text, texts))
+            found[field] = Difference(field, *map(display_text, texts))
     return list(found.values())
 
 
@@ -105,5 +105,5 @@ def _without_value(field: str, text: str) -> str:
     return HIDDEN if field.endswith("value") and text != "b''" else text
 
 
-def shown_text(text: str) -> str:
+def display_text(text: str) -> str:
     return escape_unprintable(text[:MAX_TEXT_LENGTH]) + ("…" if len(text) > MAX_TEXT_LENGTH else "")

@@ -17,37 +17,37 @@ from . import infer_cluster_state
 from .leases import Leases
 from .plan.ordering import RACED_WITH_WRITE
 from .plan.planner import Plan
-from .plan.steps import Compaction, LeasesEnded, Phase, Place, Step
+from .plan.steps import Compaction, LeasesEnded, Phase, ReplayPosition, Step
 from .replay_state import ReplayState, ReplayStopped
-from .requests import RACED_WITH_LEASE, Requests
+from .requests import RACED_WITH_LEASE, RequestReplayer
 from .server_under_test.connection import Candidate
 from .server_under_test.process import Snapshot
 from .verdict_counts import Results
-from .watches import Watches
+from .watches import WatchReplayer
 from .writes_from_watch_events import rebuild
 
 DRAIN_INTERVAL = 16
 """The number of steps or rebuilt revisions after which the watch events that have arrived are compared."""
 
 
-class Player:
+class PlanRunner:
     """Runs the steps of a replay on the server under test, and counts the result of each request in ``results``."""
 
     def __init__(
         self, plan: Plan, candidate: Candidate, snapshot: Snapshot, results: Results, show_values: bool
     ) -> None:
-        self._timeline, self._candidate, self._results = plan.timeline, candidate, results
-        self._state = ReplayState(snapshot.revision, snapshot.compacted, plan.timeline.last_compaction, show_values)
-        self._leases = Leases(candidate, plan.timeline, snapshot.leases)
-        self._requests = Requests(candidate, self._leases, plan.timeline, self._state)
-        self._watches = Watches(candidate, plan, self._state, results, self._requests.is_auth_certain)
+        self._index, self._candidate, self._results = plan.index, candidate, results
+        self._state = ReplayState(snapshot.revision, snapshot.compacted, plan.index.last_compaction, show_values)
+        self._leases = Leases(candidate, plan.index, snapshot.leases)
+        self._requests = RequestReplayer(candidate, self._leases, plan.index, self._state)
+        self._watches = WatchReplayer(candidate, plan, self._state, results, self._requests.is_auth_certain)
         self._postponed: list[DecodedCall] = []
 
-    def play(self, steps: Iterable[Step]) -> None:
+    def run(self, steps: Iterable[Step]) -> None:
         problem = ""
         try:
             for number, step in enumerate(steps):
-                self._play(step)
+                self._run_step(step)
                 if number % DRAIN_INTERVAL == 0:
                     self._watches.drain()
             while self._postponed:
@@ -65,35 +65,35 @@ class Player:
                 "so check that server's request size limit."
             )
 
-    def _play(self, step: Step) -> None:
-        place, action = step
+    def _run_step(self, step: Step) -> None:
+        position, action = step
         if isinstance(action, UnaryCall):
-            self._play_call(place, DecodedCall(action))
+            self._run_call(position, DecodedCall(action))
             return
-        self._advance_to(place.revision)
+        self._advance_to(position.revision)
         if isinstance(action, Compaction):
             self._compact(action.revision)
         elif isinstance(action, LeasesEnded):
-            self._leases.end_if_empty(action.leases)
+            self._leases.revoke_if_empty(action.leases)
         elif isinstance(action, FinalHash):
             self._check_hash(action)
         else:
-            self._watches.play(action)
+            self._watches.replay(action)
 
-    def _play_call(self, place: Place, exchange: DecodedCall) -> None:
-        if place.phase != Phase.READ:
-            self._advance_to(place.revision - 1)
-            if self._state.revision < place.revision and self._owns(exchange, place.revision):
+    def _run_call(self, position: ReplayPosition, exchange: DecodedCall) -> None:
+        if position.phase != Phase.READ:
+            self._advance_to(position.revision - 1)
+            if self._state.revision < position.revision and self._creates_revision(exchange, position.revision):
                 self._requests.prepare(exchange)
-                self._send(exchange, place.revision)
+                self._send(exchange, position.revision)
                 return
-        self._advance_to(place.revision)
-        if place.phase == Phase.WRITE:  # Two responses claim this revision, and a second write would shift the rest.
-            self._results.settle(exchange.call.origin, exchange.rpc, RACED_WITH_WRITE)
+        self._advance_to(position.revision)
+        if position.phase == Phase.WRITE:  # Two responses claim this revision, and a second write would shift the rest.
+            self._results.resolve_pending(exchange.call.origin, exchange.rpc, RACED_WITH_WRITE)
         else:
             self._send_or_postpone(exchange)
 
-    def _owns(self, exchange: DecodedCall, revision: int) -> bool:
+    def _creates_revision(self, exchange: DecodedCall, revision: int) -> bool:
         """Return whether replaying the write ``exchange`` now would make the recorded changes of ``revision``.
 
         Only a LeaseRevoke request is checked, because its lease may now have different keys than in the recording. For
@@ -101,7 +101,7 @@ class Player:
         """
         if exchange.rpc != "Lease.LeaseRevoke":
             return True
-        return self._leases.keys(exchange.request.ID) == self._timeline.deleted_keys(revision)
+        return self._leases.keys(exchange.request.ID) == self._index.deleted_keys(revision)
 
     def _send_or_postpone(self, exchange: DecodedCall) -> None:
         """Replay a recorded request that creates no revision, such as a read.
@@ -116,20 +116,20 @@ class Player:
             if exchange.rpc == "KV.Compact" and exchange.request.revision > self._state.compacted:
                 self._watches.catch_up()
             self._send(exchange, self._state.revision)
-        elif self._requests.can_wait(exchange):
+        elif self._requests.can_postpone(exchange):
             self._postponed.append(exchange)
         else:
             reason = RACED_WITH_WRITE if exchange.rpc in infer_cluster_state.WAITING_RPCS else RACED_WITH_LEASE
-            self._results.settle(exchange.call.origin, exchange.rpc, reason)
+            self._results.resolve_pending(exchange.call.origin, exchange.rpc, reason)
 
     def _send(self, exchange: DecodedCall, expected: int) -> None:
         """Replay one recorded request, and add the comparison of the two responses to the replay's results.
 
         Raises ReplayStopped if the request moves the server under test beyond revision ``expected``.
         """
-        verdict = self._requests.play(exchange, expected)
+        verdict = self._requests.replay(exchange, expected)
         key = exchange.key if verdict else b""
-        self._results.settle(exchange.call.origin, exchange.rpc, verdict, expected, key)
+        self._results.resolve_pending(exchange.call.origin, exchange.rpc, verdict, expected, key)
         revision = expected if verdict == [] else self._candidate.revision()
         if revision > expected:
             raise ReplayStopped(
@@ -137,18 +137,18 @@ class Player:
                 "recording"
             )
         if revision > self._state.revision:
-            self._reach(revision)
+            self._on_revision_reached(revision)
 
     def _advance_to(self, revision: int) -> None:
         """Bring the server under test up to ``revision``, by recreating each missing revision from recorded events."""
         while self._state.revision < revision:
-            rebuild(self._timeline.events(self._state.revision + 1), self._candidate, self._leases, self._state)
+            rebuild(self._index.events(self._state.revision + 1), self._candidate, self._leases, self._state)
             self._results.rebuilt += 1
             if self._results.rebuilt % DRAIN_INTERVAL == 0:
                 self._watches.drain()
-            self._reach(self._state.revision + 1)
+            self._on_revision_reached(self._state.revision + 1)
 
-    def _reach(self, revision: int) -> None:
+    def _on_revision_reached(self, revision: int) -> None:
         self._state.revision = revision
         postponed, self._postponed = self._postponed, []
         for exchange in postponed:
@@ -157,7 +157,7 @@ class Player:
     def _compact(self, revision: int) -> None:
         if revision > self._state.compacted:
             self._watches.catch_up()
-            if self._candidate.ask("KV.Compact", rpc.CompactionRequest(revision=revision)) is not None:
+            if self._candidate.send_as_root("KV.Compact", rpc.CompactionRequest(revision=revision)) is not None:
                 self._state.compacted = revision
 
     def _check_hash(self, recorded: FinalHash) -> None:
@@ -166,7 +166,7 @@ class Player:
         The hash covers the entire history, so it also detects differences in values that no request has read.
         """
         self._compact(recorded.compacted)
-        actual = self._candidate.ask("Maintenance.HashKV", rpc.HashKVRequest(revision=recorded.revision))
+        actual = self._candidate.send_as_root("Maintenance.HashKV", rpc.HashKVRequest(revision=recorded.revision))
         if actual is None or max(0, actual.compact_revision) != recorded.compacted or self._state.has_lost_values:
             self._results.notes.append(
                 "The hashes of the final data could not be compared, because the server under test returned no hash, "

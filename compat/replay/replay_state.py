@@ -38,7 +38,7 @@ class ReplayState:
     show_values: bool = False
     has_lost_values: bool = False
 
-    def excuse(self, differences: list[Difference]) -> list[Difference] | Undecided:
+    def filter_differences(self, differences: list[Difference]) -> list[Difference] | Undecided:
         """Return ``differences``, leaving out those that the replay itself has caused.
 
         If the server under test rejects a write, the replay retries the write with empty values. Once that has

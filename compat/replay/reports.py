@@ -14,7 +14,7 @@ from rich.console import Console
 
 from ..traffic_analysis.client_identity import ClientIdentity
 from ..traffic_analysis.report_tables import Section, html_parts, print_sections
-from .verdict_counts import SAME, VERDICTS, Group, Results
+from .verdict_counts import SAME, VERDICTS, DifferenceGroup, Results
 
 HEADLINES = ("No differences", "Differences found", "Incomplete replay")
 """The result for each exit status."""
@@ -28,7 +28,7 @@ class ReplayReport(NamedTuple):
     recorded_version: str
     results: Results
 
-    def groups(self) -> list[tuple[tuple[ClientIdentity, str, str], Group]]:
+    def groups(self) -> list[tuple[tuple[ClientIdentity, str, str], DifferenceGroup]]:
         return sorted(self.results.differences.items(), key=lambda item: item[0])
 
     def summary(self) -> list[str]:
@@ -52,7 +52,7 @@ class ReplayReport(NamedTuple):
         ]
 
 
-def _describe(field: str, group: Group) -> list[str]:
+def _describe(field: str, group: DifferenceGroup) -> list[str]:
     example = group.example
     key = f", key {example.key}" if example.key else ""
     return [

@@ -10,7 +10,7 @@ from . import infer_cluster_state
 from .comparison import extended_ttl, message_differences, normalize, recorded_status, status_differences
 from .leases import Leases
 from .plan.ordering import RACED_WITH_COMPACTION, RACED_WITH_WRITE, needed_compaction
-from .plan.recording_index import Timeline
+from .plan.recording_index import RecordingIndex
 from .plan.steps import Undecided
 from .replay_state import AUTH_UNKNOWN, ReplayState
 from .server_under_test.connection import Candidate, Outcome, user_of
@@ -22,11 +22,11 @@ NO_SUCH_USER = Undecided("the user who sent the request does not exist on the se
 WITH_PASSWORD = ("Auth.Authenticate", "Auth.UserAdd", "Auth.UserChangePassword")
 
 
-class Requests:
+class RequestReplayer:
     """Replays the requests that are not part of a watch stream."""
 
-    def __init__(self, candidate: Candidate, leases: Leases, timeline: Timeline, state: ReplayState) -> None:
-        self._candidate, self._leases, self._timeline, self._state = candidate, leases, timeline, state
+    def __init__(self, candidate: Candidate, leases: Leases, index: RecordingIndex, state: ReplayState) -> None:
+        self._candidate, self._leases, self._index, self._state = candidate, leases, index, state
         self._has_auth_diverged = False
 
     def is_auth_certain(self, call: UnaryCall) -> bool:
@@ -37,7 +37,7 @@ class Requests:
         - The recording does not show which permissions were in effect for ``call``.
         - A change to users or roles has succeeded in the recording and failed in the replay, or the reverse.
         """
-        return not self._has_auth_diverged and self._timeline.is_auth_certain(call)
+        return not self._has_auth_diverged and self._index.is_auth_certain(call)
 
     def prepare(self, exchange: DecodedCall) -> bool:
         """Grant or revoke leases on the server under test, as needed to replay the recorded request ``exchange``.
@@ -47,23 +47,28 @@ class Requests:
         """
         leases, is_success = infer_cluster_state.leases_of(exchange), exchange.response is not None
         if infer_cluster_state.reports_missing_lease(exchange) or (exchange.rpc == "Lease.LeaseGrant" and is_success):
-            return self._leases.end_if_empty(leases)
+            return self._leases.revoke_if_empty(leases)
         if exchange.rpc == "Lease.LeaseLeases" and is_success:
             listed = {lease.ID for lease in exchange.response.leases}
             self._leases.ensure(listed)
-            return self._leases.end_if_empty(self._leases.ttls.keys() - listed) or not self.can_wait(exchange)
+            return self._leases.revoke_if_empty(self._leases.ttls.keys() - listed) or not self.can_postpone(exchange)
         self._leases.ensure(leases)
-        if exchange.rpc == "Lease.LeaseTimeToLive" and is_success and exchange.request.keys and self.can_wait(exchange):
+        if (
+            exchange.rpc == "Lease.LeaseTimeToLive"
+            and is_success
+            and exchange.request.keys
+            and self.can_postpone(exchange)
+        ):
             return self._leases.keys(exchange.request.ID) in (None, sorted(exchange.response.keys))
         return not (exchange.rpc in infer_cluster_state.WAITING_RPCS and is_success) or self._holds_lock(exchange)
 
-    def can_wait(self, exchange: DecodedCall) -> bool:
+    def can_postpone(self, exchange: DecodedCall) -> bool:
         """Return whether the replay may postpone the recorded request ``exchange``.
 
         The result is true if, in the recording, the request may have run at a revision that the replay has not reached
         yet.
         """
-        return self._state.revision < min(self._timeline.last, self._timeline.latest_possible(exchange.call.time))
+        return self._state.revision < min(self._index.last, self._index.latest_possible(exchange.call.time))
 
     def _holds_lock(self, exchange: DecodedCall) -> bool:
         """Return whether the server under test would grant a recorded Lock or Campaign request without waiting.
@@ -73,11 +78,11 @@ class Requests:
         request, response = exchange.request, exchange.response
         first = rpc.RangeRequest(key=request.name + b"/", range_end=request.name + b"0", limit=1)
         first.sort_order, first.sort_target = rpc.RangeRequest.ASCEND, rpc.RangeRequest.CREATE
-        found = self._candidate.ask("KV.Range", first)
+        found = self._candidate.send_as_root("KV.Range", first)
         expected = (response.key, b"") if exchange.rpc == "Lock.Lock" else (response.leader.key, request.value)
         return found is not None and [(kv.key, kv.value) for kv in found.kvs] == [expected]
 
-    def play(self, exchange: DecodedCall, revision: int) -> Verdict:
+    def replay(self, exchange: DecodedCall, revision: int) -> Verdict:
         """Send a recorded request to the server under test, and compare the response with the recorded response.
 
         The caller must call ``prepare`` first. ``revision`` is the revision that the new response must have in its
@@ -88,7 +93,7 @@ class Requests:
         """
         if undecided := self._reason_not_to_send(exchange):
             return undecided
-        outcome = self._candidate.send(exchange.rpc, self._adapted(exchange), user_of(exchange.call.origin))
+        outcome = self._candidate.send(exchange.rpc, self._adapt_request(exchange), user_of(exchange.call.origin))
         if outcome.response is not None:
             self._note_success(exchange)
         differences = status_differences(recorded_status(exchange.call), outcome.status)
@@ -97,7 +102,9 @@ class Requests:
             differences = message_differences(exchange.response, outcome.response, self._state.show_values)
         if not differences:
             return []
-        verdict = self._race(exchange, outcome, {each.where for each in differences}) or self._state.excuse(differences)
+        verdict = self._find_race(
+            exchange, outcome, {each.where for each in differences}
+        ) or self._state.filter_differences(differences)
         if infer_cluster_state.changes_auth(exchange.rpc) and (exchange.response is None) != (outcome.response is None):
             self._has_auth_diverged = True
         return verdict
@@ -121,7 +128,7 @@ class Requests:
             return RACED_WITH_COMPACTION
         return None
 
-    def _adapted(self, exchange: DecodedCall) -> bytes:
+    def _adapt_request(self, exchange: DecodedCall) -> bytes:
         """Return the serialized request, modified so that the server under test can give the recorded response.
 
         - A request that let the server choose a lease ID gets the ID that was chosen in the recording.
@@ -154,7 +161,7 @@ class Requests:
         elif infer_cluster_state.changes_auth(name):
             self._candidate.note_auth_change(name)
 
-    def _race(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> Undecided | None:
+    def _find_race(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> Undecided | None:
         """Return an Undecided if a concurrent change can explain why two responses differ, or else None.
 
         ``exchange`` holds the recorded response, and ``outcome`` holds the response of the server under test.
@@ -164,7 +171,7 @@ class Requests:
         is_about_auth = name.startswith("Auth.") or infer_cluster_state.is_auth_error(call.error + error)
         if is_about_auth and not self.is_auth_certain(call):
             return AUTH_UNKNOWN
-        if name == "Maintenance.HashKV" and self._hashed_other_history(exchange, outcome, fields):
+        if name == "Maintenance.HashKV" and self._compaction_explains_hash(exchange, outcome, fields):
             return RACED_WITH_COMPACTION
         if actual is None or exchange.response is None:
             oldest = min(infer_cluster_state.requested_revisions(exchange), default=0)
@@ -183,7 +190,7 @@ class Requests:
             return RACED_WITH_WRITE
         return None
 
-    def _hashed_other_history(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> bool:
+    def _compaction_explains_hash(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> bool:
         """Return whether compaction explains why the recorded and the replayed HashKV results differ.
 
         A server keeps the hashes of its recent compactions in memory. One server can therefore still return the hash of
@@ -203,4 +210,4 @@ class Requests:
         )
 
     def _overlaps_write(self, call: UnaryCall) -> bool:
-        return self._timeline.seen(call.began) != self._timeline.latest_possible(call.time)
+        return self._index.revision_seen_by(call.began) != self._index.latest_possible(call.time)

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from pyetcd.conformance.case_format.compare import Difference
 from pyetcd.traffic_recording.records import Origin
 
-from ..traffic_analysis.client_identity import ClientIdentity, Clients
-from ..traffic_analysis.report_tables import shown_key
+from ..traffic_analysis.client_identity import ClientIdentity, ClientRegistry
+from ..traffic_analysis.report_tables import display_key
 from .plan.steps import Skipped, Undecided
 
 SAME, DIFFERENT, UNDECIDED, SKIPPED = VERDICTS = "same", "different", "undecided", "skipped"
@@ -29,7 +29,7 @@ class Example(NamedTuple):
 
 
 @dataclass(slots=True)
-class Group:
+class DifferenceGroup:
     """Differences that have the same client, RPC and response field. Only one example and a count are kept."""
 
     example: Example
@@ -56,19 +56,19 @@ class Results:
 
     def __init__(self) -> None:
         self.verdicts: defaultdict[tuple[ClientIdentity, str], Counter[str]] = defaultdict(Counter)
-        self.differences: dict[tuple[ClientIdentity, str, str], Group] = {}
+        self.differences: dict[tuple[ClientIdentity, str, str], DifferenceGroup] = {}
         self.reasons: Counter[tuple[str, str, str]] = Counter()
         self.pending = self.events = self.rebuilt = 0
         self.problems: list[str] = []
         self.notes: list[str] = []
-        self._clients = Clients()
+        self._clients = ClientRegistry()
 
     def count(self, origin: Origin, name: str, verdict: Verdict, revision: int = 0, key: bytes = b"") -> None:
         """Count the verdict (same, different, undecided or skipped) of one request to the RPC ``name``.
 
         If the verdict is a list of differences, ``revision`` and ``key`` tell the report where they occurred.
         """
-        client = self._clients.of(origin)
+        client = self._clients.identify(origin)
         if isinstance(verdict, list):
             self.verdicts[client, name][DIFFERENT if verdict else SAME] += 1
             self.add_differences(client, name, verdict, revision, key)
@@ -79,7 +79,7 @@ class Results:
         self.verdicts[client, name][kind] += 1
         self.reasons[kind, name, verdict.reason] += 1
 
-    def settle(self, origin: Origin, name: str, verdict: Verdict, revision: int = 0, key: bytes = b"") -> None:
+    def resolve_pending(self, origin: Origin, name: str, verdict: Verdict, revision: int = 0, key: bytes = b"") -> None:
         """Count a verdict as ``count`` does, and decrease ``pending``, the number of requests without a verdict."""
         self.pending -= 1
         self.count(origin, name, verdict, revision, key)
@@ -89,7 +89,9 @@ class Results:
     ) -> None:
         for each in found:
             if (label := (client, name, each.where)) not in self.differences:
-                self.differences[label] = Group(Example(revision, shown_key(key), each.recorded, each.actual))
+                self.differences[label] = DifferenceGroup(
+                    Example(revision, display_key(key), each.recorded, each.actual)
+                )
             self.differences[label].count += 1
 
     def stop(self, problem: str) -> None:

@@ -11,7 +11,7 @@ from pyetcd.conformance.case_format.compare import Difference
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
 
-from ..traffic_analysis.report_tables import shown_key
+from ..traffic_analysis.report_tables import display_key
 from .comparison import message_differences
 from .plan.steps import EndWatcher, Undecided
 from .replay_state import ReplayState
@@ -82,7 +82,7 @@ class WatchComparison:
             self._differences.setdefault(each.where, each)
 
     def receive(self, event: Event) -> None:
-        self._miss_events_through(event.kv.mod_revision - 1)
+        self._mark_missing_through(event.kv.mod_revision - 1)
         if self._next is None:
             self._first_extra = self._first_extra or event
         elif event.kv.mod_revision < self.next_revision:
@@ -99,7 +99,7 @@ class WatchComparison:
         """
         if self.is_behind:
             self._awaits_cancel = False
-            self._miss_events_through(self._state.revision)
+            self._mark_missing_through(self._state.revision)
 
     def verdict(self, end: EndWatcher) -> Verdict:
         recorded, actual = end.compact_revision, self.compact_revision
@@ -130,13 +130,15 @@ class WatchComparison:
                 self.undecided = PREV_KV_COMPACTED
                 recorded.ClearField("prev_kv")
                 actual.ClearField("prev_kv")
-        verdict = self._state.excuse(message_differences(recorded, actual, self._state.show_values, "events."))
+        verdict = self._state.filter_differences(
+            message_differences(recorded, actual, self._state.show_values, "events.")
+        )
         if isinstance(verdict, Undecided):
             self.undecided = verdict
         else:
             self.add(verdict)
 
-    def _miss_events_through(self, revision: int) -> None:
+    def _mark_missing_through(self, revision: int) -> None:
         while self._next is not None and self.next_revision <= revision:
             self.add([Difference("events (missing)", _describe(self._next), "no event")])
             self._next = next(self._recorded, None)
@@ -148,4 +150,4 @@ def _unexpected(event: Event) -> Difference:
 
 def _describe(event: Event) -> str:
     kind = "DELETE" if event.type == Event.DELETE else "PUT"
-    return f"{kind} {shown_key(event.kv.key)} at revision {event.kv.mod_revision}"
+    return f"{kind} {display_key(event.kv.key)} at revision {event.kv.mod_revision}"

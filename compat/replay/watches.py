@@ -24,8 +24,8 @@ from .verdict_counts import Results, Verdict
 from .watch_comparison import WatchComparison
 
 WATCH = "Watch.Watch"
-PATIENCE_SECONDS = 10.0
-SHORT_PATIENCE_SECONDS = 1.0  # after the candidate has failed to send something once
+TIMEOUT_SECONDS = 10.0
+SHORT_TIMEOUT_SECONDS = 1.0  # after the candidate has failed to send something once
 RETRY_SECONDS = 0.03
 SYNC_SECONDS = 0.25  # etcd sends history every 100 ms.
 NO_PROGRESS = Undecided("a watcher was created or canceled at about the same time as the progress request")
@@ -71,7 +71,7 @@ class _Stream:
     def send(self, request: rpc.WatchRequest) -> None:
         self.call.send(request.SerializeToString())
 
-    def silence(self) -> list[Difference]:
+    def missing_response(self) -> list[Difference]:
         """Return the mismatch to report when the server under test has not sent an expected watch response.
 
         The result is a list of Difference objects. If the stream has failed, the list reports the stream's error
@@ -81,7 +81,7 @@ class _Stream:
         return status_differences(OK, status if status and status != OK else Status("no response"))
 
 
-class Watches:
+class WatchReplayer:
     """Replays the watch streams of a recording. Each recorded stream gets its own stream to the server under test."""
 
     def __init__(
@@ -95,15 +95,15 @@ class Watches:
         self._candidate, self._plan, self._state, self._results = candidate, plan, state, results
         self._is_auth_certain = is_auth_certain
         self._streams: dict[int, _Stream] = {}
-        self._patience = PATIENCE_SECONDS
+        self._timeout = TIMEOUT_SECONDS
 
-    def play(self, action: WatchAction) -> None:
+    def replay(self, action: WatchAction) -> None:
         if isinstance(action, CreateWatcher):
             self._create(action)
         elif isinstance(action, EndWatcher):
             self._end(action)
         elif isinstance(action, Progress):
-            self._results.settle(action.origin, WATCH, self._progress(action), self._state.revision)
+            self._results.resolve_pending(action.origin, WATCH, self._progress(action), self._state.revision)
         elif stream := self._streams.pop(action.stream, None):
             stream.call.cancel()
 
@@ -137,8 +137,8 @@ class Watches:
         for number, stream in list(self._streams.items()):
             for watcher in stream.watchers.values():
                 if differences := watcher.comparison.differences:
-                    self._settle(stream, watcher, differences)
-            self.play(CloseStream(number))
+                    self._record_verdict(stream, watcher, differences)
+            self.replay(CloseStream(number))
 
     def _create(self, action: CreateWatcher) -> None:
         call, revision = action.call, self._state.revision
@@ -156,10 +156,10 @@ class Watches:
         if self._wait(stream, lambda: watcher.created is not None):
             self._compare_creation(stream, watcher, recorded, call)
         else:
-            comparison.add(stream.silence())
+            comparison.add(stream.missing_response())
         if recorded.canceled:
             self._cancel(stream, watcher)
-            self._settle(stream, stream.watchers.pop(action.watcher), comparison.creation_verdict())
+            self._record_verdict(stream, stream.watchers.pop(action.watcher), comparison.creation_verdict())
 
     def _compare_creation(
         self, stream: _Stream, watcher: _Watcher, recorded: rpc.WatchResponse, call: UnaryCall
@@ -188,15 +188,17 @@ class Watches:
             self._catch_up(stream, watcher)
         if end.is_canceled:
             verdict: Verdict = (
-                NOT_CREATED if not is_running else [] if self._cancel(stream, watcher) else stream.silence()
+                NOT_CREATED if not is_running else [] if self._cancel(stream, watcher) else stream.missing_response()
             )
-            self._results.settle(stream.origin, WATCH, verdict, self._state.revision, watcher.comparison.request.key)
+            self._results.resolve_pending(
+                stream.origin, WATCH, verdict, self._state.revision, watcher.comparison.request.key
+            )
         comparison = stream.watchers.pop(end.watcher).comparison
-        self._settle(stream, watcher, comparison.verdict(end) if is_running else comparison.creation_verdict())
+        self._record_verdict(stream, watcher, comparison.verdict(end) if is_running else comparison.creation_verdict())
 
-    def _settle(self, stream: _Stream, watcher: _Watcher, verdict: Verdict) -> None:
+    def _record_verdict(self, stream: _Stream, watcher: _Watcher, verdict: Verdict) -> None:
         self._results.events += watcher.comparison.compared
-        self._results.settle(stream.origin, WATCH, verdict, watcher.revision, watcher.comparison.request.key)
+        self._results.resolve_pending(stream.origin, WATCH, verdict, watcher.revision, watcher.comparison.request.key)
 
     def _cancel(self, stream: _Stream, watcher: _Watcher) -> bool:
         """Cancel a watcher if it is running, and return whether the server under test confirmed the cancellation."""
@@ -233,7 +235,7 @@ class Watches:
 
     def _request_progress(self, stream: _Stream) -> bool:
         """Request a progress response on ``stream``, and return whether the response has the current revision."""
-        stream.progress, deadline = 0, time.monotonic() + self._patience
+        stream.progress, deadline = 0, time.monotonic() + self._timeout
         # Repeat the request, because a server ignores progress requests while a watcher is behind.
         while not stream.call.ended and self._can_report_progress(stream):
             stream.send(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
@@ -241,7 +243,7 @@ class Watches:
                 stream.may_lag = False
                 break
             if time.monotonic() > deadline:
-                self._lose_patience(stream)
+                self._handle_timeout(stream)
                 break
         return stream.progress == self._state.revision
 
@@ -250,15 +252,15 @@ class Watches:
         watcher.comparison.give_up()
 
     def _wait(self, stream: _Stream, is_done: Callable[[], bool]) -> bool:
-        if _receive_until(stream, is_done, self._patience):
+        if _receive_until(stream, is_done, self._timeout):
             return True
-        self._lose_patience(stream)
+        self._handle_timeout(stream)
         return False
 
-    def _lose_patience(self, stream: _Stream) -> None:
+    def _handle_timeout(self, stream: _Stream) -> None:
         is_disconnected = stream.call.status is not None and stream.call.status.code == "Unavailable"
         self._candidate.check_running(1.0 if is_disconnected else 0)
-        self._patience = SHORT_PATIENCE_SECONDS
+        self._timeout = SHORT_TIMEOUT_SECONDS
 
 
 def _receive_until(stream: _Stream, is_done: Callable[[], bool], seconds: float) -> bool:

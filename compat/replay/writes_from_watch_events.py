@@ -12,7 +12,7 @@ from itertools import groupby, pairwise
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
 
-from .comparison import shown_text
+from .comparison import display_text
 from .leases import Leases
 from .replay_state import ReplayState, ReplayStopped
 from .server_under_test.connection import ROOT, Candidate, Outcome
@@ -32,7 +32,7 @@ def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state
     leases.ensure({event.kv.lease for event in events} - {0})
 
     def count(key: bytes, end: bytes) -> int:
-        response = candidate.ask("KV.Range", rpc.RangeRequest(key=key, range_end=end, count_only=True))
+        response = candidate.send_as_root("KV.Range", rpc.RangeRequest(key=key, range_end=end, count_only=True))
         return -1 if response is None else int(response.count)
 
     operations = operations_for(events, count)
@@ -45,7 +45,7 @@ def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state
                 operation.request_put.value = b""
         state.has_lost_values = True
         if _write(operations, candidate).response is None:
-            problem = shown_text(outcome.status.text or outcome.status.code)
+            problem = display_text(outcome.status.text or outcome.status.code)
             raise ReplayStopped(
                 f"the server under test rejected the write for revision {state.revision + 1}: {problem}"
             )
@@ -69,7 +69,7 @@ def _expire(events: Sequence[Event], candidate: Candidate, leases: Leases) -> bo
     """
     if not leases.ttls or any(event.type != Event.DELETE for event in events):
         return False
-    found = candidate.ask("KV.Range", rpc.RangeRequest(key=events[0].kv.key))
+    found = candidate.send_as_root("KV.Range", rpc.RangeRequest(key=events[0].kv.key))
     lease = found.kvs[0].lease if found is not None and found.kvs else 0
     # A client may have deleted the keys without the lease expiring. Revoking the lease is harmless even then, because
     # the replay grants the lease again as soon as the recording shows that the lease still exists.

@@ -23,7 +23,8 @@ def write_html(report: Report) -> str:
             f"<title>Third-party client compatibility</title><style>{STYLE.read_text(encoding='utf-8')}</style>",
             "<h1>Third-party client compatibility</h1>",
             f"<p class='verdict {CLASS[worst]}'>{worst.value}</p>",
-            f"<p>This report compares etcd {escape(report.official)} with pyetcd (version {escape(report.ours)}). "
+            f"<p>This report compares etcd {escape(report.upstream_version)} with pyetcd (version "
+            f"{escape(report.tested_version)}). "
             f"{escape(report.summary())}. Each cell shows the number of lines that were compared, or the number of "
             "differing lines after ≠.</p>",
             _matrix(report),
@@ -31,7 +32,7 @@ def write_html(report: Report) -> str:
             _not_run(report),
             _measures(report),
             "<h2>All observations</h2>",
-            *(_everything(row) for row in report.rows if row.ran),
+            *(_all_observations(row) for row in report.rows if row.ran),
             "</html>\n",
         ]
     )
@@ -105,6 +106,6 @@ def _measures(report: Report) -> str:
     return f"<h2>Measurements</h2><table class=plain>{head}{rows}</table>"
 
 
-def _everything(row: Row) -> str:
+def _all_observations(row: Row) -> str:
     cells = "".join(f"<h3>{escape(cell.feature)}</h3>{_lines(cell)}" for cell in row.cells if cell.ran)
     return f"<details><summary>{escape(row.title)} <small>{row.seconds:.0f} s</small></summary>{cells}</details>"

@@ -10,7 +10,12 @@ from .totals import Report
 
 def write_json(report: Report) -> str:
     rows = [_row(row) for row in report.rows]
-    whole = {"official": report.official, "ours": report.ours, "summary": report.summary(), "clients": rows}
+    whole = {
+        "official": report.upstream_version,
+        "ours": report.tested_version,
+        "summary": report.summary(),
+        "clients": rows,
+    }
     return json.dumps(whole, indent=1, ensure_ascii=False) + "\n"
 
 

@@ -29,7 +29,9 @@ def show(report: Report, console: Console) -> None:
     for row in report.rows:
         for name, (official, ours) in row.measures.items():
             console.print(f"{row.client}: {name}: etcd {official:g}, pyetcd {ours:g}")
-    console.print(f"etcd {report.official} compared with pyetcd (version {report.ours}): {report.summary()}")
+    console.print(
+        f"etcd {report.upstream_version} compared with pyetcd (version {report.tested_version}): {report.summary()}"
+    )
 
 
 def _matrix(report: Report) -> Table:

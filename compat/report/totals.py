@@ -11,12 +11,12 @@ from ..result_types import Cell, Row, Verdict
 class Report:
     """The results of testing all clients against upstream etcd and the server under test.
 
-    ``official`` is the version that upstream etcd reported, and ``ours`` is the version that the server under test
-    reported.
+    ``upstream_version`` is the version that upstream etcd reported, and ``tested_version`` is the version that the
+    server under test reported.
     """
 
-    official: str
-    ours: str
+    upstream_version: str
+    tested_version: str
     rows: tuple[Row, ...]
 
     @property

@@ -35,7 +35,7 @@ class ClientIdentity(NamedTuple):
 OTHERS = ClientIdentity("(other clients)")
 
 
-class Clients:
+class ClientRegistry:
     """A registry of the clients that appear in a recording.
 
     To limit memory usage, all clients after the first MAX_CLIENTS share the single identity OTHERS.
@@ -44,7 +44,7 @@ class Clients:
     def __init__(self) -> None:
         self._known: set[ClientIdentity] = set()
 
-    def of(self, origin: Origin) -> ClientIdentity:
+    def identify(self, origin: Origin) -> ClientIdentity:
         client = _client(origin.client, origin.user, origin.user_agent)
         if client not in self._known:
             if len(self._known) >= MAX_CLIENTS:

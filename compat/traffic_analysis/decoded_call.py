@@ -59,10 +59,10 @@ def rpc_name(origin: Origin) -> str:
     return escape_unprintable(path[:MAX_NAME_LENGTH])
 
 
-def decode(kind: Any, body: bytes) -> Any:
-    """Return a message of the class ``kind``, or None if ``body`` is malformed."""
+def decode(message_type: Any, body: bytes) -> Any:
+    """Return a message of the class ``message_type``, or None if ``body`` is malformed."""
     try:
-        return kind.FromString(body)
+        return message_type.FromString(body)
     except (DecodeError, UnicodeError):
         return None
 

@@ -20,7 +20,7 @@ CACHE_KIB = 16 << 10
 
 
 @contextmanager
-def opened(arguments: argparse.Namespace) -> Iterator[tuple[Recording, sqlite3.Connection]]:
+def open_recording(arguments: argparse.Namespace) -> Iterator[tuple[Recording, sqlite3.Connection]]:
     """Yield the recording and an empty temporary SQLite database.
 
     Raises:

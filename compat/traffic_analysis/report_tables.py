@@ -29,7 +29,7 @@ class Section(NamedTuple):
     rows: Sequence[Sequence[object]]
 
 
-def shown_key(key: bytes) -> str:
+def display_key(key: bytes) -> str:
     """Return a key as one line of printable text. A long key is shortened."""
     return format_key(key[:MAX_KEY_BYTES]) + ("…" if len(key) > MAX_KEY_BYTES else "")
 

@@ -15,8 +15,8 @@ from pyetcd.conformance.report.write_reports import write_reports
 from pyetcd.conformance.terminal import pluralize
 
 from ..traffic_analysis.client_identity import ClientIdentity
-from ..traffic_analysis.open_recording import opened
-from ..traffic_analysis.report_tables import Section, console_for, html_parts, print_sections, shown_key
+from ..traffic_analysis.open_recording import open_recording
+from ..traffic_analysis.report_tables import Section, console_for, display_key, html_parts, print_sections
 from ..traffic_analysis.stream_assembly import assemble
 from .request_counts import Sample, Usage
 
@@ -32,7 +32,7 @@ def run(arguments: argparse.Namespace) -> int:
             be written.
         OSError: If a file of the recording cannot be read, or a report cannot be written.
     """
-    with opened(arguments) as (recording, database):
+    with open_recording(arguments) as (recording, database):
         usage = Usage(database, arguments.top)
         usage.count(assemble(recording.calls()))
         document = describe(usage, recording.manifest.server_version)
@@ -59,7 +59,7 @@ def describe(usage: Usage, version: str) -> Document:
         "usage": [_usage_row(*row) for row in sorted(rows, key=lambda row: row[0].split(b"\n"))],
         "omitted_usage_rows": len(usage.rpcs) - len(rows),
         "hottest_keys": [
-            {"key": shown_key(key), "reads": reads, "writes": writes}
+            {"key": display_key(key), "reads": reads, "writes": writes}
             for key, reads, writes in usage.keys.top(usage.top)
         ],
         "largest_requests": _samples(usage.largest),

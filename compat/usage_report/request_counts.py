@@ -13,9 +13,9 @@ from pyetcd.backup.prefix_grouping import prefix_for_key
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.traffic_recording.records import NO_STATUS, End, Origin, StreamMessage, UnaryCall, Undecoded
 
-from ..traffic_analysis.client_identity import ClientIdentity, Clients
+from ..traffic_analysis.client_identity import ClientIdentity, ClientRegistry
 from ..traffic_analysis.decoded_call import DecodedCall, decode, keys_of, operations
-from ..traffic_analysis.report_tables import MAX_KEY_BYTES, shown_key
+from ..traffic_analysis.report_tables import MAX_KEY_BYTES, display_key
 from ..traffic_analysis.stream_assembly import Assembled, WatchRecord
 from .request_options import options_of
 
@@ -104,7 +104,7 @@ class Usage:
         self.slowest: list[tuple[float, Sample]] = []
         self.undecoded = 0
         self.end = End(0.0, True, "")
-        self._names = Clients()
+        self._names = ClientRegistry()
 
     def count(self, records: Iterable[Assembled]) -> None:
         for record in records:
@@ -120,7 +120,7 @@ class Usage:
 
     def _count_call(self, exchange: DecodedCall) -> None:
         call, request = exchange.call, exchange.request
-        client = self._names.of(call.origin)
+        client = self._names.identify(call.origin)
         self.clients[client].request_bytes += len(call.request)
         self.clients[client].response_bytes += len(call.response)
         options = [] if request is None else options_of(request)
@@ -132,7 +132,7 @@ class Usage:
             self._rank(self.slowest, call.time - call.began, client, exchange)
 
     def _count_watch(self, origin: Origin, message: StreamMessage) -> None:
-        client = self._names.of(origin)
+        client = self._names.identify(origin)
         if message.is_response:
             self.clients[client].response_bytes += len(message.body)
             return
@@ -169,7 +169,7 @@ class Usage:
             return
         call = exchange.call
         sizes = len(call.request), len(call.response)
-        sample = Sample(client, exchange.rpc, shown_key(exchange.key), *sizes, call.time - call.began, call.began)
+        sample = Sample(client, exchange.rpc, display_key(exchange.key), *sizes, call.time - call.began, call.began)
         (heapq.heappush if len(heap) < self.top else heapq.heapreplace)(heap, (score, sample))
 
 

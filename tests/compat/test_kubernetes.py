@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 from pyetcd.compat.kubernetes import build, report, storage_suite
-from pyetcd.compat.kubernetes.api_server_errors import ErrorLogReader, kinds
-from pyetcd.compat.kubernetes.etcd_backend import Store
+from pyetcd.compat.kubernetes.api_server_errors import ErrorLogReader, distinct_errors
+from pyetcd.compat.kubernetes.etcd_backend import EtcdBackend
 from pyetcd.compat.result_types import Cell, NotRun, Row
 
 from tests.upstream_tools import require_tool
@@ -33,7 +33,7 @@ HEADER = "E1123 02:01:00.123456   12345"
     ],
 )
 def test_error_lines_that_differ_only_in_variable_parts_are_grouped(first: str, second: str) -> None:
-    assert len(kinds([first, second])) == 1
+    assert len(distinct_errors([first, second])) == 1
 
 
 def test_log_summary_groups_errors_by_source_file_and_message() -> None:
@@ -45,17 +45,17 @@ def test_log_summary_groups_errors_by_source_file_and_message() -> None:
         "W1123 02:01:00.1 1 a.go:1] z",
         "text",
     ]
-    assert kinds(lines) == {"a.go x", "b.go x", "a.go y"}
+    assert distinct_errors(lines) == {"a.go x", "b.go x", "a.go y"}
 
 
 def test_error_log_reader_returns_each_line_only_once(tmp_path: Path) -> None:
     log = tmp_path / "log"
     log.write_text(f"{HEADER} a.go:1] early\n")
     section = ErrorLogReader(log)
-    assert section.kinds() == ["a.go early"]
+    assert section.read_new_errors() == ["a.go early"]
     with log.open("a") as file:
         file.write(f"{HEADER} a.go:1] late\n")
-    assert section.kinds() == ["a.go late"]
+    assert section.read_new_errors() == ["a.go late"]
 
 
 def test_results_of_tests_and_subtests_are_parsed_from_go_output() -> None:
@@ -70,7 +70,7 @@ def test_report_compares_the_results_and_the_performance_of_etcd_and_pyetcd() ->
         Cell("kubernetes", "watches", note="why", ran=False),
     )
     row = Row("kubernetes", "kube-apiserver", cells, {"object created/s": (100.0, 150.0), "list ms": (10.0, 20.0)})
-    page = report.page([row], report.RunConditions("v1.37.2", "3.7.1", "3.7.1", 0.5))
+    page = report.render_markdown([row], report.RunConditions("v1.37.2", "3.7.1", "3.7.1", 0.5))
     assert "only etcd: `b`" in page and "only pyetcd: `c`" in page
     assert "| apply | 1 | same |" in page and "| watches | 0 | not run: why |" in page
     assert "| object created/s | 100 | 150 | 1.50 |" in page and "| list ms | 10 | 20 | 0.50 |" in page
@@ -87,7 +87,7 @@ def test_report_row_round_trips_through_json() -> None:
 def test_etcd_cluster_for_the_kubernetes_suite_becomes_healthy_again_after_its_leader_is_killed(
     members: int, tmp_path: Path
 ) -> None:
-    store = Store(str(require_tool("etcd")), tmp_path, members)
+    store = EtcdBackend(str(require_tool("etcd")), tmp_path, members)
     try:
         store.start()
         assert len(store.urls) == members

@@ -26,7 +26,7 @@ class Program:
     title: str = "A <program>"
     features: tuple[str, ...] = ("kv", "watch")
     flags: tuple[str, ...] = ()
-    known: dict[str, str] = field(default_factory=dict)
+    known_differences: dict[str, str] = field(default_factory=dict)
     fast: bool = True
     measured: bool = False
 
@@ -50,7 +50,7 @@ def test_runner_parses_results_and_measurements_from_client_output(
         "print('kv: in', os.getcwd())\nprint('!measure puts/s 12.5')"
     )
     found = run_script(tmp_path, text)
-    assert found.of("kv") == ("at SERVER", "in FOLDER")
+    assert found.lines_for("kv") == ("at SERVER", "in FOLDER")
     assert (found.failure, found.measures) == ("", {"puts/s": 12.5})
 
 
@@ -59,7 +59,7 @@ def test_client_program_can_request_a_server_restart(tmp_path: Path) -> None:
     found = run_script(
         tmp_path, "print('!restart', flush=True)\nprint('kv:', input())", restart=lambda: restarts.append(None)
     )
-    assert (found.of("kv"), len(restarts)) == (("restarted",), 1)
+    assert (found.lines_for("kv"), len(restarts)) == (("restarted",), 1)
 
 
 def test_client_program_that_fails_hangs_or_is_skipped_is_reported_with_the_reason(tmp_path: Path) -> None:

@@ -80,7 +80,7 @@ def test_api_server_keeps_its_resource_versions_after_a_cutover_from_kine(kine: 
             assert run_subcommand("verify", mirror.data_dir)["passed"]
             assert "Stop the Kubernetes API server" in run_subcommand("cutover", mirror.data_dir, check=False)["stderr"]
             before = versions(api)
-            api.forget()
+            api.disconnect()
             server.kill()
             revision = run_subcommand("cutover", mirror.data_dir)["revision"]
             kine.kill()
@@ -90,7 +90,7 @@ def test_api_server_keeps_its_resource_versions_after_a_cutover_from_kine(kine: 
             status, updated = api.call("PUT", f"{CONFIG_MAPS}/later", {**later, "data": {"a": "b"}})
             assert status == 200 and int(updated["metadata"]["resourceVersion"]) > revision
         finally:
-            api.forget()
+            api.disconnect()
             mirror.kill()
 
 

@@ -30,7 +30,7 @@ def call(path: str, body: dict[str, Any]) -> Any:
         return json.load(response)
 
 
-def say(feature: str, *values: object) -> None:
+def report(feature: str, *values: object) -> None:
     print(f"{feature}: {' '.join(json.dumps(value) for value in values)}", flush=True)
 
 
@@ -50,29 +50,29 @@ class Watch:
         create = {"key": b64(PREFIX), "range_end": b64(END), "start_revision": revision, "prev_kv": True}
         body = json.dumps({"create_request": {**create, "progress_notify": True}})
         self.connection.request("POST", "/v3/watch", body)
-        self.answer = self.connection.getresponse()
+        self.response = self.connection.getresponse()
 
     def next(self) -> Any:
-        return json.loads(self.answer.readline())
+        return json.loads(self.response.readline())
 
 
 def routes() -> int:
     """Create routes, read all routes as an APISIX proxy does at startup, and return the revision of that read."""
     for number in (1, 2):
-        say("routes", create(f"{PREFIX}{number}", {"uri": f"/{number}", "upstream": {"nodes": {"127.0.0.1:80": 1}}}))
-    say("routes", create(f"{PREFIX}1", {}))
+        report("routes", create(f"{PREFIX}{number}", {"uri": f"/{number}", "upstream": {"nodes": {"127.0.0.1:80": 1}}}))
+    report("routes", create(f"{PREFIX}1", {}))
     everything = call("kv/range", {"key": b64(PREFIX), "range_end": b64(END)})
-    say("routes", everything)
+    report("routes", everything)
     return int(everything["header"]["revision"])
 
 
 def watch(revision: int) -> None:
     stream = Watch(revision + 1)
-    say("watch", stream.next())
+    report("watch", stream.next())
     call("kv/put", {"key": b64(f"{PREFIX}1"), "value": b64("{}")})
-    say("watch", stream.next())
+    report("watch", stream.next())
     call("kv/deleterange", {"key": b64(f"{PREFIX}2")})
-    say("watch", stream.next())
+    report("watch", stream.next())
     stream.connection.close()
 
 
@@ -81,15 +81,15 @@ def heartbeat() -> None:
     lease = call("lease/grant", {"TTL": 100})["ID"]
     call("kv/put", {"key": b64("/apisix/data_plane/server_info/1"), "value": b64("{}"), "lease": lease})
     alive = call("lease/keepalive", {"ID": lease})
-    say("heartbeat", alive["result"]["TTL"], alive["result"]["ID"] == lease)
+    report("heartbeat", alive["result"]["TTL"], alive["result"]["ID"] == lease)
 
 
 def compacted(revision: int) -> None:
     newest = int(call("kv/range", {"key": b64(PREFIX)})["header"]["revision"])
     call("kv/compaction", {"revision": newest})
     stream = Watch(revision)
-    say("compacted", stream.next(), stream.next())
-    say("compacted", "read again", call("kv/range", {"key": b64(PREFIX), "range_end": b64(END)}))
+    report("compacted", stream.next(), stream.next())
+    report("compacted", "read again", call("kv/range", {"key": b64(PREFIX), "range_end": b64(END)}))
 
 
 def reconnect() -> None:
@@ -97,7 +97,7 @@ def reconnect() -> None:
     sys.stdin.readline()
     while True:
         try:
-            say("reconnect", call("kv/range", {"key": b64(PREFIX), "range_end": b64(END), "keys_only": True}))
+            report("reconnect", call("kv/range", {"key": b64(PREFIX), "range_end": b64(END), "keys_only": True}))
             return
         except OSError:
             time.sleep(0.2)

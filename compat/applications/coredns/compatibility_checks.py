@@ -46,27 +46,27 @@ class Resolver:
         self.socket.settimeout(5)
         self.socket.connect(("127.0.0.1", port))
 
-    def ask(self, name: str, kind: str) -> list[str]:
+    def query(self, name: str, kind: str) -> list[str]:
         labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".")) + b"\0"
         question = struct.pack(">HHHHHH", 7, 0x0100, 1, 0, 0, 0) + labels + struct.pack(">HH", TYPES[kind], 1)
         self.socket.send(question)
         packet = self.socket.recv(4096)
         code, count = packet[3] & 15, struct.unpack(">H", packet[6:8])[0]
-        return sorted(answers(packet, len(question), count)) if code == 0 else [f"code {code}"]
+        return sorted(parse_answers(packet, len(question), count)) if code == 0 else [f"code {code}"]
 
 
-def answers(packet: bytes, at: int, count: int) -> list[str]:
+def parse_answers(packet: bytes, offset: int, count: int) -> list[str]:
     found = []
     for _ in range(count):
-        _, at = name_at(packet, at)
-        kind, _, ttl, size = struct.unpack(">HHIH", packet[at : at + 10])
-        found.append(f"{record(packet, at + 10, kind, size)} ttl {ttl}")
-        at += 10 + size
+        _, offset = name_at(packet, offset)
+        kind, _, ttl, size = struct.unpack(">HHIH", packet[offset : offset + 10])
+        found.append(f"{record(packet, offset + 10, kind, size)} ttl {ttl}")
+        offset += 10 + size
     return found
 
 
-def record(packet: bytes, at: int, kind: int, size: int) -> str:
-    data = packet[at : at + size]
+def record(packet: bytes, offset: int, kind: int, size: int) -> str:
+    data = packet[offset : offset + size]
     if kind == TYPES["A"]:
         return socket.inet_ntop(socket.AF_INET, data)
     if kind == TYPES["AAAA"]:
@@ -75,42 +75,42 @@ def record(packet: bytes, at: int, kind: int, size: int) -> str:
         return repr(data[1:])
     if kind == TYPES["SRV"]:
         priority, weight, port = struct.unpack(">HHH", data[:6])
-        return f"{priority} {weight} {port} {name_at(packet, at + 6)[0]}"
-    return name_at(packet, at)[0]
+        return f"{priority} {weight} {port} {name_at(packet, offset + 6)[0]}"
+    return name_at(packet, offset)[0]
 
 
-def name_at(packet: bytes, at: int) -> tuple[str, int]:
+def name_at(packet: bytes, offset: int) -> tuple[str, int]:
     """Decode a DNS name, following compression pointers. Return the name and the offset after it."""
     labels, end = [], 0
-    while packet[at]:
-        if packet[at] >= 0xC0:
-            end = end or at + 2
-            at = struct.unpack(">H", packet[at : at + 2])[0] & 0x3FFF
+    while packet[offset]:
+        if packet[offset] >= 0xC0:
+            end = end or offset + 2
+            offset = struct.unpack(">H", packet[offset : offset + 2])[0] & 0x3FFF
         else:
-            labels.append(packet[at + 1 : at + 1 + packet[at]].decode())
-            at += 1 + packet[at]
-    return ".".join(labels) + ".", end or at + 1
+            labels.append(packet[offset + 1 : offset + 1 + packet[offset]].decode())
+            offset += 1 + packet[offset]
+    return ".".join(labels) + ".", end or offset + 1
 
 
-def until(resolver: Resolver, name: str, kind: str, wanted: bool) -> list[str]:
+def poll_query(resolver: Resolver, name: str, kind: str, should_resolve: bool) -> list[str]:
     """Repeat a DNS query until it has the wanted outcome or WAIT_SECONDS have passed, and return the last answer.
 
-    If ``wanted`` is true, the function waits for ``name`` to resolve. Otherwise, it waits for ``name`` to stop
+    If ``should_resolve`` is true, the function waits for ``name`` to resolve. Otherwise, it waits for ``name`` to stop
     resolving.
     """
     end = time.monotonic() + WAIT_SECONDS
     while True:
         try:
-            found = resolver.ask(name, kind)
+            found = resolver.query(name, kind)
         except OSError:
             found = ["code none"]
         there = bool(found) and not found[0].startswith("code")
-        if there == wanted or time.monotonic() > end:
+        if there == should_resolve or time.monotonic() > end:
             return found
         time.sleep(0.1)
 
 
-def say(feature: str, *values: object) -> None:
+def report(feature: str, *values: object) -> None:
     print(f"{feature}: {' '.join(map(str, values))}", flush=True)
 
 
@@ -118,32 +118,32 @@ def records(resolver: Resolver) -> None:
     put("example/web/a", {"host": "10.0.0.1"})
     put("example/web/b", {"host": "10.0.0.2", "ttl": 60})
     put("example/six", {"host": "2001:db8::1"})
-    say("address", until(resolver, "web.example", "A", True), resolver.ask("a.web.example", "A"))
-    say("address", resolver.ask("six.example", "AAAA"), resolver.ask("nothing.example", "A"))
+    report("address", poll_query(resolver, "web.example", "A", True), resolver.query("a.web.example", "A"))
+    report("address", resolver.query("six.example", "AAAA"), resolver.query("nothing.example", "A"))
     put("example/api/x1", {"host": "web.example", "port": 8080, "priority": 10, "weight": 5})
-    say("service", resolver.ask("api.example", "SRV"))
+    report("service", resolver.query("api.example", "SRV"))
     put("example/info", {"text": "some text"})
-    say("text", resolver.ask("info.example", "TXT"))
+    report("text", resolver.query("info.example", "TXT"))
     put("arpa/in-addr/10/0/0/1", {"host": "a.web.example"})
-    say("reverse", resolver.ask("1.0.0.10.in-addr.arpa", "PTR"))
+    report("reverse", resolver.query("1.0.0.10.in-addr.arpa", "PTR"))
 
 
 def changes(resolver: Resolver) -> None:
     put("example/web/a", {"host": "10.0.0.9"})
-    say("change", resolver.ask("web.example", "A"))
+    report("change", resolver.query("web.example", "A"))
     call("kv/deleterange", {"key": b64("/skydns/example/web/"), "range_end": b64("/skydns/example/web0")})
-    say("change", until(resolver, "web.example", "A", False))
+    report("change", poll_query(resolver, "web.example", "A", False))
     lease = call("lease/grant", {"TTL": 2})["ID"]
     put("example/short", {"host": "10.0.0.3"}, lease)
-    say("lease", [found.partition(" ttl")[0] for found in resolver.ask("short.example", "A")])
-    say("lease", "expired", until(resolver, "short.example", "A", False))
+    report("lease", [found.partition(" ttl")[0] for found in resolver.query("short.example", "A")])
+    report("lease", "expired", poll_query(resolver, "short.example", "A", False))
 
 
 def reconnect(resolver: Resolver) -> None:
     put("example/kept", {"host": "10.0.0.4"})
     print("!restart", flush=True)
     sys.stdin.readline()
-    say("reconnect", until(resolver, "kept.example", "A", True))
+    report("reconnect", poll_query(resolver, "kept.example", "A", True))
 
 
 def main() -> None:

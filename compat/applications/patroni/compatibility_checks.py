@@ -24,7 +24,7 @@ def node(name: str) -> Any:
     return get_dcs({"etcd3": store, "scope": "demo", "name": name, "namespace": "/service/", **timing})
 
 
-def until(condition: Any) -> bool:
+def wait_until(condition: Any) -> bool:
     """Poll ``condition`` for up to WAIT_SECONDS, and return whether it became true."""
     end = time.monotonic() + WAIT_SECONDS
     while time.monotonic() < end:
@@ -34,7 +34,7 @@ def until(condition: Any) -> bool:
     return False
 
 
-def sees(dcs: Any, find: Any) -> object:
+def poll_cluster(dcs: Any, find: Any) -> object:
     """Poll the cluster state through the Patroni client ``dcs`` until ``find`` returns a true value for that state.
 
     Return the result of ``find``. Polling is necessary because each Patroni node has its own watch, so a change reaches
@@ -46,7 +46,7 @@ def sees(dcs: Any, find: Any) -> object:
         found[:] = [find(dcs.get_cluster())]
         return bool(found[0])
 
-    return found[0] if until(there) else "nothing"
+    return found[0] if wait_until(there) else "nothing"
 
 
 def leader_of(dcs: Any) -> str | None:
@@ -57,39 +57,47 @@ def leader_of(dcs: Any) -> str | None:
 def initialize(a: Any, b: Any) -> None:
     say("initialize", bool(a.initialize(create_new=True, sysid="4711")))
     say("initialize", bool(b.initialize(create_new=True, sysid="4712")))
-    say("initialize", sees(b, lambda cluster: cluster.initialize))
-    say("initialize", a.set_config_value('{"ttl": 6}'), sees(b, lambda cluster: cluster.config and cluster.config.data))
+    say("initialize", poll_cluster(b, lambda cluster: cluster.initialize))
+    say(
+        "initialize",
+        a.set_config_value('{"ttl": 6}'),
+        poll_cluster(b, lambda cluster: cluster.config and cluster.config.data),
+    )
 
 
 def members(a: Any, b: Any) -> None:
     for dcs, port in ((a, 5432), (b, 5433)):
         data = {"conn_url": f"postgres://127.0.0.1:{port}/postgres", "state": "running", "role": "replica"}
         say("members", dcs.touch_member(data), dcs.touch_member(data))
-    both = sees(a, lambda cluster: len(cluster.members) == 2 and cluster.members)
+    both = poll_cluster(a, lambda cluster: len(cluster.members) == 2 and cluster.members)
     say("members", sorted((one.name, one.data["conn_url"]) for one in both))  # type: ignore[attr-defined]
 
 
 def leader(a: Any, b: Any) -> None:
     say("leader", bool(a.attempt_to_acquire_leader()), bool(b.attempt_to_acquire_leader()))
-    say("leader", until(lambda: leader_of(b) == "a"), until(lambda: leader_of(a) == "a"))
+    say("leader", wait_until(lambda: leader_of(b) == "a"), wait_until(lambda: leader_of(a) == "a"))
     say("leader", "update", a.update_leader(a.get_cluster(), 1000, {"slot": 7}, ["a"]))
-    say("status", sees(b, lambda cluster: cluster.status.last_lsn), sees(b, lambda cluster: dict(cluster.status.slots)))
+    say(
+        "status",
+        poll_cluster(b, lambda cluster: cluster.status.last_lsn),
+        poll_cluster(b, lambda cluster: dict(cluster.status.slots)),
+    )
     say("status", "history", a.set_history_value("[[1, 2]]"))
-    say("status", sees(b, lambda cluster: cluster.history and cluster.history.lines))
-    say("status", "sync", bool(a.write_sync_state("a", ["b"], 0)), sees(b, lambda cluster: cluster.sync.leader))
+    say("status", poll_cluster(b, lambda cluster: cluster.history and cluster.history.lines))
+    say("status", "sync", bool(a.write_sync_state("a", ["b"], 0)), poll_cluster(b, lambda cluster: cluster.sync.leader))
 
 
 def failover(a: Any, b: Any) -> None:
     say("failover", a.manual_failover("a", "b"))
-    say("failover", sees(b, lambda cluster: cluster.failover and cluster.failover.candidate))
-    say("failover", a.delete_leader(a.get_cluster().leader), until(lambda: leader_of(b) is None))
-    say("failover", bool(b.attempt_to_acquire_leader()), until(lambda: leader_of(a) == "b"))
+    say("failover", poll_cluster(b, lambda cluster: cluster.failover and cluster.failover.candidate))
+    say("failover", a.delete_leader(a.get_cluster().leader), wait_until(lambda: leader_of(b) is None))
+    say("failover", bool(b.attempt_to_acquire_leader()), wait_until(lambda: leader_of(a) == "b"))
 
 
 def ttl(a: Any, b: Any) -> None:
     """Wait until the lease of the Patroni leader ``b`` expires, and then make the Patroni node ``a`` the leader."""
-    say("ttl", until(lambda: leader_of(a) is None), bool(a.attempt_to_acquire_leader()))
-    say("ttl", until(lambda: leader_of(b) == "a"))
+    say("ttl", wait_until(lambda: leader_of(a) is None), bool(a.attempt_to_acquire_leader()))
+    say("ttl", wait_until(lambda: leader_of(b) == "a"))
 
 
 def reconnect(a: Any, b: Any) -> None:
@@ -106,7 +114,7 @@ def reconnect(a: Any, b: Any) -> None:
         except DCSError:
             return False
 
-    say("reconnect", until(leads), until(lambda: leader_of(b) == "a"))
+    say("reconnect", wait_until(leads), wait_until(lambda: leader_of(b) == "a"))
 
 
 def main() -> None:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from pyetcd.compat.kubernetes.etcd_backend import Store
+from pyetcd.compat.kubernetes.etcd_backend import EtcdBackend
 from pyetcd.compat.kubernetes.processes import Process, ScenarioFailed
 from pyetcd.launch.ports import free_port
 
@@ -29,7 +29,7 @@ class Cluster:
 
     def __init__(self, etcd: str, folder: Path) -> None:
         self._folder = folder
-        self._store = Store(etcd, folder, members=3)
+        self._store = EtcdBackend(etcd, folder, members=3)
         self.urls: Sequence[str] = self._store.urls
 
     def start(self) -> None:

@@ -32,7 +32,7 @@ from pyetcd.compat.result_types import BROKEN
 from pyetcd.launch.shell_words import words_of
 
 from .cluster import Cluster, MigratingCluster
-from .locks import is_kept, read_lock
+from .locks import is_still_held, read_lock
 from .postgresql import Patroni
 from .unprivileged_os_user import Account, unprivileged_account
 from .vault import Vault
@@ -56,7 +56,7 @@ def check_step(
     try:
         action()
         for one, lock, leader in before:
-            if lock is None or not is_kept(cluster.urls, one.lock_prefix, lock) or one.leader() != leader:
+            if lock is None or not is_still_held(cluster.urls, one.lock_prefix, lock) or one.leader() != leader:
                 raise ScenarioFailed(f"{one.name} lost its lock")
             print(f"{feature}: {one.name} still holds its lock and is still renewing its lease")
         for one in (*holders, *restarted):
@@ -76,8 +76,8 @@ def replace_and_kill_leader(cluster: Cluster, vault: Vault, patroni: Patroni) ->
 def move_clients_and_cut_over(cluster: Cluster, vault: Vault, patroni: Patroni) -> None:
     def move_clients() -> None:
         cluster.start_mirror()
-        vault.move(cluster.urls)
-        patroni.move(cluster.urls)
+        vault.switch_endpoints(cluster.urls)
+        patroni.switch_endpoints(cluster.urls)
 
     # Vault reads its endpoints only at startup, and an active node releases its lock when it shuts down.
     check_step("move-clients", move_clients, cluster, (patroni,), restarted=(vault,))

@@ -40,7 +40,7 @@ def read_lock(urls: Sequence[str], prefix: str) -> LockKey | None:
     return LockKey(found[0]["create_revision"], found[0]["lease"]) if found else None
 
 
-def is_kept(urls: Sequence[str], prefix: str, before: LockKey) -> bool:
+def is_still_held(urls: Sequence[str], prefix: str, before: LockKey) -> bool:
     """Return whether an application still holds the same lock under ``prefix`` and is still renewing its lease.
 
     ``before`` is the lock's key from an earlier call to ``read_lock``. The function waits until it sees a renewal,

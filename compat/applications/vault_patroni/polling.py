@@ -25,5 +25,5 @@ def wait_for(attempt: Callable[[], T | None], what: str) -> T:
             results.append(result)
         return bool(results)
 
-    wait_until(succeeded, what, WAIT_SECONDS, pause=0.3)
+    wait_until(succeeded, what, WAIT_SECONDS, interval=0.3)
     return results[0]

@@ -101,7 +101,7 @@ class Patroni:
         wait_for(lambda: self._primary.query("CREATE TABLE steps (name text PRIMARY KEY)"), "the table exists")
         wait_for(lambda: request("GET", f"{self._replica.api}/replica"), "PostgreSQL has a replica")
 
-    def move(self, urls: Sequence[str]) -> None:
+    def switch_endpoints(self, urls: Sequence[str]) -> None:
         """Restart both Patroni nodes with the etcd endpoints ``urls``.
 
         Patroni's pause mode is enabled during the restarts, so that PostgreSQL keeps running and the leader lock is

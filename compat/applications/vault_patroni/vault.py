@@ -67,7 +67,7 @@ class Vault:
         wait_for(lambda: request("POST", mount, {"type": "kv"}, self._token), "Vault has a key-value engine")
         second.unseal(self._key)
 
-    def move(self, urls: Sequence[str]) -> None:
+    def switch_endpoints(self, urls: Sequence[str]) -> None:
         """Restart the Vault nodes so that they use the etcd endpoints ``urls``.
 
         The standby node restarts first. It then takes over the leader lock when the active node restarts.

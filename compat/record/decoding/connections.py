@@ -23,13 +23,13 @@ class Decoder:
     If the traffic of one connection cannot be decoded, the other connections are still recorded.
 
     Attributes:
-        ending: None while the recording continues. After the proxy has ended the recording, the value is the tuple
+        end_status: None while the recording continues. After the proxy has ended the recording, the value is the tuple
             (reason for ending, whether the recording is complete).
     """
 
     def __init__(self, log: CallLog, warnings: Warnings) -> None:
         self.sink = Sink(log, warnings)
-        self.ending: tuple[str, bool] | None = None
+        self.end_status: tuple[str, bool] | None = None
         self._connections: dict[int, _Connection] = {}
         self._unparsed = bytearray()
 
@@ -55,7 +55,7 @@ class Decoder:
             self._connections[number] = _Connection(self.sink, Peer(**json.loads(data)))
         elif kind == STOPPED:
             reason, complete = json.loads(data)
-            self.ending = reason, complete
+            self.end_status = reason, complete
         elif connection := self._connections.get(number):
             if kind != DISCONNECTED:
                 try:
@@ -65,7 +65,7 @@ class Decoder:
                     reason = str(problem)
                 except Exception as problem:  # The exception's message could quote a secret.
                     reason = f"decoding a connection failed with {type(problem).__name__}"
-                self.sink.undecoded(connection.peer.client, reason)
+                self.sink.record_undecoded(connection.peer.client, reason)
             self._connections.pop(number).close()
 
 

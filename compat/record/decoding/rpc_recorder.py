@@ -55,7 +55,7 @@ class Sink:
         self._warnings = warnings
         self._users: OrderedDict[bytes, str] = OrderedDict()  # by token, with the most recently used last
 
-    def undecoded(self, client: str, reason: str) -> None:
+    def record_undecoded(self, client: str, reason: str) -> None:
         self.undecoded_count += 1
         self.log.undecoded(self.now, client, reason)
         self._warnings.warn(f"some traffic is forwarded but not recorded: {reason}", client=client)
@@ -77,7 +77,7 @@ class Sink:
         require_leader = metadata.get(b"hasleader") == b"true"
         return Origin(path, peer.client, user, credential, agent, protocol, peer.member, require_leader, version)
 
-    def logged_in(self, request: bytes, response: bytes) -> None:
+    def remember_token(self, request: bytes, response: bytes) -> None:
         """Remember which user owns the token in a successful Authenticate response."""
         with suppress(DecodeError):
             token = rpc.AuthenticateResponse.FromString(response).token
@@ -135,7 +135,7 @@ class RpcRecorder:
             return
         sink.log.call(self.origin, self._began, sink.now, self._request or b"", self._response, code, error)
         if code == 0 and self.origin.path == AUTHENTICATE:
-            sink.logged_in(self._request or b"", self._response)
+            sink.remember_token(self._request or b"", self._response)
         elif code == 0 and self.origin.path.startswith("/etcdserverpb.KV/"):
             with suppress(DecodeError):  # Every response starts with a header.
                 sink.revision = max(sink.revision, rpc.CompactionResponse.FromString(self._response).header.revision)
@@ -146,7 +146,7 @@ class RpcRecorder:
             self.has_ended = True
             if self._stream:
                 self._sink.log.close_stream(self._stream, self._sink.now, NO_STATUS)
-            self._sink.undecoded(self.origin.client, reason)
+            self._sink.record_undecoded(self.origin.client, reason)
 
 
 def text(value: bytes) -> str:

@@ -1,4 +1,4 @@
-"""Choose the position of each recorded request in the replay. A position is represented as a ``Place``.
+"""Choose the position of each recorded request in the replay. A position is represented as a ``ReplayPosition``.
 
 docs/concepts/how-replay-works.md#ordering-rules describes the rules.
 """
@@ -12,7 +12,7 @@ from pyetcd.conformance.case_format.schema import RPCS
 
 from ...traffic_analysis.decoded_call import DecodedCall
 from .. import infer_cluster_state
-from .steps import Phase, Place, Skipped, Undecided, after
+from .steps import Phase, ReplayPosition, Skipped, Undecided, read_position
 
 EXACT_HEADERS = {
     "KV.Range", "KV.RangeStream", "KV.DeleteRange", "KV.Txn", "Election.Leader", "Maintenance.HashKV",
@@ -34,7 +34,7 @@ RACED_WITH_COMPACTION = Undecided("the request ran concurrently with a compactio
 RACED_WITH_WRITE = Undecided("the request ran concurrently with a write that could change its outcome")
 
 
-class History(Protocol):
+class RecordingLookup(Protocol):
     """The interface through which the ordering rules look up facts about a recording.
 
     Attributes:
@@ -47,7 +47,7 @@ class History(Protocol):
     last: int
     compacted: int
 
-    def seen(self, time: float) -> int:
+    def revision_seen_by(self, time: float) -> int:
         """Return the highest revision that any response or event had reported by ``time``."""
 
     def latest_possible(self, time: float) -> int:
@@ -60,28 +60,28 @@ class History(Protocol):
         Those requests only delete keys.
         """
 
-    def compaction_place(self, revision: int) -> Place | None:
+    def compaction_position(self, revision: int) -> ReplayPosition | None:
         """Return the replay position of the first compaction to ``revision`` or higher.
 
         Return None if there is no such compaction.
         """
 
 
-def place_request(exchange: DecodedCall, history: History) -> Place | Skipped | Undecided:
+def position_request(exchange: DecodedCall, index: RecordingLookup) -> ReplayPosition | Skipped | Undecided:
     """Return the position of a request in the replay, or the reason why the request cannot be replayed."""
     if skipped := reason_to_skip(exchange):
         return skipped
     if exchange.response is None or infer_cluster_state.reports_missing_lease(exchange):
-        place = _place_error(exchange, history)
+        position = _position_error(exchange, index)
     else:
-        place = _place_response(exchange, history)
-    if isinstance(place, Undecided):
-        return place
-    if place.revision > history.last:
+        position = _position_response(exchange, index)
+    if isinstance(position, Undecided):
+        return position
+    if position.revision > index.last:
         return AFTER_LAST_REVISION
-    if place.revision < history.first + (place.phase == Phase.WRITE):
+    if position.revision < index.first + (position.phase == Phase.WRITE):
         return BEFORE_SNAPSHOT
-    return place
+    return position
 
 
 def reason_to_skip(exchange: DecodedCall) -> Skipped | None:
@@ -103,24 +103,28 @@ def reason_to_skip(exchange: DecodedCall) -> Skipped | None:
     return None
 
 
-def _place_response(exchange: DecodedCall, history: History) -> Place:
+def _position_response(exchange: DecodedCall, index: RecordingLookup) -> ReplayPosition:
     name, revision, began, ended = exchange.rpc, exchange.revision, exchange.call.began, exchange.call.time
     if infer_cluster_state.has_written(exchange):
-        return Place(revision, Phase.WRITE, began)
+        return ReplayPosition(revision, Phase.WRITE, began)
     if name in EXACT_HEADERS:
-        return after(revision, began)
+        return read_position(revision, began)
     if name in CLAIMS:
-        return Place(revision, Phase.CLAIM, began) if _may_own(exchange, history) else after(revision, ended)
-    if name == "KV.Compact" and exchange.request.revision > history.compacted:
-        return history.compaction_place(exchange.request.revision) or after(revision, ended)
+        return (
+            ReplayPosition(revision, Phase.CLAIM, began)
+            if _may_have_created_revision(exchange, index)
+            else read_position(revision, ended)
+        )
+    if name == "KV.Compact" and exchange.request.revision > index.compacted:
+        return index.compaction_position(exchange.request.revision) or read_position(revision, ended)
     if name == "Election.Campaign":  # Its header has the revision at which the wait began.
-        return after(max(revision, history.seen(ended)), ended)
+        return read_position(max(revision, index.revision_seen_by(ended)), ended)
     if name in ("Lock.Lock", "Lease.LeaseGrant", "KV.Compact") or infer_cluster_state.changes_auth(name):
-        return after(revision or history.seen(began), ended)
-    return after(history.seen(began), began)
+        return read_position(revision or index.revision_seen_by(began), ended)
+    return read_position(index.revision_seen_by(began), began)
 
 
-def _may_own(exchange: DecodedCall, history: History) -> bool:
+def _may_have_created_revision(exchange: DecodedCall, index: RecordingLookup) -> bool:
     """Return whether an Unlock, Resign or LeaseRevoke request may have created the revision that its response reports.
 
     The result is true if all of these conditions hold:
@@ -129,13 +133,13 @@ def _may_own(exchange: DecodedCall, history: History) -> bool:
     - For Unlock and Resign, the only deleted key is the key in the request.
     - No response or event had reported the revision before the request began.
     """
-    deleted = history.deleted_keys(exchange.revision)
-    if not deleted or history.seen(exchange.call.began) >= exchange.revision:
+    deleted = index.deleted_keys(exchange.revision)
+    if not deleted or index.revision_seen_by(exchange.call.began) >= exchange.revision:
         return False
     return exchange.rpc == "Lease.LeaseRevoke" or deleted == [exchange.key]
 
 
-def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
+def _position_error(exchange: DecodedCall, index: RecordingLookup) -> ReplayPosition | Undecided:
     """Return the point in the replay at which to send a recorded request that failed or that found no lease.
 
     If the request raced with a compaction or a write, its correct response is unknown. The function then returns an
@@ -144,21 +148,21 @@ def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
     # An error response contains no revision, so the position is inferred from the request's timing and error message.
     error, began, ended = exchange.call.error, exchange.call.began, exchange.call.time
     revisions = infer_cluster_state.requested_revisions(exchange)
-    place = after(history.seen(ended), ended)
+    position = read_position(index.revision_seen_by(ended), ended)
     if "future revision" in error and revisions:
-        place = after(min(history.seen(began), min(revisions) - 1), began)
+        position = read_position(min(index.revision_seen_by(began), min(revisions) - 1), began)
     elif "has been compacted" in error:
         if not revisions:
             return RACED_WITH_COMPACTION
-        if (needed := needed_compaction(exchange)) > history.compacted:
-            if (cause := history.compaction_place(needed)) is None:
+        if (needed := needed_compaction(exchange)) > index.compacted:
+            if (cause := index.compaction_position(needed)) is None:
                 return RACED_WITH_COMPACTION
-            place = max(place, cause.moved(+1))
+            position = max(position, cause.shifted(+1))
     if infer_cluster_state.error_depends_on_keys(exchange) and not (
-        history.seen(began) == place.revision == history.latest_possible(ended)
+        index.revision_seen_by(began) == position.revision == index.latest_possible(ended)
     ):
         return RACED_WITH_WRITE  # At another revision, the request might succeed and shift all later revisions.
-    return place
+    return position
 
 
 def needed_compaction(exchange: DecodedCall) -> int:
@@ -170,7 +174,7 @@ def needed_compaction(exchange: DecodedCall) -> int:
     return max(infer_cluster_state.requested_revisions(exchange), default=0) + (exchange.rpc != "KV.Compact")
 
 
-def order_compactions(descending: Iterable[tuple[int, Place]]) -> Iterator[tuple[int, Place]]:
+def order_compactions(descending: Iterable[tuple[int, ReplayPosition]]) -> Iterator[tuple[int, ReplayPosition]]:
     """Adjust the replay positions of compactions, so that the replay runs them in ascending order of revision.
 
     The recorded order can be wrong, because responses can overtake each other.
@@ -182,6 +186,6 @@ def order_compactions(descending: Iterable[tuple[int, Place]]) -> Iterator[tuple
         The same pairs in the same order, with each position moved earlier if necessary.
     """
     limit = None
-    for revision, place in descending:
-        limit = place if limit is None else min(place, limit.moved(-2))
+    for revision, position in descending:
+        limit = position if limit is None else min(position, limit.shifted(-2))
         yield revision, limit

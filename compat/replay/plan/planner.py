@@ -15,9 +15,9 @@ from pyetcd.traffic_recording.records import CallRecord, ChangeRecord, Origin, P
 from ...traffic_analysis.decoded_call import DecodedCall
 from ...traffic_analysis.stream_assembly import WatchRecord, assemble
 from ..verdict_counts import Results
-from .ordering import place_request
-from .recording_index import Timeline
-from .steps import Compaction, Delivery, Place, Skipped, Step, after
+from .ordering import position_request
+from .recording_index import RecordingIndex
+from .steps import Compaction, Delivery, ReplayPosition, Skipped, Step, read_position
 from .watch_ordering import WatchOrdering
 
 SCHEMA = """
@@ -56,12 +56,12 @@ class Plan:
     def __init__(
         self, records: Records, database: sqlite3.Connection, first: int, compacted: int, results: Results
     ) -> None:
-        self.timeline = Timeline(database, first, compacted)
+        self.index = RecordingIndex(database, first, compacted)
         self.size = 0
         self._database, self._results = database, results
         self._watches: dict[int, WatchOrdering] = {}
         database.executescript(SCHEMA)
-        self.timeline.read(records.changes(), assemble(records.calls()))
+        self.index.read(records.changes(), assemble(records.calls()))
         self._add_changes(records.changes())
         for record in assemble(records.calls()):
             if isinstance(record, UnaryCall):
@@ -74,8 +74,8 @@ class Plan:
         database.executescript(INDEXES)
 
     def steps(self) -> Iterator[Step]:
-        for *place, action in self._database.execute("SELECT * FROM steps ORDER BY revision, phase, time"):
-            yield Step(Place(*place), pickle.loads(action))
+        for *position, action in self._database.execute("SELECT * FROM steps ORDER BY revision, phase, time"):
+            yield Step(ReplayPosition(*position), pickle.loads(action))
 
     def recorded_events(self, stream: int, watcher: int) -> Iterator[Event]:
         """Yield the events that a watcher received, regardless of how they were batched."""
@@ -86,33 +86,33 @@ class Plan:
             yield from rpc.WatchResponse.FromString(row[1]).events
 
     def _add_changes(self, changes: Iterable[ChangeRecord]) -> None:
-        timeline, compactions = self.timeline, []
+        index, compactions = self.index, []
         for poll in (change for change in changes if isinstance(change, Poll)):
-            for step in timeline.steps_for_poll(poll):
+            for step in index.steps_for_poll(poll):
                 if isinstance(step.action, Compaction):
                     compactions.append(step.action)
                 else:
                     self._add(step)
-        timeline.order_compactions()
+        index.order_compactions()
         for compaction in compactions:
-            if place := timeline.compaction_place(compaction.revision):
-                self._add(Step(place, compaction))
-        if timeline.final_hash and timeline.final_hash.revision >= timeline.first:
-            self._add(Step(after(timeline.final_hash.revision, math.inf), timeline.final_hash))
+            if position := index.compaction_position(compaction.revision):
+                self._add(Step(position, compaction))
+        if index.final_hash and index.final_hash.revision >= index.first:
+            self._add(Step(read_position(index.final_hash.revision, math.inf), index.final_hash))
 
     def _add_call(self, call: UnaryCall) -> None:
         exchange = DecodedCall(call)
-        place = place_request(exchange, self.timeline)
-        if isinstance(place, Place):
-            self._add(Step(place, call))
+        position = position_request(exchange, self.index)
+        if isinstance(position, ReplayPosition):
+            self._add(Step(position, call))
             self._results.pending += 1
         else:
-            self._results.count(call.origin, exchange.rpc, place)
+            self._results.count(call.origin, exchange.rpc, position)
 
     def _add_watch(self, watch: WatchRecord) -> None:
         record = watch.record
         if record.stream not in self._watches:
-            self._watches[record.stream] = WatchOrdering(record.stream, watch.origin, self.timeline)
+            self._watches[record.stream] = WatchOrdering(record.stream, watch.origin, self.index)
         if isinstance(record, StreamMessage):
             planned = self._watches[record.stream].add(record)
         else:
@@ -127,8 +127,8 @@ class Plan:
                 self._results.count(watch.origin, "Watch.Watch", each)
 
     def _add(self, step: Step) -> None:
-        revision, phase, time = step.place
-        if revision <= self.timeline.last:
+        revision, phase, time = step.position
+        if revision <= self.index.last:
             self.size += 1
             row = revision, int(phase), time, pickle.dumps(step.action)
             self._database.execute("INSERT INTO steps VALUES (?, ?, ?, ?)", row)

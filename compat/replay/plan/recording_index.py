@@ -15,7 +15,7 @@ from ...traffic_analysis.decoded_call import DecodedCall, decode
 from ...traffic_analysis.stream_assembly import Assembled, WatchRecord
 from .. import infer_cluster_state
 from .ordering import order_compactions
-from .steps import Compaction, LeasesEnded, Place, Step, after
+from .steps import Compaction, LeasesEnded, ReplayPosition, Step, read_position
 
 LAG_SECONDS = 1.0
 """The time within which every member applies a change and the recorder's watch reports it, unless there is a fault."""
@@ -33,7 +33,7 @@ CREATE INDEX auth_changes_by_end ON auth_changes (ended);
 """
 
 
-class Timeline:
+class RecordingIndex:
     """An index of a traffic recording, which the replay uses to put the recorded requests in order.
 
     The index answers questions such as "which revision had the cluster reached at this time?" and "which keys changed
@@ -77,7 +77,7 @@ class Timeline:
                 message = record.record
                 if isinstance(message, StreamMessage) and message.is_response:
                     response = decode(rpc.WatchResponse, message.body)
-                    self._report(message.time, 0 if response is None else response.header.revision)
+                    self._record_revision(message.time, 0 if response is None else response.header.revision)
             elif isinstance(record, End) and not record.complete:
                 self.failure = record.reason
         self._database.execute(
@@ -89,7 +89,7 @@ class Timeline:
             self.last = change.revision
             events = rpc.WatchResponse(events=change.events).SerializeToString()
             self._database.execute("INSERT INTO revisions VALUES (?, ?)", (change.revision, events))
-            self._report(change.time, change.revision)
+            self._record_revision(change.time, change.revision)
         elif isinstance(change, Poll):
             self._database.executemany("INSERT OR REPLACE INTO leases VALUES (?, ?)", change.granted.items())
         elif isinstance(change, FinalHash):
@@ -101,28 +101,28 @@ class Timeline:
         if exchange.response is None:
             return
         call, execute = exchange.call, self._database.execute
-        self._report(call.time, exchange.revision)
+        self._record_revision(call.time, exchange.revision)
         if infer_cluster_state.has_written(exchange):
             execute("INSERT OR IGNORE INTO writers VALUES (?, ?)", (exchange.revision, call.began))
         elif ttl := infer_cluster_state.granted_ttl(exchange):
             execute("INSERT OR IGNORE INTO leases VALUES (?, ?)", (exchange.response.ID, ttl))
         elif exchange.rpc == "KV.Compact":
-            self._add_compaction(exchange.request.revision, after(exchange.revision, call.time))
+            self._add_compaction(exchange.request.revision, read_position(exchange.revision, call.time))
         elif infer_cluster_state.changes_auth(exchange.rpc):
             execute("INSERT INTO auth_changes VALUES (?, ?, ?)", (call.began, call.time, call.origin.member))
 
-    def _report(self, time: float, revision: int) -> None:
+    def _record_revision(self, time: float, revision: int) -> None:
         """Record that a response or a watch event at ``time`` showed that the cluster had reached ``revision``."""
         if revision > self._last_report[1] or time < self._last_report[0]:
             self._last_report = time, revision
             self._database.execute("INSERT INTO reported VALUES (?, ?)", self._last_report)
 
-    def _add_compaction(self, target: int, place: Place) -> bool:
+    def _add_compaction(self, target: int, position: ReplayPosition) -> bool:
         """Record a compaction at revision ``target``. Return False if that compaction was already known."""
         if target <= self.compacted:
             return False
         self.last_compaction = max(self.last_compaction, target)
-        row = target, max(place.revision, target), place.time
+        row = target, max(position.revision, target), position.time
         return self._database.execute("INSERT OR IGNORE INTO compactions VALUES (?, ?, ?)", row).rowcount > 0
 
     def steps_for_poll(self, poll: Poll) -> list[Step]:
@@ -136,28 +136,28 @@ class Timeline:
             query = "SELECT count(*) FROM auth_changes WHERE ended > ? AND began < ?"
             if poll.auth_revision - previous.auth_revision > self._value(query, previous.began, poll.time):
                 self._auth_unknown_since = min(self._auth_unknown_since, previous.began)
-        place = after(self.seen(poll.time), poll.time)
-        steps = [Step(place, LeasesEnded(poll.ended))] if poll.ended else []
-        if self._add_compaction(poll.compacted, place):
-            steps.append(Step(place, Compaction(poll.compacted)))
+        position = read_position(self.revision_seen_by(poll.time), poll.time)
+        steps = [Step(position, LeasesEnded(poll.ended))] if poll.ended else []
+        if self._add_compaction(poll.compacted, position):
+            steps.append(Step(position, Compaction(poll.compacted)))
         return steps
 
     def order_compactions(self) -> None:
         rows = self._database.execute("SELECT * FROM compactions ORDER BY target DESC")
-        ordered = order_compactions((target, after(revision, time)) for target, revision, time in rows)
+        ordered = order_compactions((target, read_position(revision, time)) for target, revision, time in rows)
         self._database.executemany(
             "INSERT INTO compaction_places VALUES (?, ?, ?)",
-            ((target, place.revision, place.time) for target, place in ordered),
+            ((target, position.revision, position.time) for target, position in ordered),
         )
 
     # -- queries -----------------------------------------------------------------------------------------------------
 
-    def seen(self, time: float) -> int:
+    def revision_seen_by(self, time: float) -> int:
         revision = self._value("SELECT revision FROM seen WHERE time <= ? ORDER BY time DESC LIMIT 1", time)
         return max(self.first, revision or 0)
 
     def latest_possible(self, time: float) -> int:
-        low, high = self.seen(time), self.seen(time + LAG_SECONDS)
+        low, high = self.revision_seen_by(time), self.revision_seen_by(time + LAG_SECONDS)
         query = "SELECT revision FROM writers WHERE revision > ? AND revision <= ? AND began > ? ORDER BY revision"
         later = self._value(query, low, high, time)
         return high if later is None else int(later) - 1
@@ -170,10 +170,10 @@ class Timeline:
         events = self.events(revision)
         return [event.kv.key for event in events] if all(event.type == Event.DELETE for event in events) else []
 
-    def compaction_place(self, revision: int) -> Place | None:
+    def compaction_position(self, revision: int) -> ReplayPosition | None:
         query = "SELECT revision, time FROM compaction_places WHERE target >= ? ORDER BY target LIMIT 1"
         row = self._database.execute(query, (revision,)).fetchone()
-        return after(*row) if row else None
+        return read_position(*row) if row else None
 
     def lease_ttl(self, lease: int) -> int:
         """Return the granted TTL of a lease, or an arbitrary default if the recording does not contain that TTL."""

@@ -1,8 +1,8 @@
 """The types that describe a replay as a sorted list of steps.
 
 A step is one action on the server under test, such as sending a recorded request or creating a watcher. The sort key of
-a step is a ``Place``, which sorts by revision first. Within a revision, the write that created the revision comes
-before the reads. Any remaining ties are broken by time.
+a step is a ``ReplayPosition``, which sorts by revision first. Within a revision, the write that created the revision
+comes before the reads. Any remaining ties are broken by time.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from pyetcd.traffic_recording.records import FinalHash, Origin, UnaryCall
 
-MOMENT = 1e-6
+TICK_SECONDS = 1e-6
 """The number of seconds that separates two steps whose order is forced."""
 
 
@@ -24,18 +24,18 @@ class Phase(IntEnum):
     READ = 2  # The step needs the revision to exist, and creates no revision.
 
 
-class Place(NamedTuple):
+class ReplayPosition(NamedTuple):
     revision: int
     phase: int
     time: float
 
-    def moved(self, moments: int) -> Place:
-        return self._replace(time=self.time + moments * MOMENT)
+    def shifted(self, ticks: int) -> ReplayPosition:
+        return self._replace(time=self.time + ticks * TICK_SECONDS)
 
 
-def after(revision: int, time: float) -> Place:
+def read_position(revision: int, time: float) -> ReplayPosition:
     """Return the replay position of a read at ``revision``. Reads at the same revision are ordered by ``time``."""
-    return Place(revision, Phase.READ, time)
+    return ReplayPosition(revision, Phase.READ, time)
 
 
 class Compaction(NamedTuple):
@@ -99,7 +99,7 @@ Action = UnaryCall | Compaction | LeasesEnded | FinalHash | WatchAction
 
 
 class Step(NamedTuple):
-    place: Place
+    position: ReplayPosition
     action: Action
 
     @property

@@ -11,8 +11,8 @@ from pyetcd.traffic_recording.records import Origin, StreamMessage, UnaryCall
 
 from ...traffic_analysis.decoded_call import decode
 from .. import infer_cluster_state
-from .ordering import AFTER_LAST_REVISION, MALFORMED, NO_OUTCOME, UNKNOWN_USER, History
-from .steps import CloseStream, CreateWatcher, Delivery, EndWatcher, Progress, Skipped, Step, WatchAction, after
+from .ordering import AFTER_LAST_REVISION, MALFORMED, NO_OUTCOME, UNKNOWN_USER, RecordingLookup
+from .steps import CloseStream, CreateWatcher, Delivery, EndWatcher, Progress, Skipped, Step, WatchAction, read_position
 
 ALL_WATCHERS = -1
 """The watch ID of the response to a progress request."""
@@ -34,18 +34,18 @@ class WatchOrdering:
     order of the recorded responses, so that the server under test assigns the same watch IDs as the recorded server.
     """
 
-    def __init__(self, stream: int, origin: Origin, history: History) -> None:
-        self._stream, self._origin, self._history = stream, origin, history
+    def __init__(self, stream: int, origin: Origin, index: RecordingLookup) -> None:
+        self._stream, self._origin, self._index = stream, origin, index
         self._creates: deque[StreamMessage] = deque()
         self._unanswered = 0  # cancel requests and progress requests
         self._watchers: dict[int, _Watcher] = {}  # by watch ID
         self._count = 0
-        self._latest = after(history.first, -1e9)
+        self._latest = read_position(index.first, -1e9)
 
     def add(self, message: StreamMessage) -> Iterator[Planned]:
         content = decode(rpc.WatchResponse if message.is_response else rpc.WatchRequest, message.body)
         if message.is_response:
-            yield from self._respond(message, content) if content is not None else ()
+            yield from self._handle_response(message, content) if content is not None else ()
         elif content is None:
             yield MALFORMED
         elif content.HasField("create_request"):
@@ -54,13 +54,13 @@ class WatchOrdering:
             self._unanswered += 1
 
     def close(self, time: float) -> Iterator[Planned]:
-        revision = self._history.seen(time)
+        revision = self._index.revision_seen_by(time)
         for watcher in self._watchers.values():
             yield self._end(watcher, revision, time, is_canceled=False)
         yield self._step(revision, time, CloseStream(self._stream))
         yield from (NO_OUTCOME for _ in range(len(self._creates) + max(0, self._unanswered)))
 
-    def _respond(self, message: StreamMessage, response: rpc.WatchResponse) -> Iterator[Planned]:
+    def _handle_response(self, message: StreamMessage, response: rpc.WatchResponse) -> Iterator[Planned]:
         revision, watcher = response.header.revision, self._watchers.get(response.watch_id)
         if response.created:
             if self._creates:
@@ -82,7 +82,7 @@ class WatchOrdering:
 
     def _create(self, request: StreamMessage, message: StreamMessage, response: rpc.WatchResponse) -> Planned:
         revision, reason = response.header.revision, response.cancel_reason
-        if revision > self._history.last:
+        if revision > self._index.last:
             return AFTER_LAST_REVISION
         if any(text in reason for text in infer_cluster_state.STALE_TOKEN):
             return NO_OUTCOME
@@ -99,7 +99,7 @@ class WatchOrdering:
         for watcher in self._watchers.values():
             if revision > watcher.created_at:  # Otherwise, the server may have built this response before the watcher.
                 watcher.confirmed = revision
-        if revision > self._history.last:
+        if revision > self._index.last:
             return AFTER_LAST_REVISION
         return self._step(revision, time, Progress(self._stream, self._origin))
 
@@ -108,5 +108,5 @@ class WatchOrdering:
         return self._step(revision, time, end)
 
     def _step(self, revision: int, time: float, action: WatchAction) -> Step:
-        self._latest = max(after(min(revision, self._history.last), time), self._latest.moved(+1))
+        self._latest = max(read_position(min(revision, self._index.last), time), self._latest.shifted(+1))
         return Step(self._latest, action)

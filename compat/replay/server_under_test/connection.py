@@ -13,7 +13,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.traffic_recording.records import Origin
 
 from ...traffic_analysis.decoded_call import decode_response
-from ..comparison import OK, shown_text
+from ..comparison import OK, display_text
 from ..infer_cluster_state import STALE_TOKEN
 from ..replay_state import ReplayStopped
 from .process import CandidateProcess
@@ -52,12 +52,12 @@ class Candidate:
     def close(self) -> None:
         close_channel(self._channel)
 
-    def is_on_own_directory(self) -> bool:
+    def uses_replay_data_dir(self) -> bool:
         """Return whether the server on this connection uses the data directory that this replay created.
 
         This check keeps the replay from writing to any other server.
         """
-        response = self.ask("KV.Range", rpc.RangeRequest(key=b"\0", count_only=True))
+        response = self.send_as_root("KV.Range", rpc.RangeRequest(key=b"\0", count_only=True))
         return response is not None and response.header.cluster_id == self._process.cluster_id
 
     def send(self, name: str, request: bytes, user: str) -> Outcome:
@@ -68,7 +68,7 @@ class Candidate:
             outcome = self._send(name, request, self._metadata(user))
         return outcome
 
-    def ask(self, name: str, request: Any) -> Any:
+    def send_as_root(self, name: str, request: Any) -> Any:
         """Send one of the replay's own requests as the root user. Return the response, or None if the request fails."""
         return self.send(name, request.SerializeToString(), ROOT).response
 
@@ -76,7 +76,7 @@ class Candidate:
         outcome = self.send("KV.Range", rpc.RangeRequest(key=b"\0", count_only=True).SerializeToString(), ROOT)
         if outcome.response is None:
             raise ReplayStopped(
-                f"the server under test did not report its revision: {shown_text(str(outcome.status.text))}"
+                f"the server under test did not report its revision: {display_text(str(outcome.status.text))}"
             )
         return int(outcome.response.header.revision)
 
@@ -119,7 +119,7 @@ class Candidate:
         if status.code in ("Unavailable", "DeadlineExceeded") or status.text is None:
             self.check_running(1.0)
             raise ReplayStopped(
-                f"the server under test did not respond to {name}: {shown_text(status.text or status.code)}"
+                f"the server under test did not respond to {name}: {display_text(status.text or status.code)}"
             )
         response = decode_response(name, b"".join(filter(None, bodies))) if status == OK else None
         if status == OK and response is None:

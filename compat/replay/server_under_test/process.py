@@ -24,7 +24,7 @@ from .cleanup_process import Workspace
 
 FLAGS = ("--unsafe-no-fsync", "--bcrypt-cost=4", "--auth-token-ttl=1000000", "--auto-compaction-retention=0")
 """These flags make the replay faster, and keep the candidate from compacting or expiring tokens on its own."""
-FOREIGN_FLAGS = ("config-file", "data-dir", "wal-dir", "listen-", "discovery", "initial-cluster")
+FORBIDDEN_FLAGS = ("config-file", "data-dir", "wal-dir", "listen-", "discovery", "initial-cluster")
 """The prefixes of the flags that could make the candidate use the files, ports or peers of a real member."""
 START_SECONDS = 60.0
 LOADED_BYTES_PER_SECOND = 2_000_000
@@ -48,27 +48,27 @@ def parse_command(command: str | None) -> Sequence[str]:
     if command is None:
         return PYETCD
     try:
-        words = words_of(command)
+        argv = words_of(command)
         has_placeholders(command)
     except (ValueError, CannotTest) as error:
         raise NotRun(f"invalid --server command: {error}") from None
-    if not words or "://" in words[0] or words[0].rpartition(":")[2].isdecimal():
+    if not argv or "://" in argv[0] or argv[0].rpartition(":")[2].isdecimal():
         raise NotRun(
             "--server needs a command that starts a server, such as /usr/bin/etcd. A replay changes data, so it never "
             "uses a server that is already running"
         )
-    for word, following in zip(words, [*words[1:], ""], strict=True):
-        name, equals, value = word.lstrip("-").partition("=")
+    for arg, following in zip(argv, [*argv[1:], ""], strict=True):
+        name, equals, value = arg.lstrip("-").partition("=")
         if (
-            word.startswith("-")
-            and name.startswith(FOREIGN_FLAGS)
+            arg.startswith("-")
+            and name.startswith(FORBIDDEN_FLAGS)
             and not PLACEHOLDER.search(value if equals else following)
         ):
             raise NotRun(
                 f"the --server command must not set --{name}, because the replay provides a temporary data directory "
                 "and free ports. Remove that flag"
             )
-    return words
+    return argv
 
 
 class CandidateProcess(ServerProcess):
@@ -122,7 +122,7 @@ class CandidateProcess(ServerProcess):
         The command line unsets all ETCD_* environment variables, because those variables could make the server use the
         files or ports of a real member.
         """
-        unset = [word for name in os.environ if name.startswith("ETCD_") for word in ("-u", name)]
+        unset = [arg for name in os.environ if name.startswith("ETCD_") for arg in ("-u", name)]
         return ["env", *unset, *super().arguments()] if unset else super().arguments()
 
     def is_ready(self) -> bool:

@@ -70,7 +70,7 @@ def _read_as_messages_arrive(leader: Node, follower: Node) -> int:
     was served. Raises grpc.RpcError if the read fails or times out.
     """
     with ThreadPoolExecutor(1) as pool:
-        read = pool.submit(leader.get, seconds=1)
+        read = pool.submit(leader.get, timeout=1)
         time.sleep(ARRIVAL_SECONDS)
         follower.machine.reach(leader.machine)
         return read.result().header.revision

@@ -74,9 +74,9 @@ class Planned:
             plan = Plan(self, database, FIRST, compacted, results)
             self.steps: list[Step] = list(plan.steps())
             self.events = [event.kv.mod_revision for event in plan.recorded_events(1, 1)]
-            self.uncertain = [c for c in calls if isinstance(c, UnaryCall) and not plan.timeline.is_auth_certain(c)]
+            self.uncertain = [c for c in calls if isinstance(c, UnaryCall) and not plan.index.is_auth_certain(c)]
         self.actions = [step.action for step in self.steps]
-        self.revisions = [step.place.revision for step in self.steps]
+        self.revisions = [step.position.revision for step in self.steps]
         self.reasons = Counter((verdict, reason) for verdict, _, reason in results.reasons.elements())
 
     def calls(self) -> list[Any]:

@@ -63,7 +63,7 @@ def test_transaction_counts_as_a_write_only_if_its_executed_branch_changed_a_key
     nested = {"response_txn": {"responses": [{"response_delete_range": {"deleted": 1}}]}}
     writer = call("KV.Txn", 2, 3, 11, responses=[nested])
     reader = call("KV.Txn", 1, 4, 11, responses=[{"response_delete_range": {}}])
-    assert [step.place.phase for step in Planned([writer, reader], puts(3)).steps] == [Phase.WRITE, Phase.READ]
+    assert [step.position.phase for step in Planned([writer, reader], puts(3)).steps] == [Phase.WRITE, Phase.READ]
 
 
 @pytest.mark.parametrize(
@@ -155,7 +155,7 @@ def test_compactions_are_replayed_in_revision_order_even_if_their_responses_arri
 
 def test_campaign_is_replayed_at_the_revision_at_which_the_client_got_the_response() -> None:
     (step,) = Planned([call("Election.Campaign", 0, 6, 11)], puts(1, 5, 7)).steps
-    assert step.place[:2] == (12, Phase.READ)
+    assert step.position[:2] == (12, Phase.READ)
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ def test_campaign_is_replayed_at_the_revision_at_which_the_client_got_the_respon
 def test_replay_attributes_a_deletion_only_to_a_request_that_could_have_caused_it(name, fields, began, phase) -> None:
     """The request must start before the deletion, and a request that names a key must name the deleted key."""
     (step,) = Planned([call(name, began, 4, 11, fields)], [revision(2, delete(b"lock/1", 11))]).steps
-    assert step.place[:2] == (11, phase)
+    assert step.position[:2] == (11, phase)
 
 
 def test_replay_marks_a_request_as_uncertain_if_auth_settings_may_have_changed() -> None:

@@ -9,7 +9,7 @@ from pyetcd.compat.kubernetes.api_client import Api
 from pyetcd.compat.kubernetes.control_plane import ControlPlane
 from pyetcd.compat.kubernetes.processes import wait_until
 from pyetcd.compat.kubernetes.scenario_context import run_concurrently
-from pyetcd.compat.kubernetes.write_checks import WIDGET_CRD, WIDGET_PATH, config_map, config_maps, widget
+from pyetcd.compat.kubernetes.write_checks import WIDGET_CRD, WIDGET_PATH, config_map, config_maps_path, widget
 
 from tests.migrate.kubernetes.apiserver import counters
 from tests.migrate.kubernetes.informers import Informer
@@ -19,7 +19,7 @@ PROGRESS = "--watch-progress-notify-interval=5s"
 """kubeadm's setting. It lets idle watches resume from a revision that has not been compacted."""
 CONFIG_MAPS, WIDGETS, NODES = 3000, 1000, 50
 NAMESPACES = ("one", "moving")
-MOVING = config_maps("moving")
+MOVING = config_maps_path("moving")
 EVENTS = "/api/v1/namespaces/moving/events"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/moving/leases"
 
@@ -43,7 +43,7 @@ class Environment:
             self.api.create("/api/v1/namespaces", {"metadata": {"name": name}})
         self.api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", WIDGET_CRD)
         wait_until(lambda: self.api.call("GET", WIDGET_PATH)[0] == 200, "the CRD served", 60)
-        path = config_maps("one")
+        path = config_maps_path("one")
         run_concurrently(
             lambda n: self.api.create(path, config_map(f"old-{n:05}", text="x" * 400)), range(self._sized(CONFIG_MAPS))
         )

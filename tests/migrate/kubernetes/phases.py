@@ -46,7 +46,7 @@ class Phases:
 
     def go(self, name: str, action: Callable[[], object]) -> Phase:
         """Run the action, let the clients continue until the phase is over, and record the measurements."""
-        self._log.kinds()
+        self._log.read_new_errors()
         world, before, begun = self.world, self._totals(), time.monotonic()
         server = counters(world.api)
         action()
@@ -62,7 +62,7 @@ class Phases:
             ended=ended,
             listed=listed,
             server=counters(world.api).since(server),
-            errors=self._log.kinds(),
+            errors=self._log.read_new_errors(),
         )
         self.rows.append(row)
         return row

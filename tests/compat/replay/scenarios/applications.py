@@ -44,7 +44,7 @@ def _record(application: Vault | Patroni, folder: Path) -> Path:
         stack.callback(application.stop)
         application.start(urls)
         assert all(application.write_and_read_back(f"before{number}") for number in range(WRITES))
-        application.move(urls)
+        application.switch_endpoints(urls)
         assert all(application.write_and_read_back(f"after{number}") for number in range(WRITES))
         application.stop()
         assert proxy.stop() == 0, proxy.log_text()

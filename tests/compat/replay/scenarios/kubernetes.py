@@ -75,12 +75,12 @@ def _use_namespace(kubeconfig: Path) -> None:
     kubectl(kubeconfig, f"-n shop create secret generic login --from-literal=password={SECRET}")
     kubectl(kubeconfig, "-n shop create service clusterip web --tcp=80")
     kubectl(kubeconfig, "-n shop create deployment web --image=none --replicas=8")
-    wait_until(lambda: has_pods(8), "the deployment has its pods", WAIT_SECONDS, pause=1)
+    wait_until(lambda: has_pods(8), "the deployment has its pods", WAIT_SECONDS, interval=1)
     kubectl(kubeconfig, "-n shop label configmap --all seen=yes")
     kubectl(kubeconfig, "get configmaps,pods,events -A --chunk-size=7")
     kubectl(kubeconfig, "-n shop scale deployment web --replicas=2")
-    wait_until(lambda: has_pods(2), "the deployment has shrunk", WAIT_SECONDS, pause=1)
+    wait_until(lambda: has_pods(2), "the deployment has shrunk", WAIT_SECONDS, interval=1)
     wait_until(
-        lambda: not kubectl(kubeconfig, "-n shop get events -o name"), "the events expire", WAIT_SECONDS, pause=2
+        lambda: not kubectl(kubeconfig, "-n shop get events -o name"), "the events expire", WAIT_SECONDS, interval=2
     )
     kubectl(kubeconfig, f"delete namespace shop --timeout={WAIT_SECONDS}s")

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
-from pyetcd.compat.kubernetes.etcd_backend import Store
+from pyetcd.compat.kubernetes.etcd_backend import EtcdBackend
 
 from tests.compat.record.recording_proxy import RecordingProxy
 from tests.compat.replay.replaying import RawClient
@@ -126,7 +126,7 @@ class Racer:
 def record(folder: Path, seed: int = 0, actions: int = 600) -> Path:
     """Record ``actions`` actions of each client, and return the recording. The first client bypasses the proxy."""
     with ExitStack() as stack:
-        store = Store(str(require_tool("etcd")), folder, members=3)
+        store = EtcdBackend(str(require_tool("etcd")), folder, members=3)
         stack.callback(store.stop)
         store.start()
         members = [url.removeprefix("http://") for url in store.urls]
