@@ -57,9 +57,9 @@ def run(arguments: argparse.Namespace) -> int:
         results = _run_all(arguments, cases, target, console)
     report = Report(arguments.title or target.name, version, results, arguments.kubernetes, _command(arguments))
     write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
-    for case, effect, command in report.effects():
+    for case, effect, command in report.kubernetes_effects():
         console.print(f"{case}: {effect}\n  {command}")
-    console.print("\n".join([report.summary(), *report.left_out()]))
+    console.print("\n".join([report.summary(), *report.skip_messages()]))
     if not report.compared_steps:
         raise CannotTest("no case could run on this server: " + report.first_reason())
     return 0 if report.same else 1
@@ -73,10 +73,10 @@ def _run_all(arguments: argparse.Namespace, cases: list[Case], target: Target, c
         results.append(result)
         _print_result(console, result)
         if len(results) >= MAX_UNRESPONSIVE_CASES and all(
-            one.broken and not one.steps for one in results[-MAX_UNRESPONSIVE_CASES:]
+            one.error and not one.steps for one in results[-MAX_UNRESPONSIVE_CASES:]
         ):
-            ran = sum(not one.skipped for one in results)
-            raise CannotTest(f"the server stopped responding after {ran} cases: {result.broken}")
+            ran = sum(not one.skip_reason for one in results)
+            raise CannotTest(f"the server stopped responding after {ran} cases: {result.error}")
     return results
 
 
@@ -99,7 +99,7 @@ def record(arguments: argparse.Namespace) -> int:
     console = terminal()
     passed = True
     for result in _progress(console, cases, lambda case: record_case(case, target), arguments.jobs):
-        passed = passed and result.same and not result.skipped
+        passed = passed and result.same and not result.skip_reason
         _print_result(console, result)
     return 0 if passed else 1
 
@@ -182,13 +182,13 @@ def _run_jobs(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) 
 
 def _print_result(console: Console, result: CaseResult) -> None:
     """Print why a test case could not run, if it could not, and up to three differences for each step."""
-    if result.broken:
-        console.print(f"{result.case.name}: could not run: {result.broken}")
+    if result.error:
+        console.print(f"{result.case.name}: could not run: {result.error}")
     for results in result.compared_steps:
         assert results.comparison is not None
         for difference in results.comparison.differences[:3]:
             console.print(
-                f"{result.case.path.name}:{results.step.line}: {result.case.name} {results.method} {difference.where}: "
+                f"{result.case.path.name}:{results.step.line}: {result.case.name} {results.method} {difference.path}: "
                 f"expected {_truncate(difference.recorded)}, got {_truncate(difference.actual)}"
             )
 

@@ -8,12 +8,12 @@ DOWNGRADE = "the request would start or cancel a downgrade"
 ALARM = "the request would raise or clear an alarm, which affects all clients"
 DEFRAGMENT = "defragmentation would block a member that other clients use"
 LOCKED_OUT = "the request would enable or disable authentication, which could lock out other clients"
-OWN_USERS = "the request could read or change the cluster's existing users or roles"
+EXISTING_USERS = "the request could read or change the cluster's existing users or roles"
 OWN_TOKEN = "the request sets its own auth token, so it cannot use the credentials that this cluster requires"
-ONE_MEMBER = "the expected response is valid only for a single-node cluster"
+SINGLE_NODE_ONLY = "the expected response is valid only for a single-node cluster"
 NO_HTTP = "HTTP/1.1 requests are not tested over a Unix socket or with authentication enabled"
 UNKNOWN = "the request might be unsafe for a cluster that is in use"
-ENTRIES = "the Raft index would differ from the expected index, because earlier steps were skipped"
+RAFT_INDEX = "the Raft index would differ from the expected index, because earlier steps were skipped"
 NOT_USED_BY_KUBERNETES = "Kubernetes does not send these requests"
 NEEDS_NEW_SERVER = "the case requires a newly started server"
 NEEDS_MANAGED_SERVER = "the case requires a server that this tool starts itself (see --server)"
@@ -26,12 +26,12 @@ IDENTIFIERS = {
     ALARM: "it would raise or clear an alarm, which stops the cluster for everybody",
     DEFRAGMENT: "it would stop a member that others use for a while",
     LOCKED_OUT: "it would switch authentication on or off, which could lock others out",
-    OWN_USERS: "it is about users and roles, and the cluster has its own",
+    EXISTING_USERS: "it is about users and roles, and the cluster has its own",
     OWN_TOKEN: "it comes with a token of its own, and the cluster asks everybody for one",
-    ONE_MEMBER: "its recorded answer tells of a member alone",
+    SINGLE_NODE_ONLY: "its recorded answer tells of a member alone",
     NO_HTTP: "it goes over HTTP/1.1, which is not judged on a Unix socket or with authentication on",
     UNKNOWN: "nobody knows what such a call does",
-    ENTRIES: "it counts the log entries of steps that were left out",
+    RAFT_INDEX: "it counts the log entries of steps that were left out",
     NOT_USED_BY_KUBERNETES: "Kubernetes does not make these calls",
     NEEDS_NEW_SERVER: "it needs a freshly started server",
     NEEDS_MANAGED_SERVER: "it needs a server started by this tool",

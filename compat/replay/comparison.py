@@ -88,11 +88,11 @@ def message_differences(recorded: Any, actual: Any, show_values: bool, prefix: s
     found: dict[str, Difference] = {}
     resized: tuple[str, ...] = ()
     for each in field_differences(recorded, actual, prefix):
-        field = INDEX.sub("", each.where)
-        if each.where.startswith(resized):
+        field = INDEX.sub("", each.path)
+        if each.path.startswith(resized):
             continue
         if each.recorded.endswith(" items"):
-            resized += (f"{each.where}[",)
+            resized += (f"{each.path}[",)
         if field not in found:
             texts = (text if show_values else _without_value(field, text) for text in (each.recorded, each.actual))
             found[field] = Difference(field, *map(display_text, texts))

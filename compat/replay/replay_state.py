@@ -52,4 +52,4 @@ class ReplayState:
 
 
 def _follows_from_lost_value(difference: Difference) -> bool:
-    return difference.where == "hash" or (difference.where.endswith("value") and difference.actual == "b''")
+    return difference.path == "hash" or (difference.path.endswith("value") and difference.actual == "b''")

@@ -7,8 +7,8 @@ from collections import Counter, defaultdict
 from typing import NamedTuple
 from xml.etree import ElementTree
 
-from pyetcd.conformance.report.html import page
-from pyetcd.conformance.report.junit import clean, document
+from pyetcd.conformance.report.html import render_page
+from pyetcd.conformance.report.junit import sanitize, to_xml
 from pyetcd.conformance.terminal import pluralize
 from rich.console import Console
 
@@ -115,7 +115,7 @@ def write_html(report: ReplayReport) -> str:
     rows = [(str(client), name, field, each.count, *each.example) for (client, name, field), each in report.groups()]
     parts = html_parts(report.summary(), [Section("Differences", columns, rows), *report.tables()])
     status = report.results.exit_status()
-    return page("Replay on", report.name, HEADLINES[status], not status, parts)
+    return render_page("Replay on", report.name, HEADLINES[status], not status, parts)
 
 
 def write_junit(report: ReplayReport) -> str:
@@ -127,19 +127,19 @@ def write_junit(report: ReplayReport) -> str:
     failures: dict[tuple[ClientIdentity, str], list[str]] = {label: [] for label in results.verdicts}
     for (client, name, field), group in report.groups():
         failures.setdefault((client, name), []).extend(_describe(field, group))
-    suite = ElementTree.Element("testsuite", name=clean(f"replay on {report.name}"))
+    suite = ElementTree.Element("testsuite", name=sanitize(f"replay on {report.name}"))
     for (client, name), lines in sorted(failures.items()):
-        case = ElementTree.SubElement(suite, "testcase", classname=clean(str(client)), name=clean(name))
+        case = ElementTree.SubElement(suite, "testcase", classname=sanitize(str(client)), name=sanitize(name))
         counts = results.verdicts.get((client, name), Counter())
         text = ", ".join(f"{counts[verdict]} {verdict}" for verdict in VERDICTS)
         if lines:
-            ElementTree.SubElement(case, "failure", message=clean(lines[0])).text = clean("\n".join(lines))
+            ElementTree.SubElement(case, "failure", message=sanitize(lines[0])).text = sanitize("\n".join(lines))
         elif not counts[SAME]:
             ElementTree.SubElement(case, "skipped", message=text)
         ElementTree.SubElement(case, "system-out").text = text
     if results.problems:
         case = ElementTree.SubElement(suite, "testcase", classname="replay", name="completeness")
-        ElementTree.SubElement(case, "error", message=clean(" ".join(results.problems)))
+        ElementTree.SubElement(case, "error", message=sanitize(" ".join(results.problems)))
     for attribute, path in {"tests": "*", "failures": "*/failure", "errors": "*/error", "skipped": "*/skipped"}.items():
         suite.set(attribute, str(len(suite.findall(path))))
-    return document(suite)
+    return to_xml(suite)

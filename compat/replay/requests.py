@@ -103,7 +103,7 @@ class RequestReplayer:
         if not differences:
             return []
         verdict = self._find_race(
-            exchange, outcome, {each.where for each in differences}
+            exchange, outcome, {each.path for each in differences}
         ) or self._state.filter_differences(differences)
         if infer_cluster_state.changes_auth(exchange.rpc) and (exchange.response is None) != (outcome.response is None):
             self._has_auth_diverged = True

@@ -88,7 +88,7 @@ class Results:
         self, client: ClientIdentity, name: str, found: list[Difference], revision: int, key: bytes
     ) -> None:
         for each in found:
-            if (label := (client, name, each.where)) not in self.differences:
+            if (label := (client, name, each.path)) not in self.differences:
                 self.differences[label] = DifferenceGroup(
                     Example(revision, display_key(key), each.recorded, each.actual)
                 )

@@ -79,7 +79,7 @@ class WatchComparison:
 
     def add(self, differences: list[Difference]) -> None:
         for each in differences:
-            self._differences.setdefault(each.where, each)
+            self._differences.setdefault(each.path, each)
 
     def receive(self, event: Event) -> None:
         self._mark_missing_through(event.kv.mod_revision - 1)

@@ -32,20 +32,21 @@ class AllowedDifference:
         conditions = (
             (self.rebased, context.rebased),
             (self.captured, context.captured),
-            (self.several, context.several),
+            (self.several, context.multi_node),
         )
         return all(actual or not required for required, actual in conditions)
 
-    def permits(self, old: int, new: int, live: bool) -> bool:
-        """Return whether the actual number ``new`` is close enough to the expected number ``old``.
+    def permits(self, expected: int, actual: int, live: bool) -> bool:
+        """Return whether the actual number ``actual`` is close enough to the expected number ``expected``.
 
-        The numbers must be equal, unless this rule's ``how`` field has the form "up to N less". In that case, ``new``
-        may be up to N below ``old``. If ``live`` is true, ``new`` may also be up to N above ``old``.
+        The numbers must be equal, unless this rule's ``how`` field has the form "up to N less". In that case,
+        ``actual`` may be up to N below ``expected``. If ``live`` is true, ``actual`` may also be up to N above
+        ``expected``.
 
-        Pass ``live=True`` if ``old`` comes from a running server instead of a recording.
+        Pass ``live=True`` if ``expected`` comes from a running server instead of a recording.
         """
         slack = int(self.how.split()[2]) if self.how.startswith("up to ") else 0
-        return (-slack if live else 0) <= old - new <= slack
+        return (-slack if live else 0) <= expected - actual <= slack
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,19 +57,19 @@ class ComparisonContext:
         rebased: Whether the server's counters, such as the revision, differ from those in etcd's recorded responses.
         captured: Whether the test case has set a variable from a response, for example to a lease ID.
         live: Whether two running servers are compared, as opposed to one server and a recording.
-        several: Whether the cluster has several members.
+        multi_node: Whether the cluster has several members.
         tls: Whether TLS is used.
     """
 
     rebased: bool = False
     captured: bool = False
     live: bool = False
-    several: bool = False
+    multi_node: bool = False
     tls: bool = False
 
 
 @cache
-def entries() -> tuple[AllowedDifference, ...]:
+def load_allowed_differences() -> tuple[AllowedDifference, ...]:
     with open(SOURCE, "rb") as file:
         return tuple(AllowedDifference(**item) for item in tomllib.load(file)["may_differ"])
 
@@ -80,7 +81,7 @@ def apply_allowed_differences(
 
     conformance/declared.toml lists the allowed differences. Return the entries that were applied.
     """
-    known = {entry.path: entry for entry in entries() if entry.applies(context)}
+    known = {entry.path: entry for entry in load_allowed_differences() if entry.applies(context)}
     used: list[AllowedDifference] = []
     _copy_allowed_fields(recorded, actual, known, used, context.live)
     return used

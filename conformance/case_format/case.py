@@ -65,7 +65,7 @@ class Status:
 class Outcome:
     """The result of a test step: the response messages in order, and the status if the call ended during the step."""
 
-    answers: tuple[ResponseMessage, ...] = ()
+    responses: tuple[ResponseMessage, ...] = ()
     status: Status | None = None
 
 
@@ -74,13 +74,13 @@ class Step:
     """One step of a test case, such as a request with its recorded response.
 
     ``source`` holds the step's lines from the case file, including continuation lines and lines that capture variables.
-    ``before`` holds the blank lines and comments above the step.
+    ``leading_lines`` holds the blank lines and comments above the step.
     """
 
-    verb: StepKind
+    kind: StepKind
     line: int
     source: list[str]
-    before: list[str] = field(default_factory=list)
+    leading_lines: list[str] = field(default_factory=list)
     client: str = "a"
     name: str = ""  # the name of the stream
     method: str = ""  # KV.Range, /some/path, or GET /health
@@ -96,12 +96,12 @@ class Step:
     captured: dict[str, int | str] = field(default_factory=dict)  # the recorded values of the captures
 
     @property
-    def sorts(self) -> bool:
+    def sorts_responses(self) -> bool:
         """Whether this step's responses are sorted by watch ID before they are compared.
 
         Sorting is necessary because the order of responses for different watchers is undefined.
         """
-        return self.any_order or self.verb is StepKind.SETTLE
+        return self.any_order or self.kind is StepKind.SETTLE
 
 
 @dataclass(slots=True)
@@ -114,7 +114,7 @@ class Case:
     headers: dict[str, str]
     preamble: list[str]
     steps: list[Step]
-    after: list[str] = field(default_factory=list)
+    trailing_lines: list[str] = field(default_factory=list)
 
     @property
     def group(self) -> str:
@@ -125,7 +125,7 @@ class Case:
         return [part.strip() for part in self.headers.get("rule", "").split(",") if part.strip()]
 
     @property
-    def kubernetes(self) -> str:
+    def kubernetes_effect(self) -> str:
         """How a failure of this case would affect Kubernetes, or "" if the case does not test Kubernetes requests."""
         return self.headers.get("kubernetes", "")
 
@@ -145,10 +145,10 @@ class Case:
         this tool can restart or start with flags.
         """
         found = set(self.headers.get("needs", "").split())
-        if self.flags or self.members > 1 or any(step.verb is StepKind.RESTART for step in self.steps):
+        if self.flags or self.members > 1 or any(step.kind is StepKind.RESTART for step in self.steps):
             found.add("managed")
         return found
 
     @property
     def recorded(self) -> bool:
-        return all(step.outcome is not None for step in self.steps if step.verb in RECORDED_KINDS)
+        return all(step.outcome is not None for step in self.steps if step.kind in RECORDED_KINDS)

@@ -11,17 +11,17 @@ from pyetcd.pb.field_descriptors import is_repeated
 
 from .allowed_differences import ComparisonContext, apply_allowed_differences
 from .case import Outcome, ResponseMessage, Status
-from .id_mapping import NumberMapping
+from .id_mapping import IdMapping
 
 
 @dataclass(slots=True)
 class Difference:
     """One difference between the expected and the actual response.
 
-    ``where`` is either the path of the field that differs, or one of the words ``status``, ``messages`` and ``bytes``.
+    ``path`` is either the path of the field that differs, or one of the words ``status``, ``messages`` and ``bytes``.
     """
 
-    where: str
+    path: str
     recorded: str
     actual: str
 
@@ -29,8 +29,8 @@ class Difference:
 @dataclass(slots=True)
 class Comparison:
     differences: list[Difference] = field(default_factory=list)
-    declared: list[str] = field(default_factory=list)  # the paths of fields with a permitted difference
-    normal: Outcome | None = None  # the observed outcome, with its numbers mapped to those of the recording
+    allowed: list[str] = field(default_factory=list)  # the paths of fields with a permitted difference
+    normalized: Outcome | None = None  # the observed outcome, with its numbers mapped to those of the recording
 
     @property
     def same(self) -> bool:
@@ -40,8 +40,8 @@ class Comparison:
 def compare(
     recorded: Outcome,
     actual: Outcome,
-    kind: type[Message] | None,
-    numbers: NumberMapping,
+    message_type: type[Message] | None,
+    mapping: IdMapping,
     any_order: bool,
     live: bool = False,
     tls: bool = False,
@@ -51,70 +51,73 @@ def compare(
     Args:
         recorded: The expected response messages and status.
         actual: The response messages and status from the server under test.
-        kind: The class of the response messages, or None for HTTP bodies.
-        numbers: The mapping that translates the IDs and counters in ``actual`` to the expected values.
+        message_type: The class of the response messages, or None for HTTP bodies.
+        mapping: The mapping that translates the IDs and counters in ``actual`` to the expected values.
         any_order: Whether to sort the actual messages by watch ID before the comparison.
         live: Whether both outcomes come from running servers. The list of allowed differences (declared.toml) lets
             some numbers be slightly lower than expected. If ``live`` is true, they may also be slightly higher.
         tls: Whether a server was reached over TLS. The comparison then ignores the gRPC headers that etcd's gateway
             copies into HTTP responses.
     """
-    several = bool(numbers.members) or numbers.one_of_several
-    where = ComparisonContext(numbers.shifted, bool(numbers.variables), live, several, tls)
+    multi_node = bool(mapping.members) or mapping.multi_node
+    context = ComparisonContext(mapping.has_offsets, bool(mapping.variables), live, multi_node, tls)
     found = Comparison()
-    pairs = [(normalize(response, kind, numbers), is_canonical(response, kind)) for response in actual.answers]
+    pairs = [
+        (normalize(response, message_type, mapping), is_canonical(response, message_type))
+        for response in actual.responses
+    ]
     if any_order:
-        pairs.sort(key=lambda pair: sort_key(pair[0], kind))
-    found.normal = Outcome(tuple(response for response, _ in pairs), actual.status)
-    if len(pairs) != len(recorded.answers):
-        found.differences.append(Difference("messages", str(len(recorded.answers)), str(len(pairs))))
-    for at, (left, (right, canonical)) in enumerate(zip(recorded.answers, pairs, strict=False)):
-        prefix = f"[{at}]." if len(recorded.answers) > 1 else ""
-        if is_canonical(left, kind) and not canonical and right.body is not None:
+        pairs.sort(key=lambda pair: sort_key(pair[0], message_type))
+    found.normalized = Outcome(tuple(response for response, _ in pairs), actual.status)
+    if len(pairs) != len(recorded.responses):
+        found.differences.append(Difference("messages", str(len(recorded.responses)), str(len(pairs))))
+    for at, (left, (right, canonical)) in enumerate(zip(recorded.responses, pairs, strict=False)):
+        prefix = f"[{at}]." if len(recorded.responses) > 1 else ""
+        if is_canonical(left, message_type) and not canonical and right.body is not None:
             found.differences.append(Difference(prefix + "encoding", "canonical protobuf encoding", right.body.hex()))
-        _compare_answers(left, right, kind, where, prefix, found)
-    _compare_status(recorded, actual, numbers, found)
+        _compare_responses(left, right, message_type, context, prefix, found)
+    _compare_status(recorded, actual, mapping, found)
     return found
 
 
-def normalize(answer: ResponseMessage, kind: type[Message] | None, numbers: NumberMapping) -> ResponseMessage:
-    if answer.body is None:
-        return answer
+def normalize(response: ResponseMessage, message_type: type[Message] | None, mapping: IdMapping) -> ResponseMessage:
+    if response.body is None:
+        return response
     body = (
-        numbers.text(answer.body.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape")
-        if kind is None
-        else (numbers.answer(answer.body, kind))
+        mapping.translate_text(response.body.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape")
+        if message_type is None
+        else (mapping.translate_response(response.body, message_type))
     )
     return ResponseMessage(body, len(body))
 
 
-def is_canonical(answer: ResponseMessage, kind: type[Message] | None) -> bool:
+def is_canonical(response: ResponseMessage, message_type: type[Message] | None) -> bool:
     """Return whether a message has the canonical encoding: only known fields, in order of field number."""
-    if kind is None or answer.body is None:
+    if message_type is None or response.body is None:
         return True
     try:
-        message = kind.FromString(answer.body)
+        message = message_type.FromString(response.body)
     except DecodeError:
         return False
     message.DiscardUnknownFields()
-    return message.SerializeToString() == answer.body
+    return message.SerializeToString() == response.body
 
 
-def sort_key(answer: ResponseMessage, kind: type[Message] | None) -> int:
+def sort_key(response: ResponseMessage, message_type: type[Message] | None) -> int:
     """Return the watch ID of a response, or 0 if it has none.
 
     Sorting by this key groups the responses by watcher, and keeps each watcher's responses in order.
     """
-    if kind is None or answer.body is None:
+    if message_type is None or response.body is None:
         return 0
-    return int(getattr(kind.FromString(answer.body), "watch_id", 0))
+    return int(getattr(message_type.FromString(response.body), "watch_id", 0))
 
 
 def digest(body: bytes) -> str:
     return hashlib.sha256(body).hexdigest()
 
 
-def _compare_status(recorded: Outcome, actual: Outcome, numbers: NumberMapping, found: Comparison) -> None:
+def _compare_status(recorded: Outcome, actual: Outcome, mapping: IdMapping, found: Comparison) -> None:
     left, right = recorded.status, actual.status
     if left is None and right is None:
         return
@@ -127,7 +130,7 @@ def _compare_status(recorded: Outcome, actual: Outcome, numbers: NumberMapping, 
         or (
             left.text is not None
             and right.text is not None
-            and normalize_spaces(left.text) != normalize_spaces(numbers.text(right.text))
+            and normalize_spaces(left.text) != normalize_spaces(mapping.translate_text(right.text))
         )
     ):
         found.differences.append(Difference("status", _status(left), _status(right)))
@@ -172,11 +175,11 @@ def _status(status: object) -> str:
     return "none" if status is None else f"{status.code} {status.text!r}"  # type: ignore[attr-defined]
 
 
-def _compare_answers(
+def _compare_responses(
     left: ResponseMessage,
     right: ResponseMessage,
-    kind: type[Message] | None,
-    where: ComparisonContext,
+    message_type: type[Message] | None,
+    context: ComparisonContext,
     prefix: str,
     found: Comparison,
 ) -> None:
@@ -193,24 +196,24 @@ def _compare_answers(
         return
     if left.body == right.body:
         return
-    if kind is None:
+    if message_type is None:
         if parse_http_response(left.body) == parse_http_response(right.body):
-            found.declared.append("JSON blanks")
+            found.allowed.append("JSON blanks")
             return
-        if where.tls and _without_relayed_headers(left.body) == _without_relayed_headers(right.body):
-            found.declared.append("gateway headers over TLS")
+        if context.tls and _without_relayed_headers(left.body) == _without_relayed_headers(right.body):
+            found.allowed.append("gateway headers over TLS")
             return
         found.differences.append(
             Difference(prefix + "body", left.body.decode(errors="replace"), right.body.decode(errors="replace"))
         )
         return
     try:
-        old, new = kind.FromString(left.body), kind.FromString(right.body)
+        old, new = message_type.FromString(left.body), message_type.FromString(right.body)
     except DecodeError:
         found.differences.append(Difference(prefix + "bytes", left.body.hex(), right.body.hex()))
         return
-    used = apply_allowed_differences(old, new, where)
-    found.declared += [entry.path for entry in used]
+    used = apply_allowed_differences(old, new, context)
+    found.allowed += [entry.path for entry in used]
     if old.SerializeToString() == new.SerializeToString():
         return
     differences = field_differences(old, new, prefix)

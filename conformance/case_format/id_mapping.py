@@ -91,7 +91,7 @@ class Variable:
 
 
 @dataclass
-class NumberMapping:
+class IdMapping:
     """Translates IDs and counters between the server under test and the expected responses, recorded from etcd.
 
     ``revision``, ``raft_term``, ``raft_index`` and ``auth_revision`` are offsets: the server's value minus the expected
@@ -106,11 +106,11 @@ class NumberMapping:
     auth_revision: int = 0
     names: dict[str, str] = field(default_factory=dict)  # member name and URLs: this server's → the recordings'
     members: dict[int, int] = field(default_factory=dict)  # member IDs in a cluster → IDs in the recordings
-    one_of_several: bool = False  # the server is in a cluster, but the recordings are of a single node
+    multi_node: bool = False  # the server is in a cluster, but the recordings are of a single node
     variables: dict[str, Variable] = field(default_factory=dict)
 
     @property
-    def shifted(self) -> bool:
+    def has_offsets(self) -> bool:
         """Whether the server's revision or another counter has a nonzero offset from the expected value.
 
         If so, the server's hashes cannot match the expected hashes, because a hash includes revisions.
@@ -118,8 +118,8 @@ class NumberMapping:
         return bool(self.revision or self.raft_term or self.raft_index or self.auth_revision)
 
     @property
-    def idle(self) -> bool:
-        return not (self.shifted or self.variables or self.names or self.members) and (
+    def is_identity(self) -> bool:
+        return not (self.has_offsets or self.variables or self.names or self.members) and (
             self.cluster_id,
             self.member_id,
         ) == (
@@ -127,7 +127,7 @@ class NumberMapping:
             MEMBER_ID,
         )
 
-    def constants(self) -> dict[str, int | str]:
+    def variable_values(self) -> dict[str, int | str]:
         """Return a dictionary with the value of each ``$name`` that a test case can use in a request.
 
         The key ``cluster`` has the cluster ID. The keys ``member``, ``m1``, ``m2`` and so on have member IDs. All other
@@ -137,33 +137,33 @@ class NumberMapping:
         known |= {f"m{number}": id for number, id in enumerate(self.members, 1)}
         return known | {name: variable.actual for name, variable in self.variables.items()}
 
-    def request(self, message: Message) -> Message:
+    def translate_request(self, message: Message) -> Message:
         """Replace the recorded IDs and counters in a request with the values of the server under test.
 
         The message is modified in place and returned.
         """
-        if self.shifted:
+        if self.has_offsets:
             _walk(message, self._to_server)
         if self.names:
             actual_names = {recorded: actual for actual, recorded in self.names.items()}
-            for holder, descriptor, value in scalar_fields(message):
+            for parent, descriptor, value in scalar_fields(message):
                 if (
                     isinstance(value, str)
                     and (named := value.replace(*SINGLE_NODE_TO_FIRST_MEMBER) if self.members else value)
                     in actual_names
                 ):
-                    _store(holder, descriptor, value, actual_names[named])
+                    _store(parent, descriptor, value, actual_names[named])
         return message
 
-    def answer(self, body: bytes, kind: type[Message]) -> bytes:
+    def translate_response(self, body: bytes, message_type: type[Message]) -> bytes:
         """Return a serialized response with the server's IDs and counters replaced by those in etcd's recordings.
 
-        If ``body`` is not a valid message of the class ``kind``, return ``body`` unchanged.
+        If ``body`` is not a valid message of the class ``message_type``, return ``body`` unchanged.
         """
-        if self.idle:
+        if self.is_identity:
             return body
         try:
-            message = kind.FromString(body)
+            message = message_type.FromString(body)
         except DecodeError:
             return body
         _walk(message, self._to_recording)
@@ -172,12 +172,12 @@ class NumberMapping:
             _sort_members(message)
         return message.SerializeToString()
 
-    def text(self, text: str) -> str:
+    def translate_text(self, text: str) -> str:
         """Return a JSON body or a status message with the server's own values replaced by the expected values.
 
         The method replaces IDs, member names and the values of the test case's variables, such as a lease ID.
         """
-        for actual, recorded in self._texts():
+        for actual, recorded in self._text_replacements():
             text = text.replace(actual, recorded)
         return self._translate_cluster_json(text) if self.members else text
 
@@ -193,7 +193,7 @@ class NumberMapping:
             text = text.replace(url, self.names[url])
         return text
 
-    def _texts(self) -> list[tuple[str, str]]:
+    def _text_replacements(self) -> list[tuple[str, str]]:
         pairs = [(str(self.cluster_id), str(CLUSTER_ID)), (str(self.member_id), str(MEMBER_ID))]
         pairs = [pair for pair in pairs if pair[0] != "0"]  # the server does not report IDs
         pairs += [(str(id), str(recorded)) for id, recorded in self.members.items()]
@@ -217,8 +217,8 @@ class NumberMapping:
 
     def _replace(self, message: Message) -> None:
         numbers = {v.actual: v.recorded for v in self.variables.values() if isinstance(v.actual, int)}
-        texts = self._texts()
-        for holder, descriptor, value in scalar_fields(message):
+        texts = self._text_replacements()
+        for parent, descriptor, value in scalar_fields(message):
             if isinstance(value, bool):
                 continue
             if isinstance(value, int):
@@ -229,9 +229,9 @@ class NumberMapping:
                     changed = changed.replace(actual.encode(), recorded.encode())
                 new = changed
             else:
-                new = self.names.get(str(value)) or self.text(str(value))
+                new = self.names.get(str(value)) or self.translate_text(str(value))
             if new != value:
-                _store(holder, descriptor, value, new)
+                _store(parent, descriptor, value, new)
 
 
 def _sort_members(message: Message) -> None:
@@ -265,18 +265,18 @@ def scalar_fields(message: Message) -> list[tuple[Message, FieldDescriptor, obje
     return found
 
 
-def _store(holder: Message, descriptor: FieldDescriptor, old: object, new: object) -> None:
+def _store(parent: Message, descriptor: FieldDescriptor, old: object, new: object) -> None:
     if is_repeated(descriptor):
-        items = getattr(holder, descriptor.name)
+        items = getattr(parent, descriptor.name)
         items[list(items).index(old)] = new
     else:
-        setattr(holder, descriptor.name, new)
+        setattr(parent, descriptor.name, new)
 
 
 def _walk(message: Message, change: Callable[[str, int], int]) -> None:
-    for holder, descriptor, value in scalar_fields(message):
+    for parent, descriptor, value in scalar_fields(message):
         kind = COUNTER_FIELDS.get(descriptor.full_name)
         if kind is not None and isinstance(value, int):
             new = change(kind, value)
             if new != value:
-                _store(holder, descriptor, value, new)
+                _store(parent, descriptor, value, new)

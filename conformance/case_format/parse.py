@@ -44,7 +44,7 @@ def parse_case(text: str, path: Path, name: str) -> Case:
     title = next((line[1:].strip() for line in reader.preamble if line.startswith("#")), name)
     for step, lines in zip(reader.steps, reader.outcomes, strict=True):
         step.outcome = _outcome(lines)
-    return Case(path, name, title, reader.headers, reader.preamble, reader.steps, reader.gap)
+    return Case(path, name, title, reader.headers, reader.preamble, reader.steps, reader.pending_lines)
 
 
 class _Reader:
@@ -58,13 +58,13 @@ class _Reader:
         self.headers: dict[str, str] = {}
         self.preamble: list[str] = []
         self.steps: list[Step] = []
-        self.gap: list[str] = []
+        self.pending_lines: list[str] = []
         self.outcomes: list[list[str]] = []  # one list per step
         self._last = ""
 
     def line(self, number: int, line: str) -> None:
         if not line.strip() or line.startswith("#"):
-            self.gap.append(line)
+            self.pending_lines.append(line)
             self._last = ""
         elif line[0] in " \t":
             self._continue(line)
@@ -72,17 +72,17 @@ class _Reader:
             self._recorded(line)
         elif not self.steps and (header := _HEADER.match(line)):
             self.headers[header[1]] = header[2]
-            self.gap.append(line)
+            self.pending_lines.append(line)
         else:
             self._step(number, line)
 
     def _step(self, number: int, line: str) -> None:
         step = parse_step(line)
         if self.steps:
-            step.before = self.gap
+            step.leading_lines = self.pending_lines
         else:
-            self.preamble = self.gap
-        step.line, step.source, self.gap = number, [line], []
+            self.preamble = self.pending_lines
+        step.line, step.source, self.pending_lines = number, [line], []
         self.steps.append(step)
         self.outcomes.append([])
         self._last = "source"
@@ -129,12 +129,12 @@ def parse_step(line: str) -> Step:
         return _fill(line)
     if keyword == "snapshot":
         step = _call("Maintenance.Snapshot " + rest)
-        step.verb = StepKind.SNAPSHOT
+        step.kind = StepKind.SNAPSHOT
         return step
     if keyword == "open":
         name, _, call = rest.partition(" ")
         step = _call(call)
-        step.verb, step.name = StepKind.OPEN, name
+        step.kind, step.name = StepKind.OPEN, name
         return step
     if stream := _STREAM.fullmatch(line):
         return _stream(*stream.groups())
@@ -170,7 +170,7 @@ def _fill(line: str) -> Step:
     if match is None:
         raise ValueError('invalid fill step. Use this form: fill 0..9 KV.Put key: "k{i}"')
     step = _call(match[3])
-    step.verb, step.numbers = StepKind.FILL, range(int(match[1]), int(match[2]) + 1)
+    step.kind, step.numbers = StepKind.FILL, range(int(match[1]), int(match[2]) + 1)
     return step
 
 
@@ -183,11 +183,11 @@ def _http(text: str) -> Step:
 
 def _stream(name: str, verb: str, rest: str) -> Step:
     step = Step(StepKind(verb), 0, [], name=name)
-    if step.verb is StepKind.SEND:
+    if step.kind is StepKind.SEND:
         step.request = rest
-    elif step.verb is StepKind.QUIET:
+    elif step.kind is StepKind.QUIET:
         step.seconds = float(rest or "0.3")
-    elif step.verb is StepKind.EXPECT:
+    elif step.kind is StepKind.EXPECT:
         match = re.fullmatch(r"(\d*)\s*(any order)?", rest)
         if match is None:
             raise ValueError(
@@ -206,14 +206,14 @@ def _outcome(lines: list[str]) -> Outcome | None:
     responses, status = [], None
     for text_line, line in zip([""] + lines, lines, strict=False):
         if line[0] == "=":
-            responses.append(_answer(line[1:].split(), text_line))
+            responses.append(_parse_response(line[1:].split(), text_line))
         elif line[0] == "!" and line != "! nothing":
             code, _, text = line[1:].strip().partition(" ")
             status = Status(code, json.loads(text) if text else None)
     return Outcome(tuple(responses), status)
 
 
-def _answer(words: list[str], text_line: str) -> ResponseMessage:
+def _parse_response(words: list[str], text_line: str) -> ResponseMessage:
     if words and words[0].startswith("sha256:"):
         size = _SIZE.search(text_line)
         return ResponseMessage(None, int(size[1]) if size else 0, words[0][7:])

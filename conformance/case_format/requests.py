@@ -57,24 +57,24 @@ def decode_request(step: Step) -> tuple[Rpc | None, Message | None]:
 
     The RPC is None if the step calls no recognized RPC. The request is None if it cannot be parsed.
     """
-    if step.verb is StepKind.HTTP:
-        return _over_http(step)
+    if step.kind is StepKind.HTTP:
+        return _decode_http_request(step)
     if not step.method:  # the step continues an open call
         return None, None
-    known = BY_PATH.get(step.method) or rpc_for(step.method)
-    return known, _request(step.request, known)
+    rpc = BY_PATH.get(step.method) or rpc_for(step.method)
+    return rpc, _request(step.request, rpc)
 
 
-def _request(text: str, known: Rpc) -> Message | None:
+def _request(text: str, rpc: Rpc) -> Message | None:
     try:
         if text.startswith("raw"):
-            return known.request.FromString(bytes.fromhex(text[3:]))
-        return parse(text, known.request, _DummyVariables())
+            return rpc.request.FromString(bytes.fromhex(text[3:]))
+        return parse(text, rpc.request, _DummyVariables())
     except (TextError, DecodeError, ValueError):
         return None
 
 
-def _over_http(step: Step) -> tuple[Rpc | None, Message | None]:
+def _decode_http_request(step: Step) -> tuple[Rpc | None, Message | None]:
     """Return the RPC and the request of an HTTP step.
 
     Only the URL path determines the RPC. The HTTP method and headers are ignored, because even a GET request can call

@@ -67,18 +67,19 @@ def expand(text: str, variables: Mapping[str, int | str]) -> str:
     return _TOKENS.sub(token, text)
 
 
-def parse(text: str, kind: type[Message], variables: Mapping[str, int | str] = CONSTANTS) -> Message:
+def parse(text: str, message_type: type[Message], variables: Mapping[str, int | str] = CONSTANTS) -> Message:
     """Parse the text of a message.
 
-    Raises TextError if the text uses an undefined variable, or is not valid protobuf text for the type ``kind``.
+    Raises TextError if the text uses an undefined variable, or is not valid protobuf text for the type
+    ``message_type``.
     """
     try:
-        return text_format.Parse(expand(text, variables), kind())
+        return text_format.Parse(expand(text, variables), message_type())
     except text_format.ParseError as error:
-        raise TextError(f"{kind.DESCRIPTOR.name}: {error}") from None
+        raise TextError(f"{message_type.DESCRIPTOR.name}: {error}") from None
 
 
-def pieces(message: Message) -> list[str]:
+def format_fields(message: Message) -> list[str]:
     """Format a message as a list of strings, with one string for each top-level field value.
 
     A nested message that does not fit on one line is split into one string for each of its own fields.
@@ -88,15 +89,15 @@ def pieces(message: Message) -> list[str]:
         for item in value if is_repeated(field) else [value]:
             part = type(message)()
             _set(part, field, item)
-            text = _names(text_format.MessageToString(part, as_one_line=True).strip())
+            text = _abbreviate_ids(text_format.MessageToString(part, as_one_line=True).strip())
             if len(text) > WIDTH and isinstance(item, Message):
-                found += [f"{field.name} {{", *pieces(item), "}"]
+                found += [f"{field.name} {{", *format_fields(item), "}"]
             else:
                 found.append(text)
     return found
 
 
-def _names(text: str) -> str:
+def _abbreviate_ids(text: str) -> str:
     """Replace CLUSTER_ID with ``$cluster`` and MEMBER_ID with ``$member`` in the text of a message.
 
     If the two ID fields are adjacent, as in a response header, both fields together become ``$ids``.
@@ -128,9 +129,9 @@ def format_message(message: Message) -> str:
     'key: "a" lease: 3'
     """
     try:
-        return wrap(pieces(message))
+        return wrap(format_fields(message))
     except TypeError:
-        return _names(text_format.MessageToString(message, as_one_line=True).strip())
+        return _abbreviate_ids(text_format.MessageToString(message, as_one_line=True).strip())
 
 
 def wrap(parts: list[str]) -> str:

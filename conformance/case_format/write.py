@@ -18,12 +18,12 @@ def render(case: Case) -> str:
     lines = list(case.preamble)
     opened: dict[str, str] = {}
     for step in case.steps:
-        if step.verb is StepKind.OPEN:
+        if step.kind is StepKind.OPEN:
             opened[step.name] = step.method
-        lines += step.before + _source(step)
-        if step.verb in RECORDED_KINDS and step.outcome is not None:
+        lines += step.leading_lines + _source(step)
+        if step.kind in RECORDED_KINDS and step.outcome is not None:
             lines += render_outcome(step.outcome, step.method or opened[step.name])
-    return "\n".join(lines + case.after) + "\n"
+    return "\n".join(lines + case.trailing_lines) + "\n"
 
 
 def _source(step: Step) -> list[str]:
@@ -42,8 +42,8 @@ def render_outcome(outcome: Outcome, method: str) -> list[str]:
     step that has not been recorded yet.
     """
     lines = []
-    for response in outcome.answers:
-        lines += _answer(response, method)
+    for response in outcome.responses:
+        lines += _render_response(response, method)
     if outcome.status is not None:
         text = outcome.status.text
         lines.append(
@@ -52,13 +52,13 @@ def render_outcome(outcome: Outcome, method: str) -> list[str]:
     return lines or ["! nothing"]
 
 
-def _answer(answer: ResponseMessage, method: str) -> list[str]:
-    if answer.body is None:
-        return [f"> ({answer.size} bytes)", f"= sha256:{answer.digest}"]
-    plain = " " in method or (method == "Maintenance.Snapshot" and answer.body[:1].isalnum())
-    text = _http(answer.body) if plain else describe(answer.body, rpc_for(method).response)
+def _render_response(response: ResponseMessage, method: str) -> list[str]:
+    if response.body is None:
+        return [f"> ({response.size} bytes)", f"= sha256:{response.digest}"]
+    plain = " " in method or (method == "Maintenance.Snapshot" and response.body[:1].isalnum())
+    text = _http(response.body) if plain else describe(response.body, rpc_for(method).response)
     text_lines = [f"> {text.splitlines()[0]}" if text else ">", *text.splitlines()[1:]]
-    digits = answer.body.hex()
+    digits = response.body.hex()
     rows = [digits[at : at + HEX_WIDTH] for at in range(0, len(digits), HEX_WIDTH)] or [""]
     return text_lines + ["= " + rows[0]] + ["  " + row for row in rows[1:]]
 
@@ -68,9 +68,9 @@ def _http(body: bytes) -> str:
     return "\n".join([rows[0]] + ["  " + row for row in rows[1:]])
 
 
-def describe(body: bytes, kind: type[Message]) -> str:
+def describe(body: bytes, message_type: type[Message]) -> str:
     """Return a message in text format, or a placeholder if it cannot be decoded."""
     try:
-        return format_message(kind.FromString(body))
+        return format_message(message_type.FromString(body))
     except DecodeError:
         return "(not a message)"

@@ -15,9 +15,9 @@ def maintenance(g: RequestGenerator) -> Lines:
         "Maintenance.Status",
         f"Maintenance.HashKV revision: {g.v.revision()}",
         "Maintenance.HashKV",
-        "Maintenance.HashKV" if g.world.salted else "Maintenance.Hash",
+        "Maintenance.HashKV" if g.model.salted else "Maintenance.Hash",
         "Maintenance.Alarm",
-        f"Maintenance.MoveLeader targetID: {'$member' if g.world.members == 1 else f'$m{g.world.leader}'}",
+        f"Maintenance.MoveLeader targetID: {'$member' if g.model.members == 1 else f'$m{g.model.leader}'}",
         "Maintenance.MoveLeader targetID: 7",
         f'Maintenance.Downgrade version: "{g.random.choice(["3.6", "3.5", "x", "3.7", "3.6.1"])}"',
     ]
@@ -25,7 +25,7 @@ def maintenance(g: RequestGenerator) -> Lines:
     if g.v.chance(0.1):
         return _alarm(g)
     if g.v.chance(0.01):
-        return ["snapshot"] if not g.world.auth else []
+        return ["snapshot"] if not g.model.auth else []
     return [g.call(method, request)]
 
 
@@ -52,7 +52,7 @@ def cluster(g: RequestGenerator) -> Lines:
         "Cluster.MemberPromote ID: $member",
         "Cluster.MemberPromote ID: 7",
     ]
-    if g.world.members > 1:  # separate moves handle the members of a cluster
+    if g.model.members > 1:  # separate moves handle the members of a cluster
         choices = [
             choice.replace("//localhost:2380", "//m1:2380")
             for choice in choices
@@ -63,17 +63,17 @@ def cluster(g: RequestGenerator) -> Lines:
 
 
 def auth(g: RequestGenerator) -> Lines:
-    if g.world.auth and g.v.chance(0.1):
-        g.world.auth = False
-        tokens, g.world.tokens = g.world.tokens, []
+    if g.model.auth and g.v.chance(0.1):
+        g.model.auth = False
+        tokens, g.model.tokens = g.model.tokens, []
         return [f"Auth.AuthDisable [token=${tokens[0]}]"]
-    if not g.world.auth and g.v.chance(0.03):
-        g.world.auth = True
+    if not g.model.auth and g.v.chance(0.03):
+        g.model.auth = True
         return _enable(g)
     user, role = g.random.choice(USERS), g.random.choice(ROLES)
     perm = f"permType: {g.random.choice(['READ', 'WRITE', 'READWRITE'])} key: {g.v.key()}"
     if g.v.chance(0.6):
-        perm += f" range_end: {g.v.end()}"
+        perm += f" range_end: {g.v.range_end()}"
     choices = [
         "Auth.AuthStatus",
         f'Auth.UserAdd name: "{user}" options {{ no_password: true }}',
@@ -102,8 +102,8 @@ def _enable(g: RequestGenerator) -> Lines:
 
     The steps capture the two auth tokens in the variables ``$ROOT`` and ``$USER``.
     """
-    g.world.tokens = ["ROOT", "USER"]
-    g.world.salted = True
+    g.model.tokens = ["ROOT", "USER"]
+    g.model.salted = True
     return [
         'Auth.UserAdd name: "root" password: "r"',
         'Auth.UserGrantRole user: "root" role: "root"',
@@ -124,25 +124,25 @@ def members(g: RequestGenerator) -> Lines:
 
     While authentication is enabled, the function generates nothing, because a restarted member could lose auth tokens.
     """
-    world = g.world
-    if world.auth:
+    model = g.model
+    if model.auth:
         return []
-    if world.down:
-        restarted, world.down = world.down, 0
-        streams = [name for name in STREAMS if g.streams and name not in world.watchers]
+    if model.down:
+        restarted, model.down = model.down, 0
+        streams = [name for name in STREAMS if g.uses_streams and name not in model.watchers]
         return [f"start {restarted}", *(line for name in streams for line in g.open(name))]
-    number = g.random.choice(world.running())
+    number = g.random.choice(model.running())
     if g.v.chance(0.5):
-        world.leader = number
+        model.leader = number
         return [f"lead {number}"]
     return _kill(g, number)
 
 
 def _kill(g: RequestGenerator, number: int) -> Lines:
     """Generate steps that read all pending watch responses and then kill the member with the given number."""
-    world, lines = g.world, g.settle()
-    world.down, world.keep_alive = number, False
-    world.leader = world.running()[0] if world.leader == number else world.leader
-    for name in [name for name in world.watchers if member_for_stream(name) == number]:
-        del world.watchers[name]
+    model, lines = g.model, g.settle()
+    model.down, model.keep_alive = number, False
+    model.leader = model.running()[0] if model.leader == number else model.leader
+    for name in [name for name in model.watchers if member_for_stream(name) == number]:
+        del model.watchers[name]
     return [*lines, f"kill {number}"]

@@ -54,16 +54,16 @@ def _duel(arguments: argparse.Namespace, console: Console) -> bool:
     with restore_external_servers(reference, endpoint):
         if arguments.cases:
             return run_recorded_cases(arguments.cases, arguments.seed, servers, console)
-        different = _random(servers, groups, arguments, console)
-    for reason, count in servers.left_out.items():
+        different = _run_seeds(servers, groups, arguments, console)
+    for reason, count in servers.skip_counts.items():
         console.print(f"  {pluralize(count, 'request sequence')} skipped because {reason}")
     return different
 
 
-def _random(servers: ServerPair, groups: list[str], arguments: argparse.Namespace, console: Console) -> bool:
+def _run_seeds(servers: ServerPair, groups: list[str], arguments: argparse.Namespace, console: Console) -> bool:
     different = False
     for seed in range(arguments.seed, arguments.seed + arguments.seeds):
-        different = _one_seed(seed, servers, groups, arguments, console) or different
+        different = _run_seed(seed, servers, groups, arguments, console) or different
         if different and not arguments.keep_going:
             break
     return different
@@ -82,7 +82,7 @@ def _target(name: str, arguments: argparse.Namespace) -> Target:
     return target
 
 
-def _one_seed(
+def _run_seed(
     seed: int, servers: ServerPair, groups: list[str], arguments: argparse.Namespace, console: Console
 ) -> bool:
     start = time.monotonic()
@@ -93,9 +93,9 @@ def _one_seed(
     if divergence is None:
         console.print(f"seed {seed}: {len(script)} steps, no difference ({rate:.0f} steps/s)")
         return False
-    console.print(f"seed {seed}: the responses differ at step {divergence.at + 1} of {len(script)}")
+    console.print(f"seed {seed}: the responses differ at step {divergence.index + 1} of {len(script)}")
     if arguments.shrink:
-        console.print(format_script(seed, script[divergence.at :], divergence) + "\nminimizing the script …")
+        console.print(format_script(seed, script[divergence.index :], divergence) + "\nminimizing the script …")
     short, last = minimize_script(script, servers, arguments.shrink, divergence)
     text = format_script(seed, short, last)
     console.print(text)
@@ -121,20 +121,20 @@ def run_random_script(
     Raises UnexpectedElection if the responses differ and a cluster has held an unexpected election, because the
     election may have caused the difference.
     """
-    grammar = ScriptGenerator(
-        Random(seed), groups, servers.members, servers.permits if servers.external_surveys else None
+    generator = ScriptGenerator(
+        Random(seed), groups, servers.members, servers.permits if servers.external_preflights else None
     )
-    script: Blocks = split(grammar.opening())
+    script: Blocks = split(generator.open_streams())
     columns = (TextColumn("seed {task.fields[seed]}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
     progress = Progress(*columns, console=console, transient=True, disable=console is None, refresh_per_second=2)
-    with servers.open_session(_EMPTY_CASE) as lockstep, progress as bar:
+    with servers.open_session(_EMPTY_CASE) as runner, progress as bar:
         task = bar.add_task("", total=count, seed=seed)
         played = 0
         while played < len(script) or len(script) < count:
             if played == len(script):
-                script += split(grammar.next())
+                script += split(generator.next())
                 continue
-            divergence = _run_move(lockstep, script, played, grammar)
+            divergence = _run_block(runner, script, played, generator)
             played += 1
             if divergence is not None:
                 return script[:played], divergence
@@ -142,25 +142,25 @@ def run_random_script(
     return script, None
 
 
-def _run_move(
-    lockstep: SideBySideRunner, script: Blocks, at: int, grammar: ScriptGenerator | None
+def _run_block(
+    runner: SideBySideRunner, script: Blocks, index: int, generator: ScriptGenerator | None
 ) -> Divergence | None:
-    """Run the steps in ``script[at]`` on both servers, and return the first difference in their responses, or None.
+    """Run the steps in ``script[index]`` on both servers, and return the first difference in their responses, or None.
 
-    ``lockstep`` sends each step to both servers. If the script generator ``grammar`` is given, the function passes it
+    ``runner`` sends each step to both servers. If the script generator ``generator`` is given, the function passes it
     the reference server's responses.
 
     Raises UnexpectedElection if the responses differ after an election that no step requested, because the election may
     have caused the difference.
     """
-    for step in parse_lines(script[at]):
-        outcome, divergence = lockstep.step(step, at)
-        if divergence is not None and lockstep.had_unexpected_election():
+    for step in parse_lines(script[index]):
+        outcome, divergence = runner.step(step, index)
+        if divergence is not None and runner.had_unexpected_election():
             raise UnexpectedElection
         if divergence is not None:
             return divergence
-        if outcome is not None and grammar is not None:
-            grammar.learn(step, lockstep.method(step), outcome)
+        if outcome is not None and generator is not None:
+            generator.track_revision(step, runner.method(step), outcome)
     return None
 
 
@@ -179,7 +179,7 @@ def minimize_script(
         if found is None:
             return None
         last = found
-        return found.at
+        return found.index
 
     return shrink(script, differs, attempts), last
 
@@ -190,8 +190,8 @@ def replay(blocks: Blocks, servers: ServerPair) -> Divergence | None:
     Return None if there is no difference, or if the script cannot run.
     """
     try:
-        with servers.open_session(_EMPTY_CASE) as lockstep:
-            return next(filter(None, (_run_move(lockstep, blocks, at, None) for at in range(len(blocks)))), None)
+        with servers.open_session(_EMPTY_CASE) as runner:
+            return next(filter(None, (_run_block(runner, blocks, index, None) for index in range(len(blocks)))), None)
     except (*INVALID_SCRIPT_ERRORS, grpc.RpcError, NotReady, UnexpectedElection):
         return None
 
@@ -203,7 +203,7 @@ def format_script(seed: int, blocks: Blocks, divergence: Divergence) -> str:
     """
     lines = [f"# Found by differential testing with seed {seed}", "rule: duel", ""]
     lines += [line for block in blocks for line in block]
-    lines += ["", f"# {divergence.where()}", "# reference:"]
+    lines += ["", f"# {divergence.describe()}", "# reference:"]
     lines += ["#   " + line for line in render_outcome(divergence.reference, divergence.method)]
     lines += ["# endpoint:"]
     lines += ["#   " + line for line in render_outcome(divergence.endpoint, divergence.method)]

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from ..case_format.case import RECORDED_KINDS, Outcome, ResponseMessage, Step, StepKind
 from ..case_format.compare import Comparison, compare, normalize, sort_key
-from ..case_format.id_mapping import NumberMapping
+from ..case_format.id_mapping import IdMapping
 from ..case_format.parse import parse_case
 from ..execution.step_runner import StepResult, StepRunner
 from ..targets.target import Session
@@ -19,17 +19,17 @@ REPEATS = 10
 class Divergence:
     """The first step of a script at which the responses of two servers differ."""
 
-    at: int  # index of the line block in the script
+    index: int  # index of the line block in the script
     step: Step
     method: str
     reference: Outcome
     endpoint: Outcome
     comparison: Comparison
 
-    def where(self) -> str:
+    def describe(self) -> str:
         """Describe the first four differences on one line, each with the expected and the actual value."""
         found = self.comparison.differences[:4]
-        return "; ".join(f"{item.where}: expected {item.recorded[:200]}, got {item.actual[:200]}" for item in found)
+        return "; ".join(f"{item.path}: expected {item.recorded[:200]}, got {item.actual[:200]}" for item in found)
 
 
 class SideBySideRunner:
@@ -40,7 +40,7 @@ class SideBySideRunner:
         self._endpoint = StepRunner(endpoint, recording=True, lenient=True)
         self._pool = ThreadPoolExecutor(1)
 
-    def step(self, step: Step, at: int) -> tuple[Outcome | None, Divergence | None]:
+    def step(self, step: Step, index: int) -> tuple[Outcome | None, Divergence | None]:
         """Run one step of a test script, such as a request, on both servers, and compare the responses.
 
         Returns:
@@ -54,37 +54,39 @@ class SideBySideRunner:
         # Both servers run the step concurrently, and the next step waits for both.
         waiting = self._pool.submit(self._endpoint.step, right_step)
         left, right = self._reference.step(left_step), waiting.result()
-        if step.verb not in RECORDED_KINDS:
+        if step.kind not in RECORDED_KINDS:
             return None, None
         assert left is not None and right is not None
-        if step.verb is StepKind.SETTLE:
-            self._wait_for_the_slower(step, left, right)
-        kind = self._reference.kind(step)
-        outcome = _normal(left.actual, kind, self._reference.numbers, step.sorts)
-        numbers = self._mapping_to_reference()
+        if step.kind is StepKind.SETTLE:
+            self._wait_for_slower_server(step, left, right)
+        message_type = self._reference.response_type(step)
+        outcome = _normalize_outcome(left.actual, message_type, self._reference.mapping, step.sorts_responses)
+        mapping = self._mapping_to_reference()
         tls = self._reference.tls or self._endpoint.tls
-        found = compare(outcome, right.actual, kind, numbers, step.sorts, live=True, tls=tls)
+        found = compare(outcome, right.actual, message_type, mapping, step.sorts_responses, live=True, tls=tls)
         divergence = (
-            None if found.same else Divergence(at, step, left.method, outcome, found.normal or right.actual, found)
+            None
+            if found.same
+            else Divergence(index, step, left.method, outcome, found.normalized or right.actual, found)
         )
         return outcome, divergence
 
-    def _wait_for_the_slower(self, step: Step, left: StepResult, right: StepResult) -> None:
+    def _wait_for_slower_server(self, step: Step, left: StepResult, right: StepResult) -> None:
         """If ``left`` and ``right`` have different numbers of watch responses, read more from the server with fewer.
 
         The additional responses are appended to that server's result.
         """
         # On a busy machine, a server's watch responses can arrive after the step has stopped waiting.
         for _ in range(REPEATS):
-            reference_count, endpoint_count = len(left.actual.answers), len(right.actual.answers)
+            reference_count, endpoint_count = len(left.actual.responses), len(right.actual.responses)
             if reference_count == endpoint_count:
                 return
-            slower, player = (left, self._reference) if reference_count < endpoint_count else (right, self._endpoint)
-            more = player.step(_copy(step))
+            slower, runner = (left, self._reference) if reference_count < endpoint_count else (right, self._endpoint)
+            more = runner.step(_copy(step))
             assert more is not None
-            slower.actual = Outcome(slower.actual.answers + more.actual.answers, more.actual.status)
+            slower.actual = Outcome(slower.actual.responses + more.actual.responses, more.actual.status)
 
-    def _mapping_to_reference(self) -> NumberMapping:
+    def _mapping_to_reference(self) -> IdMapping:
         """Return a mapping that makes the responses of the server under test comparable with the reference server's.
 
         - IDs and counters, such as the member ID and the revision, are normalized as in test case files. The ``step()``
@@ -92,12 +94,12 @@ class SideBySideRunner:
         - A value that the script has saved in a variable, such as a lease ID, is replaced with the value that the
           reference server returned.
         """
-        numbers = self._endpoint.numbers
-        for name, variable in numbers.variables.items():
-            known = self._reference.numbers.variables.get(name)
+        mapping = self._endpoint.mapping
+        for name, variable in mapping.variables.items():
+            known = self._reference.mapping.variables.get(name)
             if known is not None:
                 variable.recorded = known.actual
-        return numbers
+        return mapping
 
     def had_unexpected_election(self) -> bool:
         """Return whether either cluster held an election that no step requested."""
@@ -116,11 +118,11 @@ def _copy(step: Step) -> Step:
     return replace(step, outcome=None, captured={})
 
 
-def _normal(outcome: Outcome, kind: type | None, numbers: NumberMapping, sorts: bool) -> Outcome:
-    shifted = replace(numbers, variables={})
-    responses: list[ResponseMessage] = [normalize(answer, kind, shifted) for answer in outcome.answers]
+def _normalize_outcome(outcome: Outcome, message_type: type | None, mapping: IdMapping, sorts: bool) -> Outcome:
+    shifted = replace(mapping, variables={})
+    responses: list[ResponseMessage] = [normalize(response, message_type, shifted) for response in outcome.responses]
     if sorts:
-        responses.sort(key=lambda answer: sort_key(answer, kind))
+        responses.sort(key=lambda response: sort_key(response, message_type))
     return Outcome(tuple(responses), outcome.status)
 
 

@@ -25,8 +25,8 @@ from .server_pair import ServerPair, UnexpectedElection, retry_after_election
 
 CASE_ERRORS = (LookupError, ValueError, TextError, grpc.RpcError)
 """The errors of a case that cannot run. A single-node case can crash a cluster member or make no sense there."""
-SAME, DIFFERENT, SKIPPED, ENDED = "no difference", "different", "skipped", "cluster failed"
-"""The possible results of a case. ENDED means that a member did not start or that there was no leader."""
+SAME, DIFFERENT, SKIPPED, CLUSTER_FAILED = "no difference", "different", "skipped", "cluster failed"
+"""The possible results of a case. CLUSTER_FAILED means that a member did not start or that there was no leader."""
 
 SKIPPED_CASES = {
     "kv/request_size_exact": "the request size depends on server-chosen IDs, which differ between the two clusters",
@@ -48,11 +48,11 @@ def run_recorded_cases(names: list[str], seed: int, servers: ServerPair, console
 
     Raises CannotTest if the run is inconclusive.
     """
-    with _with_shared_clusters(servers) as kept:
-        outcomes = {case.name: _outcome(case, seed, kept, console) for case in load_all(only=names)}
+    with _with_shared_clusters(servers) as shared:
+        outcomes = {case.name: _run_and_report(case, seed, shared, console) for case in load_all(only=names)}
     if DIFFERENT in outcomes.values():
         return True
-    if ended := [name for name, outcome in outcomes.items() if outcome == ENDED]:
+    if ended := [name for name, outcome in outcomes.items() if outcome == CLUSTER_FAILED]:
         raise CannotTest(
             "the following test cases could not run, because a cluster did not start or had no leader: "
             f"{', '.join(ended)}. See the error that was printed for each case"
@@ -68,30 +68,32 @@ def _with_shared_clusters(servers: ServerPair) -> Iterator[ServerPair]:
 
     If the servers are single nodes, or if the test does not start both of them itself, yield ``servers`` unchanged.
     """
-    kept = [
+    shared = [
         SharedClusterTarget(target)
         for target in (servers.reference, servers.endpoint)
         if isinstance(target, ManagedTarget)
     ]
     try:
         yield (
-            replace(servers, reference=kept[0], endpoint=kept[1]) if len(kept) == 2 and servers.members > 1 else servers
+            replace(servers, reference=shared[0], endpoint=shared[1])
+            if len(shared) == 2 and servers.members > 1
+            else servers
         )
     finally:
-        for target in kept:
+        for target in shared:
             target.close()
 
 
-def _outcome(case: Case, seed: int, servers: ServerPair, console: Console) -> str:
+def _run_and_report(case: Case, seed: int, servers: ServerPair, console: Console) -> str:
     """Run a case, print the details, and return its result."""
     if case.name in SKIPPED_CASES:
         console.print(f"{case.name}: skipped because {SKIPPED_CASES[case.name]}")
         return SKIPPED
     selection = servers.select_steps(case)
-    if selection.skipped:
-        console.print(f"{case.name}: skipped because {selection.skipped}")
+    if selection.skip_reason:
+        console.print(f"{case.name}: skipped because {selection.skip_reason}")
         return SKIPPED
-    for reason, count in selection.left_out.items():
+    for reason, count in selection.skip_counts.items():
         console.print(f"{case.name}: {pluralize(count, 'step')} skipped because {reason}")
     try:
         divergence = retry_after_election(
@@ -99,11 +101,13 @@ def _outcome(case: Case, seed: int, servers: ServerPair, console: Console) -> st
         )
     except NotReady as error:
         console.print(f"{case.name}: {error.sentence}")
-        return ENDED
+        return CLUSTER_FAILED
     except CASE_ERRORS as error:
         console.print(f"{case.name}: could not run: {error}")
         return SKIPPED
-    summary = SAME if divergence is None else f"line {divergence.step.line} {divergence.method}: {divergence.where()}"
+    summary = (
+        SAME if divergence is None else f"line {divergence.step.line} {divergence.method}: {divergence.describe()}"
+    )
     console.print(f"{case.name}: {summary}")
     return SAME if divergence is None else DIFFERENT
 
@@ -115,21 +119,21 @@ def compare_case(case: Case, servers: ServerPair, seed: int) -> Divergence | Non
     election may have caused the difference.
     """
     random = Random(f"{seed} {case.name}")
-    with servers.open_session(case) as lockstep:
-        for at, step in enumerate(distribute_steps(case.steps, servers.members, random)):
-            divergence = _step(lockstep, step, at)
-            if divergence is not None and lockstep.had_unexpected_election():
+    with servers.open_session(case) as runner:
+        for index, step in enumerate(distribute_steps(case.steps, servers.members, random)):
+            divergence = _step(runner, step, index)
+            if divergence is not None and runner.had_unexpected_election():
                 raise UnexpectedElection
             if divergence is not None:
                 return divergence
     return None
 
 
-def _step(lockstep: SideBySideRunner, step: Step, at: int) -> Divergence | None:
-    _, divergence = lockstep.step(step, at)
+def _step(runner: SideBySideRunner, step: Step, index: int) -> Divergence | None:
+    _, divergence = runner.step(step, index)
     repeats = REPEATS if step.method == DEPENDS_ON_TIMING else 0
     while divergence is not None and repeats:
         repeats -= 1
         time.sleep(1)
-        _, divergence = lockstep.step(step, at)
+        _, divergence = runner.step(step, index)
     return None if step.method in DEPENDS_ON_MEMBER_IDS else divergence

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from random import Random
 
-from .random_values import StoreModel, Values
+from .random_values import RandomValues, StoreModel
 
 STREAMS = ["w0", "w1", "w2"]
 Lines = list[str]
@@ -21,26 +21,26 @@ def member_for_stream(stream: str) -> int:
 class RequestGenerator:
     """Generates random requests as lines of a test script.
 
-    The attribute ``v`` generates random field values, and the attribute ``world`` is a model of the servers' current
-    state. The attribute ``streams`` is true if the script uses watch streams.
+    The attribute ``v`` generates random field values, and the attribute ``model`` is a model of the servers' current
+    state. The attribute ``uses_streams`` is true if the script uses watch streams.
     """
 
-    def __init__(self, random: Random, members: int, streams: bool) -> None:
+    def __init__(self, random: Random, members: int, uses_streams: bool) -> None:
         self.random = random
-        self.world = StoreModel(members=members, salted=members > 1)  # Hash includes member data
-        self.v = Values(random, self.world)
-        self.streams = streams
+        self.model = StoreModel(members=members, salted=members > 1)  # Hash includes member data
+        self.v = RandomValues(random, self.model)
+        self.uses_streams = uses_streams
 
     def open(self, name: str) -> Lines:
         """Return the script lines that open the watch stream ``name``."""
-        self.world.watchers[name] = set()
+        self.model.watchers[name] = set()
         # In a multi-node cluster, each stream connects to a different member.
-        client = f"@w{member_for_stream(name)} " if self.world.members > 1 else ""
+        client = f"@w{member_for_stream(name)} " if self.model.members > 1 else ""
         create = 'create_request { key: "nothing" watch_id: 1000 }'
         return [f"open {name} {client}Watch.Watch {create}", f"{name} expect"]
 
     def settle(self) -> Lines:
-        return [f"{name} settle" for name in sorted(self.world.watchers)]
+        return [f"{name} settle" for name in sorted(self.model.watchers)]
 
     def client(self) -> str:
         """Choose a random client and a random running member, and return the choice as a prefix for a script line.
@@ -48,7 +48,7 @@ class RequestGenerator:
         For example, ``@b2`` sends the request from client b to member 2.
         """
         who = self.random.choice(["", "", "@b "])
-        return who if self.world.members == 1 else f"@{who[1:2] or 'a'}{self.random.choice(self.world.running())} "
+        return who if self.model.members == 1 else f"@{who[1:2] or 'a'}{self.random.choice(self.model.running())} "
 
     def call(self, method: str, request: str = "") -> str:
         """Return the script line that sends ``request`` to the RPC ``method``.
@@ -57,13 +57,13 @@ class RequestGenerator:
         """
         client = self.client()
         options = ""
-        if self.world.tokens and self.v.chance(0.9):
-            options = f" [token=${self.random.choice(self.world.tokens)}]"
+        if self.model.tokens and self.v.chance(0.9):
+            options = f" [token=${self.random.choice(self.model.tokens)}]"
         elif self.v.chance(0.03):
             options = f" [{self.random.choice(['hasleader=true', 'gzip', 'client-api-version=3.7.1'])}]"
         return f"{client}{method}{options} {request}".rstrip()
 
     def as_root(self, method: str, request: str) -> str:
         """Return the script line that sends ``request`` with root's auth token, or with no token if there is none."""
-        token = f"[token=${self.world.tokens[0]}] " if self.world.tokens else ""
+        token = f"[token=${self.model.tokens[0]}] " if self.model.tokens else ""
         return f"{method} {token}{request}"

@@ -29,11 +29,11 @@ def compact(g: RequestGenerator) -> Lines:
 
     If responses were still pending, the compaction could cancel a lagging watcher on only one of the two servers.
     """
-    world = g.world
-    target = max(1, world.revision - g.random.randrange(20)) if g.v.chance(0.7) else g.v.revision()
-    if world.compacted < target <= world.revision:
-        world.compacted = target
-    before = g.settle() if world.watchers else []
+    model = g.model
+    target = max(1, model.revision - g.random.randrange(20)) if g.v.chance(0.7) else g.v.revision()
+    if model.compacted < target <= model.revision:
+        model.compacted = target
+    before = g.settle() if model.watchers else []
     physical = g.v.flag("physical", 0.7)
     lines = [*before, g.call("KV.Compact", f"revision: {target}{physical}")]
     # An unfinished background compaction would make the hash depend on timing.
@@ -46,28 +46,28 @@ def lease(g: RequestGenerator) -> Lines:
     if draw < 0.3:
         ttl = g.random.choice([100000, 200000, 300000, 9000000000, 9000000001])
         return [g.call("Lease.LeaseGrant", f"TTL: {ttl} ID: {g.random.choice(LEASES)}")]
-    if draw < 0.31 and not g.world.auth:
-        return _chosen_lease(g)
+    if draw < 0.31 and not g.model.auth:
+        return _server_chosen_lease(g)
     if draw < 0.55:
         return [g.call("Lease.LeaseRevoke", f"ID: {number}")]
     if draw < 0.8:
         return [g.call("Lease.LeaseTimeToLive", f"ID: {number}{g.v.flag('keys', 0.6)}")]
     if draw < 0.9:
         return [g.call("Lease.LeaseLeases")]
-    if not g.world.keep_alive:
-        g.world.keep_alive = True
-        return [f"open k {g.client() if g.world.members > 1 else ''}Lease.LeaseKeepAlive ID: {number}", "k expect"]
+    if not g.model.keep_alive:
+        g.model.keep_alive = True
+        return [f"open k {g.client() if g.model.members > 1 else ''}Lease.LeaseKeepAlive ID: {number}", "k expect"]
     return [f"k send ID: {number}", "k expect"]
 
 
-def _chosen_lease(g: RequestGenerator) -> Lines:
+def _server_chosen_lease(g: RequestGenerator) -> Lines:
     """Generate steps that grant a lease with a server-chosen ID and revoke it immediately.
 
     No key is attached to the lease. The two servers choose different IDs, so an attached key would make the hashes of
     their stores differ.
     """
-    g.world.chosen += 1
-    name = f"L{g.world.chosen}"
+    g.model.server_chosen_leases += 1
+    name = f"L{g.model.server_chosen_leases}"
     use = g.random.choice(["LeaseTimeToLive", "LeaseRevoke"])
     return [
         "Lease.LeaseGrant TTL: 400000",
@@ -83,13 +83,13 @@ def watch(g: RequestGenerator) -> Lines:
     The steps read all pending watch responses before and after the create or cancel request, so that both servers stay
     in sync.
     """
-    name = g.random.choice(sorted(g.world.watchers))
-    ids = g.world.watchers[name]
+    name = g.random.choice(sorted(g.model.watchers))
+    ids = g.model.watchers[name]
     draw = g.random.random()
     if draw < 0.1:
         return _unsynced(g, name)
     if draw < 0.5 and len(ids) < 8:
-        start = g.random.choice([0, 0, 0, max(g.world.compacted, g.world.revision - g.random.randrange(20))])
+        start = g.random.choice([0, 0, 0, max(g.model.compacted, g.model.revision - g.random.randrange(20))])
         chosen = g.random.choice([0, 0, 0, 1, 2, 3, 7])
         ids.add(chosen or len(ids))
         return _create(g, name, start, chosen)
@@ -107,7 +107,7 @@ def _create(g: RequestGenerator, name: str, start: int, watch_id: int) -> Lines:
 
 def _unsynced(g: RequestGenerator, name: str) -> Lines:
     """Generate steps that create a watcher on a future or compacted revision, and cancel it soon afterward."""
-    start = g.random.choice([g.world.revision + 2, g.world.revision + 50, max(1, g.world.compacted - 1), -1])
+    start = g.random.choice([g.model.revision + 2, g.model.revision + 50, max(1, g.model.compacted - 1), -1])
     lines = _create(g, name, start, 500)
     for _ in range(g.random.randrange(3)):
         lines += g.random.choice([kv, txn])(g)

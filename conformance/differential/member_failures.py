@@ -54,10 +54,10 @@ def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
     streams: set[str] = set()
     busy: list[bool] = []
     for step in steps:
-        if step.verb is StepKind.OPEN and step.client.endswith(str(member)):
+        if step.kind is StepKind.OPEN and step.client.endswith(str(member)):
             streams.add(step.name)
         busy.append(bool(streams) or not busy)
-        if step.verb in (StepKind.CANCEL, StepKind.END):
+        if step.kind in (StepKind.CANCEL, StepKind.END):
             streams.discard(step.name)
     for is_busy, step_range in groupby(range(len(steps)), busy.__getitem__):
         found = list(step_range)

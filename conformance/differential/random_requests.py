@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from .random_values import Values
+from .random_values import RandomValues
 
 COMPARES = ["version", "create_revision", "mod_revision", "value", "lease"]
 TARGETS = ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"]
 
 
-def range_request(v: Values, sorting: bool = True) -> str:
+def range_request(v: RandomValues, sorting: bool = True) -> str:
     """Generate a RangeRequest. If ``sorting`` is true, the request may have a sort order."""
     if sorting and v.chance(0.25):
         # Sort only the few keys that start with "k". When etcd sorts more than twelve keys, the order of keys with
@@ -16,18 +16,18 @@ def range_request(v: Values, sorting: bool = True) -> str:
         return f'key: "k" range_end: "l"{_sort(v)}{_range_options(v)}'
     text = f"key: {v.key()}"
     if v.chance(0.55):
-        text += f" range_end: {v.end()}"
+        text += f" range_end: {v.range_end()}"
     return text + _range_options(v)
 
 
-def _sort(v: Values) -> str:
+def _sort(v: RandomValues) -> str:
     order, target = v.random.choice([0, 1, 2, 2, 3 if v.chance(0.1) else 1]), v.random.choice([0, 1, 2, 3, 4])
     if v.chance(0.02):
         target = v.random.choice([5, -1])
     return f" sort_order: {order} sort_target: {target}"
 
 
-def _range_options(v: Values) -> str:
+def _range_options(v: RandomValues) -> str:
     text = v.number("limit", [1, 2, 3, 7, 8, 100, -1], 0.3)
     if v.chance(0.3):
         text += f" revision: {v.revision()}"
@@ -38,7 +38,7 @@ def _range_options(v: Values) -> str:
     return text
 
 
-def put_request(v: Values) -> str:
+def put_request(v: RandomValues) -> str:
     text = f"key: {v.key()}"
     if v.chance(0.95):
         text += f" value: {v.value()}"
@@ -47,14 +47,14 @@ def put_request(v: Values) -> str:
     return text + v.flag("prev_kv", 0.25) + v.flag("ignore_value", 0.04) + v.flag("ignore_lease", 0.06)
 
 
-def delete_request(v: Values) -> str:
+def delete_request(v: RandomValues) -> str:
     text = f"key: {v.key()}"
     if v.chance(0.3):
-        text += f" range_end: {v.end()}"
+        text += f" range_end: {v.range_end()}"
     return text + v.flag("prev_kv", 0.4)
 
 
-def compare(v: Values) -> str:
+def compare(v: RandomValues) -> str:
     at = v.random.randrange(5)
     text = f"key: {v.key()}"
     if v.chance(0.8):
@@ -65,15 +65,15 @@ def compare(v: Values) -> str:
         operand = v.value() if member == "value" else v.lease() if member == "lease" else str(_compared(v, member))
         text += f" {member}: {operand}"
     if v.chance(0.15):
-        text += f" range_end: {v.end()}"
+        text += f" range_end: {v.range_end()}"
     return text
 
 
-def _compared(v: Values, member: str) -> int:
+def _compared(v: RandomValues, member: str) -> int:
     return v.random.choice([0, 1, 1, 2, 3]) if member == "version" else max(0, v.revision())
 
 
-def txn_request(v: Values, depth: int = 0) -> str:
+def txn_request(v: RandomValues, depth: int = 0) -> str:
     parts = [f"compare {{ {compare(v)} }}" for _ in range(v.random.choice([0, 0, 1, 1, 2]))]
     for branch in ("success", "failure"):
         for _ in range(v.random.choice([0, 1, 1, 2, 3])):
@@ -81,7 +81,7 @@ def txn_request(v: Values, depth: int = 0) -> str:
     return " ".join(parts)
 
 
-def operation(v: Values, depth: int) -> str:
+def operation(v: RandomValues, depth: int) -> str:
     """Generate one operation of a transaction (a RequestOp). The operation is occasionally empty."""
     draw = v.random.random()
     if draw < 0.35:
@@ -95,10 +95,10 @@ def operation(v: Values, depth: int) -> str:
     return ""
 
 
-def watch_create(v: Values, start: int) -> str:
+def watch_create(v: RandomValues, start: int) -> str:
     text = f"key: {v.key()}" if v.chance(0.97) else ""
     if v.chance(0.6):
-        text += f" range_end: {v.end()}"
+        text += f" range_end: {v.range_end()}"
     if start:
         text += f" start_revision: {start}"
     text += v.flag("prev_kv", 0.4) + v.flag("progress_notify", 0.2) + v.flag("fragment", 0.1)

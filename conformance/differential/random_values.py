@@ -25,7 +25,7 @@ class StoreModel:
     watchers: dict[str, set[int]] = field(default_factory=dict)  # stream name → watch IDs
     tokens: list[str] = field(default_factory=list)
     auth: bool = False
-    chosen: int = 0  # the number of server-chosen lease IDs so far
+    server_chosen_leases: int = 0  # the number of server-chosen lease IDs so far
     salted: bool = False  # salted passwords are stored, so the Hash responses cannot match
     keep_alive: bool = False
     members: int = 1
@@ -36,20 +36,20 @@ class StoreModel:
         return [number for number in range(1, self.members + 1) if number != self.down]
 
 
-class Values:
+class RandomValues:
     """Generates one random field value at a time."""
 
-    def __init__(self, random: Random, world: StoreModel) -> None:
+    def __init__(self, random: Random, model: StoreModel) -> None:
         self.random = random
-        self.world = world
+        self.model = model
 
-    def chance(self, share: float) -> bool:
-        return self.random.random() < share
+    def chance(self, probability: float) -> bool:
+        return self.random.random() < probability
 
     def key(self) -> str:
         return self.random.choice(ODD_KEYS if self.chance(0.06) else KEYS)
 
-    def end(self) -> str:
+    def range_end(self) -> str:
         return self.random.choice(ENDS if self.chance(0.9) else KEYS + ODD_KEYS)
 
     def value(self) -> str:
@@ -58,7 +58,7 @@ class Values:
         return f'"{self.random.choice(["", "v", "w", str(self.random.randrange(100))])}"'
 
     def revision(self) -> int:
-        now = self.world.revision
+        now = self.model.revision
         return self.random.choice(
             [
                 0,
@@ -67,7 +67,7 @@ class Values:
                 now + 1,
                 now - 1,
                 max(1, now - self.random.randrange(30)),
-                self.world.compacted,
+                self.model.compacted,
                 1,
                 -1,
                 now + 100,
@@ -77,8 +77,8 @@ class Values:
     def lease(self) -> str:
         return str(self.random.choice(LEASES))
 
-    def flag(self, name: str, share: float = 0.3) -> str:
-        return f" {name}: true" if self.chance(share) else ""
+    def flag(self, name: str, probability: float = 0.3) -> str:
+        return f" {name}: true" if self.chance(probability) else ""
 
-    def number(self, name: str, values: list[int], share: float) -> str:
-        return f" {name}: {self.random.choice(values)}" if self.chance(share) else ""
+    def number(self, name: str, values: list[int], probability: float) -> str:
+        return f" {name}: {self.random.choice(values)}" if self.chance(probability) else ""

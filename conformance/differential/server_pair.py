@@ -14,14 +14,14 @@ from rich.console import Console
 
 from ..case_format.case import Case, Step
 from ..execution.runner import select_steps
-from ..targets.external.preflight import Survey
+from ..targets.external.preflight import Preflight
 from ..targets.external.safe_requests import skip_reason
 from ..targets.external.skip_unsafe_requests import StepSelection
 from ..targets.target import RemoteTarget, Target
 from ..wire.probe_endpoint import CannotTest
 from .compare_servers import SideBySideRunner
 
-TRIES = 5
+MAX_ATTEMPTS = 5
 Result = TypeVar("Result")
 
 
@@ -38,39 +38,41 @@ class ServerPair:
 
     Attributes:
         endpoint: The server under test.
-        left_out: How many request sequences the test has skipped, for each reason.
+        skip_counts: How many request sequences the test has skipped, for each reason.
     """
 
     reference: Target
     endpoint: Target
     members: int = 1
-    left_out: Counter[str] = field(default_factory=Counter)
+    skip_counts: Counter[str] = field(default_factory=Counter)
 
     @property
-    def external_surveys(self) -> list[Survey]:
+    def external_preflights(self) -> list[Preflight]:
         """What the test found when it inspected each external server of this pair.
 
         An external server is a server that was already running before the test. The test inspects such a server to
         determine which requests could harm the server or its other clients.
         """
         sides = (self.reference, self.endpoint)
-        return [each.borrowed.survey for each in sides if isinstance(each, RemoteTarget) and each.borrowed is not None]
+        return [
+            each.external.preflight for each in sides if isinstance(each, RemoteTarget) and each.external is not None
+        ]
 
     def permits(self, steps: list[Step]) -> bool:
         """Return whether ``steps`` can be sent without harming a server that was already running before the test.
 
-        When the method returns False, it also counts the reason in ``self.left_out``.
+        When the method returns False, it also counts the reason in ``self.skip_counts``.
         """
-        reasons = (skip_reason(survey, step) for survey in self.external_surveys for step in steps)
+        reasons = (skip_reason(preflight, step) for preflight in self.external_preflights for step in steps)
         reason = next(filter(None, reasons), "")
-        self.left_out.update([reason] if reason else [])
+        self.skip_counts.update([reason] if reason else [])
         return not reason
 
     def select_steps(self, case: Case) -> StepSelection:
         """Select the steps of ``case`` that are safe to send to both servers."""
         found = StepSelection(case.steps)
         for target in (self.reference, self.endpoint):
-            found = found if found.skipped else select_steps(replace(case, steps=found.steps), target)
+            found = found if found.skip_reason else select_steps(replace(case, steps=found.steps), target)
         return found
 
     @contextmanager
@@ -79,9 +81,9 @@ class ServerPair:
         with ThreadPoolExecutor(2) as pool:
             starting = [pool.submit(target.session, case) for target in (self.reference, self.endpoint)]
             try:
-                lockstep = SideBySideRunner(*(each.result() for each in starting))
-                with closing(lockstep):
-                    yield lockstep
+                runner = SideBySideRunner(*(each.result() for each in starting))
+                with closing(runner):
+                    yield runner
             finally:  # also closes a side that started while the other failed, or during Ctrl-C
                 for each in starting:
                     if each.exception() is None:
@@ -93,17 +95,17 @@ def script_case(name: str) -> Case:
     return Case(Path(name), name, "", {}, [], [])
 
 
-def retry_after_election(play: Callable[[], Result], name: str, console: Console | None) -> Result:
-    """Call the function ``play`` and return its result. Retry if the function raises UnexpectedElection.
+def retry_after_election(attempt: Callable[[], Result], name: str, console: Console | None) -> Result:
+    """Call the function ``attempt`` and return its result. Retry if the function raises UnexpectedElection.
 
-    Raises CannotTest after TRIES such attempts.
+    Raises CannotTest after MAX_ATTEMPTS such attempts.
     """
-    for _ in range(TRIES):
+    for _ in range(MAX_ATTEMPTS):
         with suppress(UnexpectedElection):
-            return play()
+            return attempt()
         if console is not None:
             console.print(f"{name}: a cluster held an unexpected election; retrying")
     raise CannotTest(
-        f"{name}: an unexpected election interrupted all {TRIES} attempts to compare the clusters. Reduce the load on "
-        "this machine and try again"
+        f"{name}: an unexpected election interrupted all {MAX_ATTEMPTS} attempts to compare the clusters. Reduce the "
+        "load on this machine and try again"
     )

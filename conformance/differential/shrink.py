@@ -19,7 +19,7 @@ def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: in
             different responses, or None.
         attempts: The maximum number of calls to ``differs``.
     """
-    blocks, attempts = _tail(blocks, differs, attempts)
+    blocks, attempts = _shrink_to_tail(blocks, differs, attempts)
     size = max(1, len(blocks) // 2)
     while attempts > 0:
         removed = False
@@ -38,7 +38,7 @@ def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: in
     return blocks
 
 
-def _tail(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> tuple[Blocks, int]:
+def _shrink_to_tail(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> tuple[Blocks, int]:
     """Try to reproduce the difference between the servers with only the end of a test script.
 
     The shortened script also keeps every block that opens a stream. The arguments are the same as for ``shrink``.

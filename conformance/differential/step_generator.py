@@ -43,8 +43,8 @@ class ScriptGenerator(RequestGenerator):
 
     ``groups`` selects the kinds of requests, such as ``kv``, ``lease`` and ``watch``.
 
-    Call ``learn`` to update the generator with the reference server's responses. The callback ``permits`` returns
-    whether the generated steps may be sent. If ``permits`` is None, all steps may be sent.
+    Call ``track_revision`` to update the generator with the reference server's responses. The callback ``permits``
+    returns whether the generated steps may be sent. If ``permits`` is None, all steps may be sent.
     """
 
     def __init__(self, random: Random, groups: list[str], members: int = 1, permits: Permits | None = None) -> None:
@@ -53,12 +53,12 @@ class ScriptGenerator(RequestGenerator):
         self._groups = [name for name in GROUPS if name in groups and (name != "members" or members > 1)]
         self._weights = [GROUPS[name][0] for name in self._groups]
 
-    def opening(self) -> Lines:
+    def open_streams(self) -> Lines:
         """Return the script lines that open the watch streams.
 
         Each stream gets an idle watcher, so that the stream responds to progress requests.
         """
-        return [line for name in STREAMS if self.streams for line in self.open(name)]
+        return [line for name in STREAMS if self.uses_streams for line in self.open(name)]
 
     def next(self) -> Lines:
         """Generate the next random test step, or a few related steps, and return them as script lines.
@@ -67,30 +67,34 @@ class ScriptGenerator(RequestGenerator):
         in a row.
         """
         if self._permits is None:
-            return self._draw()
+            return self._generate()
         for _ in range(MAX_ATTEMPTS):
-            before = deepcopy(vars(self.world))
-            lines = self._draw()
+            before = deepcopy(vars(self.model))
+            lines = self._generate()
             if self._permits(parse_lines(lines)):
                 return lines
-            vars(self.world).update(before)
+            vars(self.model).update(before)
         raise CannotTest(
             "no request in the selected groups is safe to send to an existing server. Select other groups with "
             "--only, or replace the URLs with commands that start the servers"
         )
 
-    def _draw(self) -> Lines:
+    def _generate(self) -> Lines:
         group = self.random.choices(self._groups, self._weights)[0]
         lines = GROUPS[group][1](self)
-        if self.streams and self.v.chance(0.06):
+        if self.uses_streams and self.v.chance(0.06):
             lines += self.settle()
         return lines
 
-    def learn(self, step: Step, method: str, outcome: Outcome) -> None:
+    def track_revision(self, step: Step, method: str, outcome: Outcome) -> None:
         """Track the reference server's revision, for use in later requests."""
-        if not outcome.answers or outcome.answers[-1].body is None or step.verb in (StepKind.HTTP, StepKind.SNAPSHOT):
+        if (
+            not outcome.responses
+            or outcome.responses[-1].body is None
+            or step.kind in (StepKind.HTTP, StepKind.SNAPSHOT)
+        ):
             return
-        response = rpc_for(method).response.FromString(outcome.answers[-1].body)
+        response = rpc_for(method).response.FromString(outcome.responses[-1].body)
         header: Any = getattr(response, "header", None)
         if header is not None and header.revision:
-            self.world.revision = max(self.world.revision, header.revision)
+            self.model.revision = max(self.model.revision, header.revision)

@@ -21,7 +21,7 @@ def ignore_unread_fields(result: StepResult) -> None:
 
 
 def _is_read(difference: Difference, result: StepResult) -> bool:
-    where = difference.where
+    where = difference.path
     if COMPACTOR_KEY in result.step.request:  # the winning compactor ignores the response to its put
         return not (UNREAD_BY_COMPACTOR.search(where) or (where == "responses" and _succeeded(result)))
     if where.endswith("create_revision"):  # used in a put event to distinguish a create from an update
@@ -32,4 +32,4 @@ def _is_read(difference: Difference, result: StepResult) -> bool:
 
 
 def _succeeded(result: StepResult) -> bool:
-    return TxnResponse.FromString(result.actual.answers[0].body or b"").succeeded
+    return TxnResponse.FromString(result.actual.responses[0].body or b"").succeeded

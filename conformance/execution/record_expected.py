@@ -23,7 +23,7 @@ def record(case: Case, target: Target) -> CaseResult:
     for step in fresh.steps:
         step.outcome, step.captured = None, {}
     first = run_case(fresh, target, recording=True)
-    if first.broken or first.skipped:
+    if first.error or first.skip_reason:
         return first
     text = render(fresh)
     again = run_case(parse_case(text, case.path, case.name), target)

@@ -19,10 +19,10 @@ from ..terminal import pluralize
 from ..wire.client import to_status
 from ..wire.probe_endpoint import ServerInUse
 from .kubernetes_requests_only import ignore_unread_fields
-from .stall_detection import MachinePause
+from .stall_detection import StallDetector
 from .step_runner import StepResult, StepRunner
 
-TRIES = 5
+MAX_ATTEMPTS = 5
 STALL_SECONDS = 0.5
 
 
@@ -30,16 +30,16 @@ STALL_SECONDS = 0.5
 class CaseResult:
     """The results of all steps of one test case.
 
-    - ``broken`` is the error message if the case could not run to its end.
-    - ``skipped`` is the reason if the case was not run at all.
-    - ``left_out`` counts the skipped steps by reason.
+    - ``error`` is the error message if the case could not run to its end.
+    - ``skip_reason`` is the reason if the case was not run at all.
+    - ``skip_counts`` counts the skipped steps by reason.
     """
 
     case: Case
     steps: list[StepResult] = field(default_factory=list)
-    broken: str = ""
-    skipped: str = ""
-    left_out: Counter[str] = field(default_factory=Counter)
+    error: str = ""
+    skip_reason: str = ""
+    skip_counts: Counter[str] = field(default_factory=Counter)
     seconds: float = 0.0
 
     @property
@@ -49,11 +49,11 @@ class CaseResult:
     @property
     def notes(self) -> list[str]:
         """Messages about the skipped steps."""
-        return [f"{pluralize(count, 'step')} skipped because {reason}" for reason, count in self.left_out.items()]
+        return [f"{pluralize(count, 'step')} skipped because {reason}" for reason, count in self.skip_counts.items()]
 
     @property
     def same(self) -> bool:
-        return not self.broken and all(r.comparison is not None and r.comparison.same for r in self.compared_steps)
+        return not self.error and all(r.comparison is not None and r.comparison.same for r in self.compared_steps)
 
 
 def run_case(case: Case, target: Target, recording: bool = False, *, kubernetes: bool = False) -> CaseResult:
@@ -63,22 +63,22 @@ def run_case(case: Case, target: Target, recording: bool = False, *, kubernetes:
     repeated if the machine stalled during the run, because a stall expires leases and causes timeouts. If
     ``kubernetes`` is true, only the requests and fields that the Kubernetes API server uses are tested.
     """
-    if kubernetes and not case.kubernetes:
-        return CaseResult(case, skipped=NOT_USED_BY_KUBERNETES)
-    for _ in range(TRIES):
-        with MachinePause() as pause:
-            result = _play(case, target, recording)
+    if kubernetes and not case.kubernetes_effect:
+        return CaseResult(case, skip_reason=NOT_USED_BY_KUBERNETES)
+    for _ in range(MAX_ATTEMPTS):
+        with StallDetector() as detector:
+            result = _run_once(case, target, recording)
         for step in result.steps if kubernetes else ():
             ignore_unread_fields(step)
-        if result.same or recording or pause.late < STALL_SECONDS:
+        if result.same or recording or detector.max_delay < STALL_SECONDS:
             break
     return result
 
 
-def _play(case: Case, target: Target, recording: bool) -> CaseResult:
+def _run_once(case: Case, target: Target, recording: bool) -> CaseResult:
     selection = select_steps(case, target)
-    result = CaseResult(case, skipped=selection.skipped, left_out=selection.left_out)
-    if selection.skipped:
+    result = CaseResult(case, skip_reason=selection.skip_reason, skip_counts=selection.skip_counts)
+    if selection.skip_reason:
         return result
     start = time.monotonic()
     try:
@@ -86,11 +86,11 @@ def _play(case: Case, target: Target, recording: bool) -> CaseResult:
     except ServerInUse:
         raise
     except (RuntimeError, grpc.RpcError) as error:
-        result.broken = _describe_error(error)
+        result.error = _describe_error(error)
         return result
     try:
-        if "fresh" in case.needs and session.numbers.shifted:
-            result.skipped = NEEDS_NEW_SERVER
+        if "fresh" in case.needs and session.mapping.has_offsets:
+            result.skip_reason = NEEDS_NEW_SERVER
         else:
             _run_steps(selection.steps, session, result, recording)
     finally:
@@ -102,25 +102,25 @@ def _play(case: Case, target: Target, recording: bool) -> CaseResult:
 def select_steps(case: Case, target: Target) -> StepSelection:
     """Return the steps of a test case that can run on the server ``target``."""
     if "managed" in case.needs and not target.managed:
-        return StepSelection([], skipped=NEEDS_MANAGED_SERVER)
+        return StepSelection([], skip_reason=NEEDS_MANAGED_SERVER)
     if isinstance(target, ManagedTarget) and has_placeholders(target.command) and (case.flags or case.members > 1):
-        return StepSelection([], skipped=NEEDS_FLAGS)
-    if isinstance(target, RemoteTarget) and target.borrowed is not None:
-        return filter_steps(case, target.borrowed.survey)
+        return StepSelection([], skip_reason=NEEDS_FLAGS)
+    if isinstance(target, RemoteTarget) and target.external is not None:
+        return filter_steps(case, target.external.preflight)
     return StepSelection(case.steps)
 
 
 def _run_steps(steps: Sequence[Step], session: Session, result: CaseResult, recording: bool) -> None:
-    player = StepRunner(session, recording)
+    runner = StepRunner(session, recording)
     try:
         for step in steps:
-            step_result = player.step(step)
+            step_result = runner.step(step)
             if step_result is not None:
                 result.steps.append(step_result)
     except (ValueError, LookupError, OSError, RuntimeError, grpc.RpcError) as error:
-        result.broken = f"line {step.line}: {type(error).__name__}: {_describe_error(error)}"
+        result.error = f"line {step.line}: {type(error).__name__}: {_describe_error(error)}"
     finally:
-        player.close()
+        runner.close()
 
 
 def _describe_error(error: Exception) -> str:

@@ -8,26 +8,26 @@ import time
 POLL_SECONDS = 0.1
 
 
-class MachinePause:
+class StallDetector:
     """A context manager that detects stalls of the machine by polling the clock on a thread.
 
-    ``late`` is the longest scheduling delay that the thread observed, in seconds.
+    ``max_delay`` is the longest scheduling delay that the thread observed, in seconds.
     """
 
-    def __enter__(self) -> MachinePause:
-        self.late = 0.0
-        self._over = threading.Event()
+    def __enter__(self) -> StallDetector:
+        self.max_delay = 0.0
+        self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._watch, name="machine pause", daemon=True)
         self._thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._over.set()
+        self._stopped.set()
         self._thread.join()
 
     def _watch(self) -> None:
         last = time.monotonic()
-        while not self._over.wait(POLL_SECONDS):
+        while not self._stopped.wait(POLL_SECONDS):
             now = time.monotonic()
-            self.late = max(self.late, now - last - POLL_SECONDS)
+            self.max_delay = max(self.max_delay, now - last - POLL_SECONDS)
             last = now

@@ -13,11 +13,11 @@ from pyetcd.pb import rpc_pb2
 
 from ..case_format.case import RECORDED_KINDS, Outcome, ResponseMessage, Step, StepKind
 from ..case_format.compare import Comparison, compare, digest, normalize, sort_key
-from ..case_format.id_mapping import NumberMapping, Variable
+from ..case_format.id_mapping import IdMapping, Variable
 from ..case_format.schema import Rpc, rpc_for
 from ..case_format.text_format import parse
 from ..targets.target import Session
-from ..wire.client import LARGE, Call, call_unary, close_channel, connect, to_outcome
+from ..wire.client import MAX_RECORDED_BYTES, Call, call_unary, close_channel, connect, to_outcome
 from ..wire.http_requests import fetch
 from ..wire.pending_watch_responses import next_response, settle
 from ..wire.snapshot_rpc import describe_snapshot
@@ -49,7 +49,7 @@ class StepRunner:
         self.session = session
         self.recording = recording
         self.lenient = lenient
-        self.numbers: NumberMapping = replace(session.numbers, variables={})
+        self.mapping: IdMapping = replace(session.mapping, variables={})
         self._channels: dict[str, grpc.Channel] = {}
         self._calls: dict[str, tuple[Call, Rpc]] = {}
         self._callers: dict[str, str] = {}  # the name of each open call → its client
@@ -65,7 +65,7 @@ class StepRunner:
             StepKind.CANCEL: self._cancel,
             StepKind.SLEEP: self._sleep,
             StepKind.RESTART: self._restart,
-            **dict.fromkeys((StepKind.KILL, StepKind.START, StepKind.LEAD), self._change),
+            **dict.fromkeys((StepKind.KILL, StepKind.START, StepKind.LEAD), self._run_member_step),
             StepKind.HTTP: self._http,
             StepKind.SETTLE: self._settle,
             StepKind.SNAPSHOT: self._snapshot,
@@ -73,9 +73,9 @@ class StepRunner:
 
     def step(self, step: Step) -> StepResult | None:
         """Run one step and return its result, or None for a step that has no expected response, such as ``sleep``."""
-        self.session.before(step, self._callers.get(step.name, step.client))
-        outcome = self._handlers[step.verb](step)
-        if step.verb not in RECORDED_KINDS:
+        self.session.before_step(step, self._callers.get(step.name, step.client))
+        outcome = self._handlers[step.kind](step)
+        if step.kind not in RECORDED_KINDS:
             return None
         assert outcome is not None
         self._capture(step, outcome)
@@ -87,7 +87,9 @@ class StepRunner:
                 "this step has no recorded response. Run 'pyetcd conformance record' with upstream etcd first"
             )
         else:
-            result.comparison = compare(step.outcome, outcome, self.kind(step), self.numbers, step.sorts, tls=self.tls)
+            result.comparison = compare(
+                step.outcome, outcome, self.response_type(step), self.mapping, step.sorts_responses, tls=self.tls
+            )
         return result
 
     @property
@@ -143,7 +145,7 @@ class StepRunner:
 
     def _quiet(self, step: Step) -> Outcome:
         call, _ = self._calls[step.name]
-        body = next_response(call, step.seconds, or_late=False)
+        body = next_response(call, step.seconds, return_skipped=False)
         return to_outcome([body] if body is not None else [], call.status if call.ended else None)
 
     def _end(self, step: Step) -> Outcome:
@@ -165,7 +167,7 @@ class StepRunner:
         outcome = self._call(step)
         if outcome.status is not None and outcome.status.code != "OK":
             return outcome
-        text = describe_snapshot([response.body or b"" for response in outcome.answers]).encode()
+        text = describe_snapshot([response.body or b"" for response in outcome.responses]).encode()
         return Outcome((ResponseMessage(text, len(text)),), outcome.status)
 
     def _half_close(self, step: Step) -> None:
@@ -181,9 +183,9 @@ class StepRunner:
         self._disconnect([*self._channels])
         self.session.restart()
 
-    def _change(self, step: Step) -> None:
+    def _run_member_step(self, step: Step) -> None:
         before = {client: self.session.address_of(client) for client in self._channels}
-        self.session.change(step)
+        self.session.run_member_step(step)
         self._disconnect([client for client in before if self.session.address_of(client) != before[client]])
 
     def _disconnect(self, clients: Sequence[str]) -> None:
@@ -208,8 +210,8 @@ class StepRunner:
     def _request(self, text: str, rpc: Rpc) -> bytes:
         if text.startswith("raw"):
             return bytes.fromhex(text[3:])
-        message: Message = parse(text, rpc.request, self.numbers.constants())
-        return self.numbers.request(message).SerializeToString()
+        message: Message = parse(text, rpc.request, self.mapping.variable_values())
+        return self.mapping.translate_request(message).SerializeToString()
 
     def _options(self, step: Step) -> tuple[list[tuple[str, str | bytes]], float | None, bool]:
         metadata: list[tuple[str, str | bytes]] = [
@@ -222,52 +224,56 @@ class StepRunner:
 
     def _substitute(self, text: str) -> str:
         """Replace each ``$name`` in gRPC metadata or JSON text with the variable's value, even inside quotes."""
-        for name, value in self.numbers.constants().items():
+        for name, value in self.mapping.variable_values().items():
             text = text.replace(f"${name}", str(value))
         return text
 
     def method(self, step: Step) -> str:
         return step.method or self._calls[step.name][1].name
 
-    def kind(self, step: Step) -> type[Message] | None:
-        return None if step.verb in (StepKind.HTTP, StepKind.SNAPSHOT) else rpc_for(self.method(step)).response
+    def response_type(self, step: Step) -> type[Message] | None:
+        return None if step.kind in (StepKind.HTTP, StepKind.SNAPSHOT) else rpc_for(self.method(step)).response
 
     def _capture(self, step: Step, outcome: Outcome) -> None:
         for name, path in step.captures.items():
-            kind = self.kind(step)
-            if self.lenient and (kind is None or not outcome.answers):
-                self.numbers.variables[name] = Variable(*(["missing"] * 2 if path == "token" else [4242] * 2))
+            message_type = self.response_type(step)
+            if self.lenient and (message_type is None or not outcome.responses):
+                self.mapping.variables[name] = Variable(*(["missing"] * 2 if path == "token" else [4242] * 2))
                 continue
-            if kind is None or not outcome.answers or outcome.answers[0].body is None:
+            if message_type is None or not outcome.responses or outcome.responses[0].body is None:
                 raise ValueError(
                     f"cannot capture ${name} because the step returned no usable message (status: {outcome.status})"
                 )
-            value = at_path(kind.FromString(outcome.answers[0].body), path)
+            value = at_path(message_type.FromString(outcome.responses[0].body), path)
             recorded = value if self.recording else step.captured.get(name, value)
-            self.numbers.variables[name] = Variable(recorded, value)
+            self.mapping.variables[name] = Variable(recorded, value)
 
     def _record(self, step: Step, result: StepResult) -> None:
-        kind = self.kind(step)
-        responses = [self._normalize_for_recording(answer, kind) for answer in result.actual.answers]
-        if step.sorts:
-            responses.sort(key=lambda answer: sort_key(answer, kind))
+        message_type = self.response_type(step)
+        responses = [self._normalize_for_recording(response, message_type) for response in result.actual.responses]
+        if step.sorts_responses:
+            responses.sort(key=lambda response: sort_key(response, message_type))
         step.outcome = Outcome(tuple(map(shorten, responses)), result.actual.status)
-        step.captured = {name: self.numbers.variables[name].recorded for name in step.captures}
+        step.captured = {name: self.mapping.variables[name].recorded for name in step.captures}
 
-    def _normalize_for_recording(self, answer: ResponseMessage, kind: type[Message] | None) -> ResponseMessage:
+    def _normalize_for_recording(
+        self, response: ResponseMessage, message_type: type[Message] | None
+    ) -> ResponseMessage:
         """Return the response in the form in which it is saved in the test case file.
 
         In a response from a multi-node cluster, IDs and URLs are replaced with the fixed values that all test case
         files use.
         """
-        return normalize(answer, kind, replace(self.numbers, variables={})) if self.numbers.members else answer
+        return (
+            normalize(response, message_type, replace(self.mapping, variables={})) if self.mapping.members else response
+        )
 
 
-def shorten(answer: ResponseMessage) -> ResponseMessage:
-    """Return a response unchanged, or with only its size and digest if it has more than LARGE bytes."""
-    if answer.body is None or answer.size <= LARGE:
-        return answer
-    return ResponseMessage(None, answer.size, digest(answer.body))
+def shorten(response: ResponseMessage) -> ResponseMessage:
+    """Return a response unchanged, or with only its size and digest if it has more than MAX_RECORDED_BYTES bytes."""
+    if response.body is None or response.size <= MAX_RECORDED_BYTES:
+        return response
+    return ResponseMessage(None, response.size, digest(response.body))
 
 
 def at_path(message: Message, path: str) -> int | str:

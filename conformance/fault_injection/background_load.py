@@ -45,7 +45,7 @@ class BackgroundLoad:
             output.read(1)  # waits until the process has started
         return process
 
-    def renew(self) -> None:
+    def restart_if_exited(self) -> None:
         if self._process.poll() is not None:
             self._process = self._start()
 

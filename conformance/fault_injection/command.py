@@ -18,45 +18,45 @@ from .plan import Plan
 from .reports import as_html, as_json, as_json_summary, as_junit
 from .round_executor import RoundExecutor
 from .runner import HuntRunner
-from .sandbox.namespaces import enter
+from .sandbox.namespaces import reexec_in_namespaces
 from .sandbox.provisioning import NAMES, Sandbox
 from .verdict import HuntResult
 
 
-def hunt(arguments: argparse.Namespace) -> int:
+def hunt(args: argparse.Namespace) -> int:
     """Run the fault-injection test. Return 0 if all guarantees held and 1 otherwise.
 
     Raises CannotTest if an option or the file of known violations is invalid, if none of the selected faults can be
     injected, or if the servers do not start.
     """
-    plan = _plan(arguments)
-    enter("pyetcd.conformance.cli", arguments.words, network=plan.members > 1)
-    known, verdict = KnownViolations(arguments.known), HuntResult(arguments.title or ", ".join(plan.servers))
-    check_reports_writable(arguments, "json_summary")
-    if arguments.keep:
-        Path(arguments.keep).mkdir(parents=True, exist_ok=True)
-    with closing(Sandbox(plan.members)) as site, closing(RoundExecutor(site)) as executor:
-        plan = _restrict_to_supported(plan, executor, verdict)
-        _hunt(HuntRunner(executor, verdict, known, arguments.again, arguments.keep), plan, verdict, arguments)
-    return int(bool(verdict.finds))
+    plan = _plan(args)
+    reexec_in_namespaces("pyetcd.conformance.cli", args.words, network=plan.members > 1)
+    known, result = KnownViolations(args.known), HuntResult(args.title or ", ".join(plan.servers))
+    check_reports_writable(args, "json_summary")
+    if args.keep:
+        Path(args.keep).mkdir(parents=True, exist_ok=True)
+    with closing(Sandbox(plan.members)) as sandbox, closing(RoundExecutor(sandbox)) as executor:
+        plan = _restrict_to_supported(plan, executor, result)
+        _hunt(HuntRunner(executor, result, known, args.again, args.keep), plan, result, args)
+    return int(bool(result.violations))
 
 
-def _plan(given: argparse.Namespace) -> Plan:
+def _plan(args: argparse.Namespace) -> Plan:
     """Validate the arguments, and return the settings of the fault-injection test.
 
     Raises CannotTest if a fault name is unknown, a number is out of range, or a ``--server`` command is invalid.
     """
-    members, faults = given.members or len(given.server), tuple(dict.fromkeys(given.only))
+    members, faults = args.members or len(args.server), tuple(dict.fromkeys(args.only))
     if unknown := set(faults) - set(FAULTS):
         raise CannotTest(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")
-    if given.clients < 1 or given.keys < 1 or given.again < 0:
+    if args.clients < 1 or args.keys < 1 or args.again < 0:
         raise CannotTest(
             "--clients and --keys must be at least 1, and --repro-attempts must be at least 0. The values are "
-            f"--clients={given.clients}, --keys={given.keys} and --repro-attempts={given.again}"
+            f"--clients={args.clients}, --keys={args.keys} and --repro-attempts={args.again}"
         )
-    _check_servers(given.server, members)
-    workload = (given.load, given.clients, given.keys, given.seed, given.kubernetes)
-    return Plan(tuple(given.server), members, faults, *workload, strict_leases=given.strict_leases)
+    _check_servers(args.server, members)
+    workload = (args.load, args.clients, args.keys, args.seed, args.kubernetes)
+    return Plan(tuple(args.server), members, faults, *workload, strict_leases=args.strict_leases)
 
 
 def _check_servers(commands: list[str], members: int) -> None:
@@ -86,24 +86,24 @@ def _check_command(command: str) -> None:
         )
 
 
-def _restrict_to_supported(plan: Plan, executor: RoundExecutor, verdict: HuntResult) -> Plan:
-    fitted, verdict.left_out = executor.fit(plan)
-    for line in verdict.omissions():
+def _restrict_to_supported(plan: Plan, executor: RoundExecutor, result: HuntResult) -> Plan:
+    supported, result.skipped_faults = executor.restrict_to_supported(plan)
+    for line in result.skip_messages():
         terminal().print(line)
-    if fitted.kubernetes and not plan.kubernetes:
+    if supported.kubernetes and not plan.kubernetes:
         terminal().print(ONLY_KUBERNETES)
-    return fitted
+    return supported
 
 
-def _hunt(hunter: HuntRunner, plan: Plan, verdict: HuntResult, arguments: argparse.Namespace) -> None:
+def _hunt(runner: HuntRunner, plan: Plan, result: HuntResult, args: argparse.Namespace) -> None:
     """Run the fault-injection test and report its completed rounds, even after Ctrl-C or an error."""
     try:
-        hunter.hunt(plan, arguments.seconds)
+        runner.hunt(plan, args.seconds)
     except KeyboardInterrupt:
-        if not verdict.rounds:
+        if not result.rounds:
             raise
     finally:
-        if verdict.rounds:
-            write_reports(arguments, verdict, json=as_json, json_summary=as_json_summary, junit=as_junit, html=as_html)
-            outages = hunter.outages.lines() if arguments.outages else ()
-            terminal().print("\n".join([*outages, verdict.effort(), verdict.summary()]))
+        if result.rounds:
+            write_reports(args, result, json=as_json, json_summary=as_json_summary, junit=as_junit, html=as_html)
+            outages = runner.outages.lines() if args.outages else ()
+            terminal().print("\n".join([*outages, result.describe_totals(), result.summary()]))

@@ -13,7 +13,7 @@ from pyetcd.launch.program import NotReady
 
 from ..stress.command import Run, store_violations, watch_violations
 from ..stress.history import Operation
-from ..stress.workload import Load
+from ..stress.workload import WorkloadConfig
 from ..terminal import pluralize
 from .consistency import check_hashes, check_revisions
 from .faults.registry import FAULTS
@@ -37,19 +37,21 @@ class Round:
     Attributes:
         injections: The injected faults, in order.
         requests: The number of recorded key-value, lease and lock requests.
-        sound: Whether the next round can reuse the cluster. The cluster is not reused if any guarantee other than a
-            watch guarantee was violated.
+        cluster_reusable: Whether the next round can reuse the cluster. The cluster is not reused if any guarantee other
+            than a watch guarantee was violated.
     """
 
     def __init__(self, plan: Plan, cluster: Cluster, number: int) -> None:
         self.plan, self._cluster, self._random = plan, cluster, Random(f"{plan.seed}/{number}")
         seed, prefix = self._random.randrange(1 << 30), b"hunt/%06d/" % number
-        self._load = Load(plan.clients, plan.keys, seed, PAUSE, prefix, REQUEST_TIMEOUT, PADDING, plan.kubernetes)
+        self._load = WorkloadConfig(
+            plan.clients, plan.keys, seed, PAUSE, prefix, REQUEST_TIMEOUT, PADDING, plan.kubernetes
+        )
         self.injections: list[InjectedFault] = []
         self.history: list[Operation] = []
         self.requests = 0
         self.broken: list[BrokenGuarantee] = []
-        self.sound = False
+        self.cluster_reusable = False
 
     @property
     def faults(self) -> tuple[str, ...]:
@@ -61,15 +63,15 @@ class Round:
         faults = pluralize(len(self.injections), "fault")
         return f"{self.requests:5} requests, {faults}{load}: {', '.join(self.faults)}{broken}"
 
-    def play(self) -> None:
+    def run(self) -> None:
         try:
-            self._play()
+            self._run()
         except Violated as violated:
             self.broken = [violated.broken]
         except NotReady as error:
             self.broken = [BrokenGuarantee(STARTS, error.sentence)]
 
-    def _play(self) -> None:
+    def _run(self) -> None:
         workload = Workload(self._cluster, self._load)
         try:
             workload.begin(self._random.choice(self._cluster.nodes) if self.plan.load == "always" else None)
@@ -82,7 +84,7 @@ class Round:
             with suppress(grpc.RpcError):  # without compaction, a long hunt would exceed the quota
                 self._cluster.nodes[0].compact(run.last, physical=True)
             self._cluster.check_running()
-            self.sound = not lease_violations
+            self.cluster_reusable = not lease_violations
         finally:
             workload.close()
             self.history = workload.history
@@ -91,11 +93,11 @@ class Round:
     def _inject_faults(self, workload: Workload) -> None:
         end, faults = time.monotonic() + ROUND_SECONDS, cycle(self.plan.faults)
         while time.monotonic() < end or len(self.injections) < self.plan.min_injections:
-            workload.renew_load()
+            workload.ensure_background_load()
             node, injection = self._choose_target(next(faults))
             self.injections.append(injection)
             with suppress(grpc.RpcError):  # a request of the fault failed; its effects so far are still checked
-                FAULTS[injection.fault].hurt(FaultTarget(node, self._cluster, workload, self._random))
+                FAULTS[injection.fault].inject(FaultTarget(node, self._cluster, workload, self._random))
             injection.ended = time.monotonic()
 
     def _choose_target(self, fault: str) -> tuple[Node, InjectedFault]:
@@ -104,7 +106,7 @@ class Round:
         The leader is twice as likely to be chosen as each follower.
         """
         if was_healthy := self._random.random() < AFTER_RECOVERY:
-            self._cluster.settle()
+            self._cluster.wait_for_all()
         time.sleep(self._random.uniform(0.2, 1.0))
         self._cluster.check_running()
         leader = self._cluster.leader()
@@ -117,10 +119,10 @@ class Round:
         Raises Violated if a guarantee does not hold.
         """
         workload.stop_clients()
-        self._cluster.settle()
+        self._cluster.wait_for_all()
         if self.plan.members > 1:
             check_hashes(self._cluster, check_revisions(self._cluster))
-        run = workload.calls()
+        run = workload.collect_run()
         # Raise, so that the round skips the watch and lease checks. Those checks would report misleading violations if
         # the store itself is incorrect.
         for guarantee, messages in store_violations(run).items():
@@ -132,5 +134,5 @@ class Round:
         return violations(replace(history, pauses=[]) if self.plan.strict_leases else history)
 
     def _check_watches(self, workload: Workload, run: Run) -> list[BrokenGuarantee]:
-        verdicts = watch_violations(replace(run, watched=workload.watches()))
+        verdicts = watch_violations(replace(run, watches=workload.collect_watches()))
         return [BrokenGuarantee(guarantee, messages[0]) for guarantee, messages in verdicts.items()]

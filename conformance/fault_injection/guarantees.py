@@ -7,14 +7,14 @@ from typing import NamedTuple
 DURABLE, CONSISTENT, LINEARIZABLE, RELIABLE, STARTS = "durable", "consistent", "linearizable", "reliable", "starts"
 LEASE_TTL, LEASE_REVOKED, LEASE_FOUND, LEASE_EXPIRES = "lease_ttl", "lease_revoked", "lease_found", "lease_expires"
 MUTUAL_EXCLUSION = "mutual_exclusion"
-LEASE_MEANINGS = {
+LEASE_DESCRIPTIONS = {
     LEASE_TTL: "a lease lasts at least its TTL, measured from when the last acknowledged renewal was sent",
     LEASE_REVOKED: "a revoked or expired lease cannot be renewed",
     LEASE_FOUND: "a live lease is never reported as not found",
     LEASE_EXPIRES: "a lease that is not renewed expires",
     MUTUAL_EXCLUSION: "two clients never hold the same lock at the same time",
 }
-MEANINGS = {
+DESCRIPTIONS = {
     DURABLE: "acknowledged writes survive a crash",
     CONSISTENT: "all members have the same revisions and data",
     LINEARIZABLE: "each request takes effect at a single instant between its start and its response",
@@ -29,7 +29,7 @@ MEANINGS = {
     "filtered": "a watch delivers only the requested events",
     "prev_kv": "the prev_kv of a watch event is the key-value pair from before the change",
     "is_create": "a put event distinguishes a new key from an updated key",
-    **LEASE_MEANINGS,
+    **LEASE_DESCRIPTIONS,
 }
 
 
@@ -37,7 +37,7 @@ class BrokenGuarantee(NamedTuple):
     """A violated guarantee, and a description of what was observed."""
 
     guarantee: str
-    sentence: str
+    message: str
 
 
 class Violated(Exception):

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from ..wire.probe_endpoint import CannotTest
 from .faults.registry import FAULTS
-from .guarantees import MEANINGS
+from .guarantees import DESCRIPTIONS
 
 
 class KnownViolations:
@@ -40,8 +40,8 @@ def _text(file: str) -> str:
 
 
 def _problem(guarantee: str, *faults: str) -> str:
-    if guarantee not in MEANINGS:
-        return f"unknown guarantee; choose from {', '.join(MEANINGS)}"
+    if guarantee not in DESCRIPTIONS:
+        return f"unknown guarantee; choose from {', '.join(DESCRIPTIONS)}"
     if len(faults) > 1 or not set(faults) <= set(FAULTS):
         return f"expected at most one fault name on the line; choose from {', '.join(FAULTS)}"
     return ""

@@ -44,7 +44,7 @@ class Plan:
 
     @property
     def min_injections(self) -> int:
-        return FAULTS[self.faults[0]].times if len(self.faults) == 1 else len(self.faults)
+        return FAULTS[self.faults[0]].min_injections if len(self.faults) == 1 else len(self.faults)
 
     def command(self) -> str:
         """Return the command line for these settings, omitting the flags that have their default value."""

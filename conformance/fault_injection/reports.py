@@ -7,71 +7,73 @@ from dataclasses import asdict
 from html import escape
 from xml.etree.ElementTree import Element, SubElement
 
-from ..report.html import page, table
-from ..report.junit import clean, document
-from .guarantees import MEANINGS
+from ..report.html import render_page, table
+from ..report.junit import sanitize, to_xml
+from .guarantees import DESCRIPTIONS
 from .verdict import HuntResult, Violation
 
 
-def as_json(verdict: HuntResult) -> str:
+def as_json(result: HuntResult) -> str:
     """Return the list of violations as JSON."""
-    return json.dumps(_violations(verdict), indent=1) + "\n"
+    return json.dumps(_violations(result), indent=1) + "\n"
 
 
-def as_json_summary(verdict: HuntResult) -> str:
+def as_json_summary(result: HuntResult) -> str:
     """Return a JSON object with the violations and with the faults that the test covered."""
     summary = {
-        "summary": verdict.summary(),
-        "seconds": verdict.seconds,
-        "rounds": verdict.rounds,
-        "requests": verdict.calls,
-        "guarantees": {name: verdict.state(name) for name in MEANINGS},
-        "violations": _violations(verdict),
-        "faults_injected": dict(sorted(verdict.faults.items())),
-        "faults_not_tried": verdict.not_tried,
-        "faults_skipped": verdict.left_out,
+        "summary": result.summary(),
+        "seconds": result.seconds,
+        "rounds": result.rounds,
+        "requests": result.requests,
+        "guarantees": {name: result.state(name) for name in DESCRIPTIONS},
+        "violations": _violations(result),
+        "faults_injected": dict(sorted(result.faults.items())),
+        "faults_not_tried": result.not_tried,
+        "faults_skipped": result.skipped_faults,
     }
     return json.dumps(summary, indent=1) + "\n"
 
 
-def _violations(verdict: HuntResult) -> list[dict[str, object]]:
-    return [{**asdict(violation), "certainty": violation.certainty()} for violation in verdict.finds.values()]
+def _violations(result: HuntResult) -> list[dict[str, object]]:
+    return [{**asdict(violation), "certainty": violation.certainty()} for violation in result.violations.values()]
 
 
-def as_junit(verdict: HuntResult) -> str:
+def as_junit(result: HuntResult) -> str:
     """Return JUnit XML with one test case for each guarantee."""
-    suite = Element("testsuite", name=clean(f"hunt on {verdict.name}"), time=str(verdict.seconds))
-    for guarantee in MEANINGS:
-        _add_outcome(SubElement(suite, "testcase", classname="hunt", name=guarantee), guarantee, verdict)
+    suite = Element("testsuite", name=sanitize(f"hunt on {result.name}"), time=str(result.seconds))
+    for guarantee in DESCRIPTIONS:
+        _add_outcome(SubElement(suite, "testcase", classname="hunt", name=guarantee), guarantee, result)
     for attribute, path in (("tests", "testcase"), ("failures", "*/failure"), ("skipped", "*/skipped")):
         suite.set(attribute, str(len(suite.findall(path))))
-    SubElement(suite, "system-out").text = clean("\n".join([verdict.effort(), *verdict.omissions(), verdict.summary()]))
-    return document(suite)
+    SubElement(suite, "system-out").text = sanitize(
+        "\n".join([result.describe_totals(), *result.skip_messages(), result.summary()])
+    )
+    return to_xml(suite)
 
 
-def _add_outcome(case: Element, guarantee: str, verdict: HuntResult) -> None:
-    if violation := verdict.finds.get(guarantee):
-        SubElement(case, "failure", message=clean(violation.headline())).text = clean(
+def _add_outcome(case: Element, guarantee: str, result: HuntResult) -> None:
+    if violation := result.violations.get(guarantee):
+        SubElement(case, "failure", message=sanitize(violation.headline())).text = sanitize(
             f"{violation.certainty()}\n{violation.command}"
         )
-    elif (state := verdict.state(guarantee)) != "held":
+    elif (state := result.state(guarantee)) != "held":
         SubElement(case, "skipped", message=state)
 
 
-def as_html(verdict: HuntResult) -> str:
-    guarantees = [(name, meaning, verdict.state(name)) for name, meaning in MEANINGS.items()]
+def as_html(result: HuntResult) -> str:
+    guarantees = [(name, meaning, result.state(name)) for name, meaning in DESCRIPTIONS.items()]
     faults = [
-        *sorted(verdict.faults.items()),
-        *((fault, "no time to try") for fault in verdict.not_tried),
-        *((fault, f"skipped because {reason}") for fault, reason in verdict.left_out.items()),
+        *sorted(result.faults.items()),
+        *((fault, "no time to try") for fault in result.not_tried),
+        *((fault, f"skipped because {reason}") for fault, reason in result.skipped_faults.items()),
     ]
     parts = [
-        f"<p>{escape(verdict.effort())}.</p>",
-        *map(_section, verdict.finds.values()),
+        f"<p>{escape(result.describe_totals())}.</p>",
+        *map(_section, result.violations.values()),
         "<h2>Guarantees</h2>" + table(("Guarantee", "Meaning", "Result"), guarantees),
         "<h2>Faults</h2>" + table(("Fault", "Times injected"), faults),
     ]
-    return page("Fault injection test of", verdict.name, verdict.summary(), not verdict.finds, parts)
+    return render_page("Fault injection test of", result.name, result.summary(), not result.violations, parts)
 
 
 def _section(violation: Violation) -> str:

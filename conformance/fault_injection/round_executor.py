@@ -20,12 +20,12 @@ from .sandbox.provisioning import Requirement, Sandbox
 
 
 class RoundExecutor:
-    def __init__(self, site: Sandbox) -> None:
-        self._site, self._rounds = site, 0
+    def __init__(self, sandbox: Sandbox) -> None:
+        self._sandbox, self._rounds = sandbox, 0
         self._cluster: Cluster | None = None
         self._healthy = False
 
-    def fit(self, plan: Plan) -> tuple[Plan, dict[str, str]]:
+    def restrict_to_supported(self, plan: Plan) -> tuple[Plan, dict[str, str]]:
         """Return a copy of ``plan`` that uses only what this machine and the servers support.
 
         Returns:
@@ -35,35 +35,35 @@ class RoundExecutor:
         Raises:
             CannotTest: If none of the faults is supported.
         """
-        unmet = {**self._site.lacks, **_unmet_requirements(plan, self._ready(plan).nodes)}
+        unmet = {**self._sandbox.unsupported, **_unmet_requirements(plan, self._ensure_cluster(plan).nodes)}
         wanted = plan.faults or [name for name in FAULTS if name != NONE]
-        left_out = {
+        skipped = {
             name: unmet[requirement]
             for name in wanted
             for requirement in reversed(FAULTS[name].needs)
             if requirement in unmet
         }
-        if not (faults := tuple(name for name in wanted if name not in left_out)):
-            raise CannotTest(f"cannot inject {wanted[0]} because {left_out[wanted[0]]}")
+        if not (faults := tuple(name for name in wanted if name not in skipped)):
+            raise CannotTest(f"cannot inject {wanted[0]} because {skipped[wanted[0]]}")
         return replace(
             plan, faults=faults, kubernetes=Requirement.ALL_CALLS in unmet, leases=Requirement.LEASES not in unmet
-        ), left_out
+        ), skipped
 
-    def play(self, plan: Plan) -> Round:
+    def run_round(self, plan: Plan) -> Round:
         self._rounds += 1
-        test_round = Round(plan, self._ready(plan), self._rounds)
-        test_round.play()
-        self._healthy = test_round.sound
+        test_round = Round(plan, self._ensure_cluster(plan), self._rounds)
+        test_round.run()
+        self._healthy = test_round.cluster_reusable
         return test_round
 
-    def _ready(self, plan: Plan) -> Cluster:
+    def _ensure_cluster(self, plan: Plan) -> Cluster:
         """Return the running cluster, or start a new cluster if there is no healthy cluster.
 
         Raises CannotTest if the servers of a new cluster fail to start.
         """
         if self._cluster is None or not self._healthy:
             self.close()
-            self._cluster, self._healthy = Cluster(plan.commands, self._site.places), True
+            self._cluster, self._healthy = Cluster(plan.commands, self._sandbox.members), True
             try:
                 self._cluster.start()
             except NotReady as error:

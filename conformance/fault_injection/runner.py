@@ -22,41 +22,47 @@ from .write_downtime import Outages
 class HuntRunner:
     """Runs the rounds of a fault-injection test, and minimizes and reproduces each violation.
 
-    ``again`` is the number of attempts to reproduce a violation. ``keep`` is the directory for logs and data.
+    ``repro_attempts`` is the number of attempts to reproduce a violation. ``artifacts_dir`` is the directory for logs
+    and data.
     """
 
     def __init__(
-        self, executor: RoundExecutor, verdict: HuntResult, known: KnownViolations, again: int, keep: str = ""
+        self,
+        executor: RoundExecutor,
+        result: HuntResult,
+        known: KnownViolations,
+        repro_attempts: int,
+        artifacts_dir: str = "",
     ) -> None:
-        self._executor, self._verdict, self._known, self._repro_attempts, self._artifacts_dir = (
+        self._executor, self._result, self._known, self._repro_attempts, self._artifacts_dir = (
             executor,
-            verdict,
+            result,
             known,
-            again,
-            keep,
+            repro_attempts,
+            artifacts_dir,
         )
         self._print, self._started_at = terminal().print, time.monotonic()
         self.outages = Outages()
 
     def hunt(self, plan: Plan, seconds: float) -> None:
-        self._verdict.planned, self._verdict.leases = plan.faults, plan.leases
+        self._result.planned, self._result.leases = plan.faults, plan.leases
         for each in plan.rounds():
-            test_round = self._play(each)
-            self.outages.note(test_round.injections, test_round.history)
+            test_round = self._run_round(each)
+            self.outages.record(test_round.injections, test_round.history)
             violations = [
                 violation for broken in test_round.broken if (violation := self._record_violation(broken, test_round))
             ]
             self._save_and_minimize(violations, replace(each, faults=test_round.faults))
-            if self._verdict.seconds >= seconds:
+            if self._result.seconds >= seconds:
                 return
 
-    def _play(self, plan: Plan) -> Round:
-        test_round, verdict = self._executor.play(plan), self._verdict
-        verdict.rounds += 1
-        verdict.calls += test_round.requests
-        verdict.faults.update(injection.fault for injection in test_round.injections)
-        verdict.seconds = round(time.monotonic() - self._started_at, 1)
-        self._print(f"{verdict.seconds:5.0f} s  {test_round.describe()}")
+    def _run_round(self, plan: Plan) -> Round:
+        test_round, result = self._executor.run_round(plan), self._result
+        result.rounds += 1
+        result.requests += test_round.requests
+        result.faults.update(injection.fault for injection in test_round.injections)
+        result.seconds = round(time.monotonic() - self._started_at, 1)
+        self._print(f"{result.seconds:5.0f} s  {test_round.describe()}")
         return test_round
 
     def _record_violation(self, broken: BrokenGuarantee, test_round: Round) -> Violation | None:
@@ -65,18 +71,18 @@ class HuntRunner:
         Return None if ``--known-violations`` lists the violation, or if the same guarantee was violated earlier.
         """
         if any(self._known.has(broken.guarantee, fault) for fault in test_round.faults):
-            self._verdict.known[broken.guarantee] += 1
-        elif (first := self._verdict.finds.get(broken.guarantee)) is None:
+            self._result.known[broken.guarantee] += 1
+        elif (first := self._result.violations.get(broken.guarantee)) is None:
             return self._announce(
-                Violation(*broken, self._verdict.seconds, list(test_round.faults), test_round.plan.command())
+                Violation(*broken, self._result.seconds, list(test_round.faults), test_round.plan.command())
             )
         elif not set(first.faults) <= {NONE, *test_round.faults}:
-            first.also.setdefault(", ".join(test_round.faults), broken.sentence)
-            self._print(f"  {broken.guarantee}: {broken.sentence}")
+            first.also.setdefault(", ".join(test_round.faults), broken.message)
+            self._print(f"  {broken.guarantee}: {broken.message}")
         return None
 
     def _announce(self, violation: Violation) -> Violation:
-        self._verdict.finds[violation.guarantee] = violation
+        self._result.violations[violation.guarantee] = violation
         self._print(f"VIOLATED: {violation.headline()}")
         return violation
 
@@ -89,10 +95,10 @@ class HuntRunner:
                     f"  trying to reproduce the {violation.guarantee} violation with fewer faults and a smaller "
                     "workload"
                 )
-                self._repeat(violation, minimize_plan(plan, partial(self._reproduces, violation)))
+                self._count_reproductions(violation, minimize_plan(plan, partial(self._reproduces, violation)))
             self._print(f"  {violation.guarantee}: {violation.certainty()}\n  {violation.command}")
 
-    def _repeat(self, violation: Violation, plan: Plan) -> None:
+    def _count_reproductions(self, violation: Violation, plan: Plan) -> None:
         violation.faults, violation.command = list(plan.faults), plan.command()
         for _ in range(self._repro_attempts):
             violation.again += self._reproduces(violation, plan)
@@ -102,4 +108,4 @@ class HuntRunner:
         """Run ``plan`` once on new servers, and return whether ``violation.guarantee`` is violated again."""
         self._executor.close()
         with closing(self._executor):
-            return any(broken.guarantee == violation.guarantee for broken in self._play(plan).broken)
+            return any(broken.guarantee == violation.guarantee for broken in self._run_round(plan).broken)

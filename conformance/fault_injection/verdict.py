@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from ..terminal import pluralize
 from .faults.registry import NONE
-from .guarantees import LEASE_MEANINGS, MEANINGS
+from .guarantees import DESCRIPTIONS, LEASE_DESCRIPTIONS
 
 
 @dataclass
@@ -36,7 +36,7 @@ class Violation:
 
     def headline(self) -> str:
         when = "without any fault" if self.faults == [NONE] else f"after {', '.join(self.faults)}"
-        return f"{self.guarantee} ({MEANINGS[self.guarantee]}) {when}: {self.sentence}"
+        return f"{self.guarantee} ({DESCRIPTIONS[self.guarantee]}) {when}: {self.sentence}"
 
     def certainty(self) -> str:
         """Describe how reproducible the violation is, for example "certain: reproduced in 5 of 5 attempts"."""
@@ -53,7 +53,7 @@ class HuntResult:
 
     Attributes:
         planned: The faults that were selected and that the machine and the servers support.
-        left_out: Maps each unsupported fault to the reason why it cannot be injected.
+        skipped_faults: Maps each unsupported fault to the reason why it cannot be injected.
         leases: Whether the lease workload ran.
         faults: How often each fault was injected.
         known: For each guarantee, the number of violations that the ``--known-violations`` file excuses.
@@ -61,13 +61,13 @@ class HuntResult:
 
     name: str
     planned: tuple[str, ...] = ()
-    left_out: dict[str, str] = field(default_factory=dict)
+    skipped_faults: dict[str, str] = field(default_factory=dict)
     leases: bool = True
-    finds: dict[str, Violation] = field(default_factory=dict)
+    violations: dict[str, Violation] = field(default_factory=dict)
     faults: Counter[str] = field(default_factory=Counter)
     known: Counter[str] = field(default_factory=Counter)
     rounds: int = 0
-    calls: int = 0
+    requests: int = 0
     seconds: float = 0.0
 
     @property
@@ -76,25 +76,25 @@ class HuntResult:
         return [fault for fault in self.planned if not self.faults[fault]]
 
     def state(self, guarantee: str) -> str:
-        if guarantee in self.finds:
+        if guarantee in self.violations:
             return "violated"
         if guarantee in self.known:
             return "known violation"
-        return "not checked" if guarantee in LEASE_MEANINGS and not self.leases else "held"
+        return "not checked" if guarantee in LEASE_DESCRIPTIONS and not self.leases else "held"
 
     def summary(self) -> str:
-        violated = f"{pluralize(len(self.finds), 'guarantee')} violated ({', '.join(self.finds)})"
+        violated = f"{pluralize(len(self.violations), 'guarantee')} violated ({', '.join(self.violations)})"
         known = f", apart from known violations ({', '.join(self.known)})" if self.known else ""
         missed = f"; no time to try {pluralize(len(self.not_tried), 'fault')}: {', '.join(self.not_tried)}"
-        found = violated if self.finds else "no violations"
+        found = violated if self.violations else "no violations"
         return f"{found} in {pluralize(self.rounds, 'round')}{known}{missed if self.not_tried else ''}"
 
-    def effort(self) -> str:
+    def describe_totals(self) -> str:
         faults = f"{pluralize(self.faults.total(), 'fault')} of {pluralize(len(self.faults), 'kind')}"
-        return f"{pluralize(self.calls, 'request')} and {faults} in {self.seconds:.0f} s"
+        return f"{pluralize(self.requests, 'request')} and {faults} in {self.seconds:.0f} s"
 
-    def omissions(self) -> list[str]:
+    def skip_messages(self) -> list[str]:
         by_reason = defaultdict(list)
-        for fault, reason in self.left_out.items():
+        for fault, reason in self.skipped_faults.items():
             by_reason[reason].append(fault)
         return [f"skipped because {reason}: {', '.join(faults)}" for reason, faults in by_reason.items()]

@@ -11,8 +11,8 @@ from random import Random
 from ..stress.command import Run, default_watchers
 from ..stress.history import Operation, WatchHistory
 from ..stress.kubernetes_workload import KubernetesClient, kubernetes_watchers
-from ..stress.watch_checker import Log
-from ..stress.workload import READ_SECONDS, Client, Load, Members, Watcher, read_changes
+from ..stress.watch_checker import RevisionLog
+from ..stress.workload import READ_SECONDS, Client, FailoverClient, Watcher, WorkloadConfig, read_changes
 from .background_load import BackgroundLoad
 from .guarantees import RELIABLE, Violated
 from .leases.workload import LeaseWorkload
@@ -32,54 +32,63 @@ class Workload:
         compacted: The revision of the latest compaction.
     """
 
-    def __init__(self, cluster: Cluster, load: Load) -> None:
+    def __init__(self, cluster: Cluster, load: WorkloadConfig) -> None:
         self._cluster, self.load, self.compacted = cluster, load, 0
-        self._start = self._read_to = cluster.wait_for(cluster.nodes[0])
-        self._log: Log = {}
-        self._quiet, self._stop, self._end, self._last = threading.Event(), threading.Event(), threading.Event(), [0]
+        self._start = self._saved_revision = cluster.wait_for(cluster.nodes[0])
+        self._log: RevisionLog = {}
+        self._suspended, self._stop, self._end, self._last = (
+            threading.Event(),
+            threading.Event(),
+            threading.Event(),
+            [0],
+        )
         kind = KubernetesClient if load.kubernetes else Client
-        self._clients = [kind(number, self._members(number), load) for number in range(load.clients + 1)]
+        self._clients = [kind(number, self._failover_client(number), load) for number in range(load.clients + 1)]
         self.fault_client = self._clients[-1]
         self._client_locks = {client: threading.Lock() for client in self._clients[:-1]}
         self._client_threads: list[threading.Thread] = []
         self._watcher_threads: dict[Watcher, threading.Thread] = {}
-        self._full_load: BackgroundLoad | None = None
+        self._background_load: BackgroundLoad | None = None
         self.leases = LeaseWorkload(cluster, load.seed, load.prefix)
 
-    def _members(self, first: int = 0) -> Members:
-        return Members([node.endpoint for node in self._cluster.nodes], first=first)
+    def _failover_client(self, first: int = 0) -> FailoverClient:
+        return FailoverClient([node.endpoint for node in self._cluster.nodes], first=first)
 
-    def begin(self, fully_loaded: Node | None) -> None:
+    def begin(self, load_target: Node | None) -> None:
         load, start = self.load, self._start + 1
-        for number, watched in enumerate((kubernetes_watchers if load.kubernetes else default_watchers)(load, start)):
-            self._add_watcher(watched, self._members(number), restless=number % 2 == 1)
-        self._add_watcher(self._everything("slow reader", start), self._members(), slow=True)
-        self._client_threads = [_start_thread(self._call, client) for client in self._client_locks]
-        if fully_loaded is not None:
-            self._full_load = BackgroundLoad(fully_loaded.endpoint, transactions=not load.kubernetes)
+        for number, watch in enumerate((kubernetes_watchers if load.kubernetes else default_watchers)(load, start)):
+            self._add_watcher(watch, self._failover_client(number), reconnects=number % 2 == 1)
+        self._add_watcher(self._all_keys_watch("slow reader", start), self._failover_client(), slow=True)
+        self._client_threads = [_start_thread(self._run_client, client) for client in self._client_locks]
+        if load_target is not None:
+            self._background_load = BackgroundLoad(load_target.endpoint, transactions=not load.kubernetes)
 
-    def renew_load(self) -> None:
-        if self._full_load is not None:
-            self._full_load.renew()
+    def ensure_background_load(self) -> None:
+        if self._background_load is not None:
+            self._background_load.restart_if_exited()
 
-    def _call(self, client: Client) -> None:
+    def _run_client(self, client: Client) -> None:
         pauses, pause = Random(self.load.seed + client.number), 0.0
         while not self._stop.wait(pause):
             with self._client_locks[client]:
-                answered = not self._quiet.is_set() and client.call_any()
+                answered = not self._suspended.is_set() and client.call_random()
             pause = pauses.random() * 2 * self.load.pause if answered else RETRY_SECONDS
 
     def watch(self, name: str, node: Node, start: int) -> None:
         """Start a watcher that watches all keys from revision ``start``, and that connects only to member ``node``."""
-        self._add_watcher(self._everything(name, start), Members([node.endpoint]))
+        self._add_watcher(self._all_keys_watch(name, start), FailoverClient([node.endpoint]))
 
-    def _everything(self, name: str, start: int) -> WatchHistory:
-        return WatchHistory(name, self.load.prefix, self.load.end, start, prev_kv=True, notified=self.load.kubernetes)
+    def _all_keys_watch(self, name: str, start: int) -> WatchHistory:
+        return WatchHistory(
+            name, self.load.prefix, self.load.range_end, start, prev_kv=True, progress_notify=self.load.kubernetes
+        )
 
     def _add_watcher(
-        self, watched: WatchHistory, members: Members, *, restless: bool = False, slow: bool = False
+        self, watch: WatchHistory, connection: FailoverClient, *, reconnects: bool = False, slow: bool = False
     ) -> None:
-        watcher = Watcher(watched, members, self.load.seed + len(self._watcher_threads), restless=restless, slow=slow)
+        watcher = Watcher(
+            watch, connection, self.load.seed + len(self._watcher_threads), reconnects=reconnects, slow=slow
+        )
         self._watcher_threads[watcher] = _start_thread(watcher.run, self._end, self._last)
 
     # -- what the clients observed -----------------------------------------------------------------------------------
@@ -92,36 +101,38 @@ class Workload:
 
     def latest_revision_seen(self) -> int:
         """Return the latest revision that any client has observed."""
-        return max(self._read_to, *(client.latest_revision_seen for client in self._clients))
+        return max(self._saved_revision, *(client.latest_revision_seen for client in self._clients))
 
     # -- the phases of a round ---------------------------------------------------------------------------------------
 
     @contextmanager
-    def silent(self) -> Iterator[None]:
+    def suspended(self) -> Iterator[None]:
         """Suspend all clients and the background load.  Watchers keep running."""
         with ExitStack() as stack:
-            self._quiet.set()
-            stack.callback(self._quiet.clear)
-            stack.enter_context(self.leases.silent())
-            if self._full_load is not None:
-                stack.enter_context(self._full_load.paused())
+            self._suspended.set()
+            stack.callback(self._suspended.clear)
+            stack.enter_context(self.leases.suspended())
+            if self._background_load is not None:
+                stack.enter_context(self._background_load.paused())
             for lock in self._client_locks.values():
                 stack.enter_context(lock)
             yield
 
-    def read_history(self) -> int:
+    def save_history(self) -> int:
         """Write a marker key, add all events up to that write to the saved history, and return the write's revision.
 
         Raises:
             NotReady: If a member has exited, or the cluster does not serve requests within the recovery timeout.
             Violated: If the cluster serves requests, but no watch delivers the write within READ_SECONDS.
         """
-        return self.read_to(self._write_mark())
+        return self.save_history_to(self._write_marker())
 
-    def _write_mark(self) -> int:
-        return self._cluster.retry(lambda: self._cluster.nodes[0].put(self.load.mark), "no write was acknowledged")
+    def _write_marker(self) -> int:
+        return self._cluster.retry(
+            lambda: self._cluster.nodes[0].put(self.load.marker_key), "no write was acknowledged"
+        )
 
-    def read_to(self, last: int) -> int:
+    def save_history_to(self, last: int) -> int:
         """Read the store's events up to and including revision ``last``, add them to the history, and return ``last``.
 
         The caller must choose a revision ``last`` that has exactly one event. The method would miss any further events
@@ -131,52 +142,53 @@ class Workload:
             Violated: If no watch delivers the revision within READ_SECONDS, although all members serve reads.
             NotReady: If no watch delivers the revision, and a member has exited or stays unresponsive.
         """
-        log, reached = read_changes(self._members(), self.load, self._read_to + 1, last)
+        log, reached = read_changes(self._failover_client(), self.load, self._saved_revision + 1, last)
         if reached < last:
-            self._cluster.settle()
+            self._cluster.wait_for_all()
             raise Violated(RELIABLE, f"revision {last} did not arrive on any watch within {READ_SECONDS:.0f} s")
         self._log.update(log)
-        self._read_to = last
+        self._saved_revision = last
         return last
 
     def stop_clients(self) -> None:
         self._stop.set()
-        if self._full_load is not None:
-            self._full_load.close()
+        if self._background_load is not None:
+            self._background_load.close()
         self.leases.stop()
         for thread in self._client_threads:
             thread.join()
 
-    def calls(self) -> Run:
+    def collect_run(self) -> Run:
         """Return the clients' operations and the store's revision history. The clients must have stopped.
 
         Raises:
             NotReady: If a member has exited, or the cluster does not serve requests within the recovery timeout.
             Violated: If the cluster serves requests, but no watch delivers the newest revision within READ_SECONDS.
         """
-        self._last[0] = self.read_history()
+        self._last[0] = self.save_history()
         return Run(self._start, self.history, [], self._log, self._last[0], self.compacted, self.load.kubernetes)
 
-    def watches(self) -> list[WatchHistory]:
+    def collect_watches(self) -> list[WatchHistory]:
         """Wait until the watchers have received all events, and return what each watcher received.
 
-        The caller must first call ``Workload.calls``, which reads from the store the events that the watchers wait for.
+        The caller must first call ``Workload.collect_run``, which reads from the store the events that the watchers
+        wait for.
         """
-        self._write_mark()  # otherwise a watcher that resumed after the last revision gets no progress response
+        self._write_marker()  # otherwise a watcher that resumed after the last revision gets no progress response
         for watcher in self._watcher_threads:
             watcher.expect(self._log)
         self._end.set()
         end = time.monotonic() + WATCH_DRAIN_SECONDS
         for watcher, thread in self._watcher_threads.items():
-            if watcher.watched.start <= self._last[0]:
+            if watcher.watch.start <= self._last[0]:
                 thread.join(end - time.monotonic())
-            watcher.leave()
-        return [watcher.watched for watcher in self._watcher_threads]
+            watcher.cancel()
+        return [watcher.watch for watcher in self._watcher_threads]
 
     def close(self) -> None:
         """Stop all clients and watchers, without waiting for outstanding events."""
         for watcher in self._watcher_threads:
-            watcher.leave()
+            watcher.cancel()
         self.stop_clients()
         for client in self._clients:
             client.close()

@@ -16,13 +16,14 @@ class InjectedFault:
     """A record of one injected fault.
 
     Attributes:
-        led: Whether the affected member was the leader.
-        alone: Whether all members were healthy before the fault. If so, only this fault can have caused an outage.
+        was_leader: Whether the affected member was the leader.
+        was_healthy: Whether all members were healthy before the fault. If so, only this fault can have caused an
+            outage.
     """
 
     fault: str
-    led: bool
-    alone: bool
+    was_leader: bool
+    was_healthy: bool
     began: float
     ended: float = 0.0
 
@@ -36,11 +37,11 @@ class Outages:
     def __init__(self) -> None:
         self._gaps: dict[str, list[float]] = defaultdict(list)
 
-    def note(self, injections: list[InjectedFault], history: list[Operation]) -> None:
-        writes = sorted(one.end for one in history if one.kind == "put" and one.seen)
+    def record(self, injections: list[InjectedFault], history: list[Operation]) -> None:
+        writes = sorted(one.end for one in history if one.kind == "put" and one.result)
         for injection in injections:
-            if injection.alone and injection.ended:
-                self._gaps[injection.fault + " (leader)" * injection.led].append(_longest_gap(injection, writes))
+            if injection.was_healthy and injection.ended:
+                self._gaps[injection.fault + " (leader)" * injection.was_leader].append(_longest_gap(injection, writes))
 
     def lines(self) -> Iterator[str]:
         for fault, gaps in sorted(self._gaps.items()):

@@ -38,14 +38,14 @@ def by_field(report: Report) -> dict[str, list[tuple[CaseResult, StepResult]]]:
     for result in report.results:
         for step in result.compared_steps:
             if step.comparison is not None and not step.comparison.same:
-                fields = dict.fromkeys(INDEX.sub("", item.where) for item in step.comparison.differences)
+                fields = dict.fromkeys(INDEX.sub("", item.path) for item in step.comparison.differences)
                 groups[", ".join(fields)].append((result, step))
     return groups
 
 
 def _group(fields: str, found: list[tuple[CaseResult, StepResult]]) -> str:
     values = Counter(
-        (INDEX.sub("", item.where), short(item.recorded), short(item.actual))
+        (INDEX.sub("", item.path), truncate(item.recorded), truncate(item.actual))
         for _, step in found
         if step.comparison is not None
         for item in step.comparison.differences
@@ -68,42 +68,42 @@ def _group(fields: str, found: list[tuple[CaseResult, StepResult]]) -> str:
 def _difference(result: CaseResult, step_result: StepResult) -> str:
     assert step_result.comparison is not None and step_result.step.outcome is not None
     where = "".join(
-        f"<tr><td>{escape(item.where)}</td><td><code>{escape(short(item.recorded))}</code></td>"
-        f"<td><code>{escape(short(item.actual))}</code></td></tr>"
+        f"<tr><td>{escape(item.path)}</td><td><code>{escape(truncate(item.recorded))}</code></td>"
+        f"<td><code>{escape(truncate(item.actual))}</code></td></tr>"
         for item in step_result.comparison.differences[:20]
     )
-    recorded, actual = step_result.step.outcome, step_result.comparison.normal or step_result.actual
+    recorded, actual = step_result.step.outcome, step_result.comparison.normalized or step_result.actual
     return (
         f"<section><h3>{escape(result.case.name)} <small>line {step_result.step.line}</small></h3>"
         f"<p>{escape(result.case.title)}</p>"
-        f"<pre class=call>{escape(short(chr(10).join(step_result.step.source), 1500))}</pre>"
+        f"<pre class=call>{escape(truncate(chr(10).join(step_result.step.source), 1500))}</pre>"
         f"<table class=where><tr><th>Field</th><th>Expected</th><th>Actual</th></tr>{where}</table>"
-        f"<div class=pair>{_sides(recorded, actual, step_result.method)}</div></section>"
+        f"<div class=pair>{_side_by_side(recorded, actual, step_result.method)}</div></section>"
     )
 
 
-def _sides(recorded: Outcome, actual: Outcome, method: str) -> str:
+def _side_by_side(recorded: Outcome, actual: Outcome, method: str) -> str:
     """Render the expected and the actual responses side by side, with the differing bytes highlighted."""
     left, right = ["<h4>Expected (etcd 3.7.1)</h4>"], ["<h4>Actual (this server)</h4>"]
-    for at in range(max(len(recorded.answers), len(actual.answers))):
-        old = recorded.answers[at] if at < len(recorded.answers) else None
-        new = actual.answers[at] if at < len(actual.answers) else None
+    for at in range(max(len(recorded.responses), len(actual.responses))):
+        old = recorded.responses[at] if at < len(recorded.responses) else None
+        new = actual.responses[at] if at < len(actual.responses) else None
         marks = highlight_hex_differences(old.body or b"" if old else b"", new.body or b"" if new else b"")
-        left.append(_answer(old, method, marks[0]))
-        right.append(_answer(new, method, marks[1]))
+        left.append(_render_response(old, method, marks[0]))
+        right.append(_render_response(new, method, marks[1]))
     left.append(_status(recorded))
     right.append(_status(actual))
     return f"<div>{''.join(left)}</div><div>{''.join(right)}</div>"
 
 
-def _answer(answer: ResponseMessage | None, method: str, hexadecimal: str) -> str:
-    if answer is None:
+def _render_response(response: ResponseMessage | None, method: str, hexadecimal: str) -> str:
+    if response is None:
         return "<p class=absent>No message</p>"
-    if answer.body is None:
-        return f"<p>{answer.size} bytes, SHA-256 <code>{answer.digest}</code></p>"
+    if response.body is None:
+        return f"<p>{response.size} bytes, SHA-256 <code>{response.digest}</code></p>"
     plain = " " in method or method == "Maintenance.Snapshot"
-    text = answer.body.decode("utf-8", "replace") if plain else describe(answer.body, rpc_for(method).response)
-    return f"<pre>{escape(short(text, 3000))}</pre><pre class=hex>{hexadecimal}</pre>"
+    text = response.body.decode("utf-8", "replace") if plain else describe(response.body, rpc_for(method).response)
+    return f"<pre>{escape(truncate(text, 3000))}</pre><pre class=hex>{hexadecimal}</pre>"
 
 
 def _status(outcome: Outcome) -> str:
@@ -127,5 +127,5 @@ def highlight_hex_differences(left: bytes, right: bytes) -> tuple[str, str]:
     return "".join(sides[0]).rstrip(), "".join(sides[1]).rstrip()
 
 
-def short(text: str, size: int = 400) -> str:
+def truncate(text: str, size: int = 400) -> str:
     return text if len(text) <= size else f"{text[:size]}… ({len(text)} characters)"

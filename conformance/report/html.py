@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from html import escape
 from pathlib import Path
 
-from ..case_format.allowed_differences import entries
+from ..case_format.allowed_differences import load_allowed_differences
 from ..execution.runner import CaseResult
 from ..skip_reasons import NOT_USED_BY_KUBERNETES
 from .coverage_matrix import Cell, matrix
@@ -25,22 +25,24 @@ def write_html(report: Report) -> str:
         _effects(report),
         _matrix(report),
         differences(report),
-        _case_list("Cases that could not run to completion", [(r, r.broken) for r in report.broken]),
-        _case_list("Skipped cases", [(r, r.skipped) for r in report.skipped if r.skipped != NOT_USED_BY_KUBERNETES]),
+        _case_list("Cases that could not run to completion", [(r, r.error) for r in report.errored]),
+        _case_list(
+            "Skipped cases", [(r, r.skip_reason) for r in report.skipped if r.skip_reason != NOT_USED_BY_KUBERNETES]
+        ),
         _case_list("Cases with skipped steps", [(r, note) for r in report.results for note in r.notes]),
-        _declared(report),
+        _allowed_differences(report),
         _cases(report),
     ]
-    return page("Conformance of", report.name, verdict, report.same, parts)
+    return render_page("Conformance of", report.name, verdict, report.same, parts)
 
 
-def page(kind: str, name: str, verdict: str, good: bool, parts: list[str]) -> str:
+def render_page(title_prefix: str, name: str, verdict: str, passed: bool, parts: list[str]) -> str:
     """Return an HTML page about the server ``name``, with the summary ``verdict`` above the sections ``parts``."""
     head = [
         "<!doctype html><html lang=en><meta charset=utf-8><meta name=viewport content='width=device-width'>",
-        f"<title>{kind} {escape(name)}</title><style>{STYLE.read_text(encoding='utf-8')}</style>",
+        f"<title>{title_prefix} {escape(name)}</title><style>{STYLE.read_text(encoding='utf-8')}</style>",
         f"<h1>{escape(name)}</h1>",
-        f"<p class='verdict {'same' if good else 'different'}'>{escape(verdict)}</p>",
+        f"<p class='verdict {'same' if passed else 'different'}'>{escape(verdict)}</p>",
     ]
     return "\n".join([*head, *parts, "</html>\n"])
 
@@ -52,7 +54,7 @@ def table(columns: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
 
 
 def _effects(report: Report) -> str:
-    rows = report.effects()
+    rows = report.kubernetes_effects()
     return "<h2>Effects on Kubernetes</h2>" + table(("Case", "Effect", "Command to reproduce"), rows) if rows else ""
 
 
@@ -85,12 +87,12 @@ def _case_list(title: str, found: list[tuple[CaseResult, str]]) -> str:
     return f"<h2>{title} ({len(found)})</h2>" + table(("Case", "Reason"), ((r.case.name, why) for r, why in found))
 
 
-def _declared(report: Report) -> str:
-    used = report.declared()
+def _allowed_differences(report: Report) -> str:
+    used = report.allowed_counts()
     rows = "".join(
         f"<tr><td><code>{escape(entry.path)}</code></td><td>{escape(entry.how)}</td><td>{escape(entry.reason)}</td>"
         f"<td>{used.get(entry.path, 0)}</td></tr>"
-        for entry in entries()
+        for entry in load_allowed_differences()
     )
     head = "<tr><th>Field</th><th>Tolerance</th><th>Reason</th><th>Steps</th></tr>"
     return f"<h2>Permitted differences</h2><table class=where>{head}{rows}</table>"

@@ -21,7 +21,7 @@ def write_json(report: Report) -> str:
         "same": report.same,
         "steps": len(steps),
         "equal": sum(1 for step in steps if step.comparison and step.comparison.same),
-        "declared": dict(report.declared()),
+        "declared": dict(report.allowed_counts()),
         "cases": [_case(result) for result in report.results],
     }
     return json.dumps(document, indent=1, ensure_ascii=False) + "\n"
@@ -33,11 +33,11 @@ def _case(result: CaseResult) -> dict[str, Any]:
         "group": result.case.group,
         "rules": result.case.rules,
         "title": result.case.title,
-        "kubernetes": result.case.kubernetes,
+        "kubernetes": result.case.kubernetes_effect,
         "same": result.same,
-        "skipped": result.skipped and IDENTIFIERS[result.skipped],
-        "left_out": {IDENTIFIERS[reason]: count for reason, count in result.left_out.items()},
-        "broken": result.broken,
+        "skipped": result.skip_reason and IDENTIFIERS[result.skip_reason],
+        "left_out": {IDENTIFIERS[reason]: count for reason, count in result.skip_counts.items()},
+        "broken": result.error,
         "seconds": round(result.seconds, 3),
         "steps": len(result.compared_steps),
         "differences": [
@@ -47,15 +47,15 @@ def _case(result: CaseResult) -> dict[str, Any]:
 
 
 def _difference(step: StepResult) -> dict[str, Any]:
-    assert step.comparison is not None and step.step.outcome is not None and step.comparison.normal is not None
+    assert step.comparison is not None and step.step.outcome is not None and step.comparison.normalized is not None
     return {
         "line": step.step.line,
         "method": step.method,
         "step": "\n".join(step.step.source),
         "where": [
-            {"path": item.where, "recorded": item.recorded, "actual": item.actual}
+            {"path": item.path, "recorded": item.recorded, "actual": item.actual}
             for item in step.comparison.differences
         ],
         "recorded": render_outcome(step.step.outcome, step.method),
-        "actual": render_outcome(step.comparison.normal, step.method),
+        "actual": render_outcome(step.comparison.normalized, step.method),
     }

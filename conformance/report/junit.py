@@ -14,18 +14,18 @@ def write_junit(report: Report) -> str:
         name=f"conformance of {report.name}",
         tests=str(len(report.results)),
         failures=str(
-            sum(1 for result in report.results if not result.same and not result.broken and not result.skipped)
+            sum(1 for result in report.results if not result.same and not result.error and not result.skip_reason)
         ),
-        errors=str(len(report.broken)),
+        errors=str(len(report.errored)),
         skipped=str(len(report.skipped)),
         time=f"{sum(result.seconds for result in report.results):.3f}",
     )
     for result in report.results:
         _case(suite, result)
-    return document(suite)
+    return to_xml(suite)
 
 
-def document(suite: ElementTree.Element) -> str:
+def to_xml(suite: ElementTree.Element) -> str:
     ElementTree.indent(suite)
     return '<?xml version="1.0" encoding="UTF-8"?>\n' + ElementTree.tostring(suite, encoding="unicode") + "\n"
 
@@ -40,25 +40,25 @@ def _case(suite: ElementTree.Element, result: CaseResult) -> None:
         time=f"{result.seconds:.3f}",
         file=str(result.case.path),
     )
-    if result.skipped:
-        ElementTree.SubElement(case, "skipped", message=result.skipped)
-    elif result.broken:
-        ElementTree.SubElement(case, "error", message=clean(result.broken))
+    if result.skip_reason:
+        ElementTree.SubElement(case, "skipped", message=result.skip_reason)
+    elif result.error:
+        ElementTree.SubElement(case, "error", message=sanitize(result.error))
     elif not result.same:
         lines = [
-            f"line {step_result.step.line}: {step_result.method} {item.where}: "
+            f"line {step_result.step.line}: {step_result.method} {item.path}: "
             f"expected {item.recorded}, got {item.actual}"
             for step_result in result.compared_steps
             if step_result.comparison is not None
             for item in step_result.comparison.differences
         ]
-        failure = ElementTree.SubElement(case, "failure", message=clean(lines[0][:300]))
-        failure.text = clean("\n".join(lines))
+        failure = ElementTree.SubElement(case, "failure", message=sanitize(lines[0][:300]))
+        failure.text = sanitize("\n".join(lines))
     if result.notes:
         ElementTree.SubElement(case, "system-out").text = "\n".join(result.notes)
 
 
-def clean(text: str) -> str:
+def sanitize(text: str) -> str:
     """Replace control characters, most of which are not allowed in XML 1.0."""
     bad = "\N{REPLACEMENT CHARACTER}"
     return "".join(character if character.isprintable() or character == "\n" else bad for character in text)

@@ -20,10 +20,10 @@ class Report:
     kubernetes: bool = False  # only the fields that the Kubernetes API server reads were compared
     command: str = ""  # the command that repeats the run
 
-    def effects(self) -> list[tuple[str, str, str]]:
+    def kubernetes_effects(self) -> list[tuple[str, str, str]]:
         """Return ``(name, effect on Kubernetes, command to rerun the case)`` for each failed case."""
         cases = [result.case for result in self.results if self.kubernetes and not result.same]
-        return [(case.name, case.kubernetes, f"{self.command} --only {case.name}") for case in cases]
+        return [(case.name, case.kubernetes_effect, f"{self.command} --only {case.name}") for case in cases]
 
     @property
     def compared_steps(self) -> list[StepResult]:
@@ -31,23 +31,23 @@ class Report:
 
     @property
     def ran(self) -> list[CaseResult]:
-        return [result for result in self.results if not result.skipped]
+        return [result for result in self.results if not result.skip_reason]
 
     @property
     def skipped(self) -> list[CaseResult]:
-        return [result for result in self.results if result.skipped]
+        return [result for result in self.results if result.skip_reason]
 
     @property
-    def broken(self) -> list[CaseResult]:
-        return [result for result in self.results if result.broken]
+    def errored(self) -> list[CaseResult]:
+        return [result for result in self.results if result.error]
 
     @property
     def same(self) -> bool:
         return all(result.same for result in self.ran)
 
-    def declared(self) -> Counter[str]:
+    def allowed_counts(self) -> Counter[str]:
         """Return how often each field differed from etcd in a way that conformance/declared.toml allows."""
-        return Counter(path for step in self.compared_steps if step.comparison for path in step.comparison.declared)
+        return Counter(path for step in self.compared_steps if step.comparison for path in step.comparison.allowed)
 
     def summary(self) -> str:
         """Return a human-readable summary in one line."""
@@ -58,22 +58,22 @@ class Report:
         text += f" in {pluralize(len(self.ran), 'case')}"
         if self.skipped:
             text += f", {pluralize(len(self.skipped), 'case')} skipped"
-        if self.broken:
-            text += f", {pluralize(len(self.broken), 'case')} could not run to completion"
+        if self.errored:
+            text += f", {pluralize(len(self.errored), 'case')} could not run to completion"
         return text
 
-    def left_out(self) -> list[str]:
+    def skip_messages(self) -> list[str]:
         """Return one line for each reason why cases or steps were skipped."""
-        cases = Counter(result.skipped for result in self.skipped)
+        cases = Counter(result.skip_reason for result in self.skipped)
         steps: Counter[str] = Counter()
         for result in self.results:
-            steps += result.left_out
+            steps += result.skip_counts
         return [_count(reason, cases[reason], steps[reason]) for reason in {**cases, **steps}]
 
     def first_reason(self) -> str:
         for result in self.results:
-            if result.broken or result.skipped:
-                return result.broken or result.skipped
+            if result.error or result.skip_reason:
+                return result.error or result.skip_reason
         return "the selected test cases have no responses to check"
 
 

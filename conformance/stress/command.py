@@ -21,8 +21,8 @@ from ..wire.client import Credentials
 from ..wire.probe_endpoint import CannotTest
 from .history import Operation, WatchHistory
 from .linearizability import find_violation
-from .watch_checker import GUARANTEES, Log, check_watch, replay
-from .workload import CALL_SECONDS, Client, Load, Members, Watcher, read_log
+from .watch_checker import GUARANTEES, RevisionLog, check_watch, find_log_inconsistency
+from .workload import CALL_SECONDS, Client, FailoverClient, Watcher, WorkloadConfig, read_log
 
 PUTS = ('fill 0..9 KV.Put key: "stress/{i}"', 'KV.Put key: "stress-over"')
 """The writes of the workload as steps, so that the cleanup of an external server knows which keys to delete."""
@@ -34,8 +34,8 @@ class Run:
 
     start: int  # the revision before the workload
     history: list[Operation] = field(default_factory=list)
-    watched: list[WatchHistory] = field(default_factory=list)
-    log: Log = field(default_factory=dict)
+    watches: list[WatchHistory] = field(default_factory=list)
+    log: RevisionLog = field(default_factory=dict)
     last: int = 0
     compacted: int = 0  # the revision of the latest compaction
     kubernetes: bool = False  # ignore key versions, which the Kubernetes API server does not read
@@ -44,16 +44,16 @@ class Run:
 def stress(arguments: argparse.Namespace) -> int:
     """Run the stress test. Return 0 if all guarantees held, 1 after a violation, and 2 if there is no result."""
     target, addresses = _target(arguments)
-    load = Load(arguments.clients, arguments.keys, arguments.seed, arguments.pause)
+    load = WorkloadConfig(arguments.clients, arguments.keys, arguments.seed, arguments.pause)
     with (
         restore_external_servers(target),
         closing(target.session(Case(Path("stress"), "stress", "", {}, [], []))) as session,
     ):
         for call in PUTS:
-            session.before(parse_step(call), "")
+            session.before_step(parse_step(call), "")
         where = addresses or [session.address]
         run = run_workload(where, session.credentials, load, lambda: time.sleep(arguments.seconds))
-    if not any(operation.seen for operation in run.history):
+    if not any(operation.result for operation in run.history):
         raise CannotTest("no request succeeded, so no guarantee could be checked. Check that the server is healthy")
     return 0 if print_results(terminal(), run, find_violations(run)) else 1
 
@@ -68,7 +68,7 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
         return ManagedTarget(arguments.server, arguments.server), []
     urls = [url.strip() for url in arguments.endpoint.split(",") if url.strip()]
     targets = remote_targets(urls, arguments)
-    clusters = {target.check(arguments.allow_dirty).numbers.cluster_id for target in targets}
+    clusters = {target.check(arguments.allow_dirty).mapping.cluster_id for target in targets}
     if len(clusters) > 1:
         raise CannotTest(
             f"the endpoints {arguments.endpoint} belong to different clusters. Pass the URLs of a single cluster"
@@ -79,7 +79,7 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
 def run_workload(
     addresses: Sequence[str],
     credentials: Credentials | None,
-    load: Load,
+    load: WorkloadConfig,
     during: Callable[[], None],
 ) -> Run:
     """Run clients and watchers against all members, and return their results with the store's revision history.
@@ -88,14 +88,14 @@ def run_workload(
         during: A callback that is called once the workload has started. The clients stop when the callback returns.
     """
 
-    def members(first: int = 0) -> Members:
-        return Members(addresses, credentials, first)
+    def members(first: int = 0) -> FailoverClient:
+        return FailoverClient(addresses, credentials, first)
 
-    run = Run(revision(members(), load))
+    run = Run(current_revision(members(), load))
     stop, end, last = threading.Event(), threading.Event(), [0]
     callers = [Client(number, members(number), load) for number in range(load.clients)]
-    run.watched = default_watchers(load, run.start + 1)
-    watchers = [Watcher(one, members(at), load.seed + at, restless=at % 2 == 1) for at, one in enumerate(run.watched)]
+    run.watches = default_watchers(load, run.start + 1)
+    watchers = [Watcher(one, members(at), load.seed + at, reconnects=at % 2 == 1) for at, one in enumerate(run.watches)]
     watching = [threading.Thread(target=watcher.run, args=(end, last), daemon=True) for watcher in watchers]
     calling = [threading.Thread(target=caller.run, args=(stop,), daemon=True) for caller in callers]
     for thread in [*watching, *calling]:
@@ -106,8 +106,8 @@ def run_workload(
         stop.set()
     for thread in calling:
         thread.join()
-    run.last = last[0] = revision(members(), load)
-    mark = write_mark(members(), load)
+    run.last = last[0] = current_revision(members(), load)
+    mark = write_marker(members(), load)
     run.log = read_log(members(), load, run.start + 1, mark)
     for watcher in watchers:
         watcher.expect(run.log)
@@ -118,38 +118,38 @@ def run_workload(
     return run
 
 
-def default_watchers(load: Load, start: int) -> list[WatchHistory]:
+def default_watchers(load: WorkloadConfig, start: int) -> list[WatchHistory]:
     """Return watchers that differ in their key range, their event filter, prev_kv and whether they reconnect."""
     one = load.prefix + b"1"
     return [
-        WatchHistory("all keys", load.prefix, load.end, start, prev_kv=True),
-        WatchHistory("all keys, reconnecting", load.prefix, load.end, start, prev_kv=True),
+        WatchHistory("all keys", load.prefix, load.range_end, start, prev_kv=True),
+        WatchHistory("all keys, reconnecting", load.prefix, load.range_end, start, prev_kv=True),
         WatchHistory("one key", one, b"", start, prev_kv=False),
         WatchHistory("one key, reconnecting", one, b"", start, prev_kv=True),
-        WatchHistory("puts only", load.prefix, load.end, start, prev_kv=True, deletes=False),
+        WatchHistory("puts only", load.prefix, load.range_end, start, prev_kv=True, deletes=False),
         WatchHistory("deletes only, reconnecting", load.prefix, b"\0", start, prev_kv=True, puts=False),
     ]
 
 
-def revision(members: Members, load: Load) -> int:
-    """Return the current revision of the store. The function closes the cluster client ``members`` afterward."""
-    with closing(members):
+def current_revision(connection: FailoverClient, load: WorkloadConfig) -> int:
+    """Return the current revision of the store. The function closes the cluster client ``connection`` afterward."""
+    with closing(connection):
         return int(
-            members.ask("KV/Range", rpc_pb2.RangeRequest(key=load.prefix), rpc_pb2.RangeResponse).header.revision
+            connection.call("KV/Range", rpc_pb2.RangeRequest(key=load.prefix), rpc_pb2.RangeResponse).header.revision
         )
 
 
-def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> int:
+def write_marker(connection: FailoverClient, load: WorkloadConfig, timeout: float = CALL_SECONDS) -> int:
     """Write the key that marks the end of the workload, and return the revision of that write.
 
-    The function closes the cluster client ``members`` before it returns.
+    The function closes the cluster client ``connection`` before it returns.
     """
-    with closing(members):
+    with closing(connection):
         # A watcher finishes only after a progress response, and etcd sends none while the watcher's start revision is
         # in the future. For example, if the workload ends at revision 50 and a watcher reconnects at revision 51, the
         # watcher would wait forever. This put creates revision 51.
-        put = rpc_pb2.PutRequest(key=load.mark)
-        return int(members.ask("KV/Put", put, rpc_pb2.PutResponse, seconds).header.revision)
+        put = rpc_pb2.PutRequest(key=load.marker_key)
+        return int(connection.call("KV/Put", put, rpc_pb2.PutResponse, timeout).header.revision)
 
 
 def find_violations(run: Run) -> dict[str, list[str]]:
@@ -161,7 +161,7 @@ def find_violations(run: Run) -> dict[str, list[str]]:
 
 
 def store_violations(run: Run) -> dict[str, list[str]]:
-    if impossible := replay(run.log, {}, versions=not run.kubernetes):
+    if impossible := find_log_inconsistency(run.log, {}, versions=not run.kubernetes):
         return {"log": [impossible]}
     message = find_violation(run.history, run.log)
     return {"linearizable": [message]} if message else {}
@@ -169,27 +169,27 @@ def store_violations(run: Run) -> dict[str, list[str]]:
 
 def watch_violations(run: Run) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
-    for watched in run.watched:
-        if not watched.complete and watched.start <= run.last:
+    for watch in run.watches:
+        if not watch.complete and watch.start <= run.last:
             found.setdefault("bookmarkable", []).append(
-                f"watcher {watched.name!r}: no progress notification reached revision {run.last}"
+                f"watcher {watch.name!r}: no progress notification reached revision {run.last}"
             )
-        for name, message in check_watch(watched, run.log, run.last, run.compacted).items():
-            found.setdefault(name, []).append(f"watcher {watched.name!r}: {message}")
+        for name, message in check_watch(watch, run.log, run.last, run.compacted).items():
+            found.setdefault(name, []).append(f"watcher {watch.name!r}: {message}")
     return found
 
 
-def print_results(console: Console, run: Run, broken: dict[str, list[str]]) -> bool:
+def print_results(console: Console, run: Run, violations: dict[str, list[str]]) -> bool:
     """Print the results, and return whether all guarantees held."""
-    unknown = sum(1 for operation in run.history if operation.seen is None)
-    resumed = sum(watched.resumed for watched in run.watched)
+    unknown = sum(1 for operation in run.history if operation.result is None)
+    resumed = sum(watch.resumed for watch in run.watches)
     lines = [
         f"{len(run.history)} operations ({unknown} with an unknown outcome), {len(run.log)} revisions, "
-        f"{len(run.watched)} watchers, {resumed} watch reconnections"
+        f"{len(run.watches)} watchers, {resumed} watch reconnections"
     ]
     for name in ("linearizable", *GUARANTEES, "log"):
-        messages = broken.get(name, [])
+        messages = violations.get(name, [])
         if name != "log" or messages:
             lines.append(f"{name}: {'NO: ' + '; '.join(messages[:5]) if messages else 'yes'}")
     console.print("\n".join(lines))
-    return not broken
+    return not violations

@@ -29,7 +29,7 @@ class Pair:
 class Operation:
     """One recorded client request and its result. ``kind`` is put, get, delete, cas (compare-and-swap) or list.
 
-    ``seen`` is None if the outcome is unknown. Otherwise it depends on the kind:
+    ``result`` is None if the outcome is unknown. Otherwise it depends on the kind:
 
     - put: (revision,)
     - delete: (revision, deleted)
@@ -45,12 +45,12 @@ class Operation:
     key: bytes = b""
     value: bytes = b""
     expected: int = 0
-    seen: tuple[object, ...] | None = None
+    result: tuple[object, ...] | None = None
 
     def __str__(self) -> str:
         what = "all keys" if self.kind == "list" else format_bytes(self.key)
-        response = f"response at revision {self.seen[0]}" if self.seen else "no response"
-        result = f" with {self.seen[1]}" if self.seen and self.kind != "put" else ""
+        response = f"response at revision {self.result[0]}" if self.result else "no response"
+        result = f" with {self.result[1]}" if self.result and self.kind != "put" else ""
         return f"client {self.client}'s {self.kind} of {what} ({response}{result})"
 
 
@@ -62,14 +62,14 @@ class ObservedEvent:
     key: bytes
     deleted: bool
     pair: Pair | None  # None for a delete
-    before: Pair | None  # prev_kv
+    prev_kv: Pair | None  # prev_kv
 
     def __str__(self) -> str:
         return f"the {'delete' if self.deleted else 'put'} of {format_bytes(self.key)} at revision {self.revision}"
 
 
 @dataclass(slots=True)
-class WatchReport:
+class ObservedResponse:
     """A recorded watch response, which contains either events or a progress notification.
 
     A progress notification confirms that all events up to ``revision`` were sent.
@@ -79,7 +79,7 @@ class WatchReport:
     events: tuple[ObservedEvent, ...] = ()
 
     @property
-    def promise(self) -> bool:
+    def is_progress(self) -> bool:
         return not self.events
 
 
@@ -87,7 +87,7 @@ class WatchReport:
 class WatchHistory:
     """What one watcher requested, and all responses that the watcher received across reconnections.
 
-    ``compacted_away`` lists the revision ranges that the watcher skipped because the server had compacted them.
+    ``compacted_ranges`` lists the revision ranges that the watcher skipped because the server had compacted them.
     """
 
     name: str
@@ -97,13 +97,13 @@ class WatchHistory:
     prev_kv: bool
     puts: bool = True
     deletes: bool = True
-    notified: bool = False  # also requests periodic progress notifications
-    reports: list[WatchReport] = field(default_factory=list)
-    compacted_away: list[range] = field(default_factory=list)
+    progress_notify: bool = False  # also requests periodic progress notifications
+    responses: list[ObservedResponse] = field(default_factory=list)
+    compacted_ranges: list[range] = field(default_factory=list)
     resumed: int = 0  # how often the watch was canceled and resumed at the next revision
     complete: bool = False  # a progress response confirmed all events up to the last revision
 
-    def wants(self, event: ObservedEvent) -> bool:
+    def matches(self, event: ObservedEvent) -> bool:
         inside = (
             event.key == self.key
             if not self.end

@@ -8,7 +8,7 @@ from pyetcd.pb import rpc_pb2
 
 from ..case_format.requests import compare_and_swap_txn
 from .history import WatchHistory
-from .workload import Client, Load
+from .workload import Client, WorkloadConfig
 
 
 class KubernetesClient(Client):
@@ -20,13 +20,17 @@ class KubernetesClient(Client):
     KINDS: ClassVar[dict[str, int]] = {"get": 25, "delete": 10, "cas": 55, "list": 10}
 
     def _cas(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        return self._guarded(key, expected, rpc_pb2.RequestOp(request_put={"key": key, "value": value}))
+        return self._compare_and_swap(key, expected, rpc_pb2.RequestOp(request_put={"key": key, "value": value}))
 
     def _delete(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        return self._guarded(key, expected, rpc_pb2.RequestOp(request_delete_range={"key": key})) if expected else ()
+        return (
+            self._compare_and_swap(key, expected, rpc_pb2.RequestOp(request_delete_range={"key": key}))
+            if expected
+            else ()
+        )
 
-    def _guarded(self, key: bytes, expected: int, change: rpc_pb2.RequestOp) -> tuple[object, ...]:
-        response = self._ask("KV/Txn", compare_and_swap_txn(key, expected, change), rpc_pb2.TxnResponse)
+    def _compare_and_swap(self, key: bytes, expected: int, change: rpc_pb2.RequestOp) -> tuple[object, ...]:
+        response = self._send("KV/Txn", compare_and_swap_txn(key, expected, change), rpc_pb2.TxnResponse)
         if response.succeeded:
             self._mods[key] = response.header.revision if change.HasField("request_put") else 0
             return response.header.revision, True
@@ -36,11 +40,11 @@ class KubernetesClient(Client):
         return ()
 
 
-def kubernetes_watchers(load: Load, start: int) -> list[WatchHistory]:
+def kubernetes_watchers(load: WorkloadConfig, start: int) -> list[WatchHistory]:
     """Return watchers like those of the API server: with prev_kv and progress notifications, and without filters."""
-    ranges = {"all keys": (load.prefix, load.end), "one key": (load.prefix + b"1", b"")}
+    ranges = {"all keys": (load.prefix, load.range_end), "one key": (load.prefix + b"1", b"")}
     return [
-        WatchHistory(name + suffix, key, end, start, prev_kv=True, notified=True)
+        WatchHistory(name + suffix, key, end, start, prev_kv=True, progress_notify=True)
         for name, (key, end) in ranges.items()
         for suffix in ("", ", reconnecting")
     ]

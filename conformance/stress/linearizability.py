@@ -16,10 +16,10 @@ from __future__ import annotations
 from collections import defaultdict
 
 from .history import NEVER, ObservedEvent, Operation, Pair
-from .watch_checker import Log
+from .watch_checker import RevisionLog
 
 
-def find_violation(history: list[Operation], log: Log) -> str:
+def find_violation(history: list[Operation], log: RevisionLog) -> str:
     """Describe the first operation that violates linearizability, or return an empty string."""
     by_revision, unknown_writes = _group_by_revision(history), _UnknownWrites(history)
     state: dict[bytes, Pair] = {}
@@ -28,7 +28,7 @@ def find_violation(history: list[Operation], log: Log) -> str:
         at_revision = by_revision.get(revision, [])
         for event in log.get(revision, ()):
             if not any(_created_revision(op) and op.key == event.key for op in at_revision):
-                writer = unknown_writes.of(event)
+                writer = unknown_writes.pop_match(event)
                 if writer is None:
                     return f"{event} matches no client request"
                 at_revision = [writer, *at_revision]
@@ -36,7 +36,7 @@ def find_violation(history: list[Operation], log: Log) -> str:
         for op in at_revision:
             if op.end < latest.start:
                 return f"{op} finished before {latest} began, but their revisions are in the opposite order"
-            if op.seen is not None and (wrong := _describe_mismatch(op, before, state)):
+            if op.result is not None and (wrong := _describe_mismatch(op, before, state)):
                 return f"{op}: {wrong}"
             latest = max(latest, op, key=lambda operation: operation.start)
     return ""
@@ -46,8 +46,8 @@ def _group_by_revision(history: list[Operation]) -> dict[int, list[Operation]]:
     """Group the operations by the revision that they observed. The operation that created a revision comes first."""
     by_revision: dict[int, list[Operation]] = defaultdict(list)
     for op in history:
-        if op.seen is not None:
-            by_revision[op.seen[0]].append(op)  # type: ignore[index]
+        if op.result is not None:
+            by_revision[op.result[0]].append(op)  # type: ignore[index]
     for at_revision in by_revision.values():
         at_revision.sort(key=lambda op: (not _created_revision(op), op.start))
     return by_revision
@@ -57,14 +57,14 @@ class _UnknownWrites:
     """Matches events in the store's revision history to the client writes whose outcome is unknown."""
 
     def __init__(self, history: list[Operation]) -> None:
-        unknown = [op for op in history if op.seen is None]
+        unknown = [op for op in history if op.result is None]
         self._writes = {op.value: op for op in unknown if op.kind in ("put", "cas")}
         self._deletes: dict[bytes, list[Operation]] = defaultdict(list)
         for op in sorted(unknown, key=lambda op: -op.start):
             if op.kind == "delete":
                 self._deletes[op.key].append(op)
 
-    def of(self, event: ObservedEvent) -> Operation | None:
+    def pop_match(self, event: ObservedEvent) -> Operation | None:
         """Return the write with an unknown outcome that caused ``event``, or None if there is no such write.
 
         Each write is returned at most once. If several deletes could have caused the event, return the earliest.
@@ -77,7 +77,7 @@ class _UnknownWrites:
 
 def _created_revision(op: Operation) -> bool:
     """Return whether the operation ``op`` is known to have changed the store, and thus to have created a revision."""
-    return op.seen is not None and (op.kind == "put" or (op.kind in ("delete", "cas") and bool(op.seen[1])))
+    return op.result is not None and (op.kind == "put" or (op.kind in ("delete", "cas") and bool(op.result[1])))
 
 
 def _apply_events(state: dict[bytes, Pair], events: tuple[ObservedEvent, ...]) -> dict[bytes, Pair]:
@@ -96,12 +96,12 @@ def _describe_mismatch(op: Operation, before: dict[bytes, Pair], after: dict[byt
     ``after`` is the contents of the store at the revision in the response. ``before`` is the contents of the store at
     the preceding revision.
     """
-    assert op.seen is not None
+    assert op.result is not None
     found, changed = after.get(op.key), _created_revision(op)
     if op.kind == "list":
-        return "" if op.seen[1] == tuple(sorted(after.items())) else f"the store contained {sorted(after.items())}"
+        return "" if op.result[1] == tuple(sorted(after.items())) else f"the store contained {sorted(after.items())}"
     if op.kind == "get":
-        return "" if op.seen[1] == found else f"the key's value was {found}"
+        return "" if op.result[1] == found else f"the key's value was {found}"
     if changed and (found.value if found else b"") != (b"" if op.kind == "delete" else op.value):
         return f"the acknowledged write was lost; at that revision, the key's value was {found}"
     old = (before if changed else after).get(op.key)

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from .history import ObservedEvent, Pair, WatchHistory
 
-Log = dict[int, tuple[ObservedEvent, ...]]
+RevisionLog = dict[int, tuple[ObservedEvent, ...]]
 """The changes by revision, in order of sub-revision."""
 
 GUARANTEES = (
@@ -22,84 +22,87 @@ GUARANTEES = (
 )
 
 
-def check_watch(watched: WatchHistory, log: Log, last: int, compacted: int = 0) -> dict[str, str]:
+def check_watch(watch: WatchHistory, log: RevisionLog, last: int, compacted: int = 0) -> dict[str, str]:
     """Check one watcher's responses, and return a description of each violation, keyed by the guarantee's name.
 
     Args:
-        watched: What the watcher requested and received.
+        watch: What the watcher requested and received.
         log: The store's events, by revision.
         last: The revision up to which the watcher must have received all events.
         compacted: The revision of the latest compaction. Events at or below this revision may lack ``prev_kv``.
     """
-    broken: dict[str, str] = {}
-    events = [event for report in watched.reports for event in report.events]
-    _order(watched, broken)
-    _batches(watched, broken)
+    violations: dict[str, str] = {}
+    events = [event for response in watch.responses for event in response.events]
+    _check_order(watch, violations)
+    _check_duplicates(watch, violations)
     # a failed write may apply late
     known = [event for event in events if event.revision <= last or event.revision in log]
-    _content(watched, known, log, compacted, broken)
-    _gaps(watched, events, log, last, broken)
-    return broken
+    _check_content(watch, known, log, compacted, violations)
+    _check_gaps(watch, events, log, last, violations)
+    return violations
 
 
-def _order(watched: WatchHistory, broken: dict[str, str]) -> None:
+def _check_order(watch: WatchHistory, violations: dict[str, str]) -> None:
     """Check the three watch guarantees that concern the order of events.
 
     Revisions must never decrease ("ordered"). A response must not repeat the last revision of an earlier response
     ("unique"). No event may arrive after a progress response that already covered its revision ("bookmarkable").
     """
     newest, promised = 0, 0
-    for report in watched.reports:
-        if report.promise:
-            promised = max(promised, report.revision)
+    for response in watch.responses:
+        if response.is_progress:
+            promised = max(promised, response.revision)
             continue
-        first, last = report.events[0].revision, report.events[-1].revision
-        revisions = [event.revision for event in report.events]
+        first, last = response.events[0].revision, response.events[-1].revision
+        revisions = [event.revision for event in response.events]
         if first < newest or revisions != sorted(revisions):
-            broken.setdefault("ordered", f"revision {first} arrived out of order; the latest revision was {newest}")
+            violations.setdefault("ordered", f"revision {first} arrived out of order; the latest revision was {newest}")
         if first == newest:
-            broken.setdefault("unique", f"revision {first} arrived twice")
+            violations.setdefault("unique", f"revision {first} arrived twice")
         if first <= promised:
-            broken.setdefault(
+            violations.setdefault(
                 "bookmarkable", f"revision {first} arrived late, after a progress notification for revision {promised}"
             )
         newest = max(newest, last)
 
 
-def _batches(watched: WatchHistory, broken: dict[str, str]) -> None:
+def _check_duplicates(watch: WatchHistory, violations: dict[str, str]) -> None:
     """Check that no event appears twice in one response."""
-    for report in watched.reports:
-        pairs = [(event.revision, event.key, event.deleted) for event in report.events]
+    for response in watch.responses:
+        pairs = [(event.revision, event.key, event.deleted) for event in response.events]
         if len(set(pairs)) != len(pairs):
-            broken.setdefault(
-                "unique", f"an event appears twice in the response that starts at revision {report.events[0].revision}"
+            violations.setdefault(
+                "unique",
+                f"an event appears twice in the response that starts at revision {response.events[0].revision}",
             )
 
 
-def _content(
-    watched: WatchHistory, events: list[ObservedEvent], log: Log, compacted: int, broken: dict[str, str]
+def _check_content(
+    watch: WatchHistory, events: list[ObservedEvent], log: RevisionLog, compacted: int, violations: dict[str, str]
 ) -> None:
     """Check that the watcher received only the events that it requested, and that the events match the store's history.
 
     These checks cover the guarantees "filtered", "prev_kv" and "is_create".
     """
     for event in events:
-        if not watched.wants(event):
-            broken.setdefault("filtered", f"{event} was delivered but not requested")
+        if not watch.matches(event):
+            violations.setdefault("filtered", f"{event} was delivered but not requested")
         expected = next((one for one in log.get(event.revision, ()) if one.key == event.key), None)
         if expected is None or expected.deleted != event.deleted or expected.pair != event.pair:
-            broken.setdefault("reliable", f"{event} does not match the store's history")
+            violations.setdefault("reliable", f"{event} does not match the store's history")
             continue
-        forgotten = event.before is None and event.revision <= compacted
-        if event.before != (expected.before if watched.prev_kv else None) and not forgotten:
-            broken.setdefault("prev_kv", f"{event} has prev_kv {event.before} instead of {expected.before}")
-        if event.pair is not None and (event.pair.create == event.pair.mod) != (expected.before is None):
-            broken.setdefault(
+        forgotten = event.prev_kv is None and event.revision <= compacted
+        if event.prev_kv != (expected.prev_kv if watch.prev_kv else None) and not forgotten:
+            violations.setdefault("prev_kv", f"{event} has prev_kv {event.prev_kv} instead of {expected.prev_kv}")
+        if event.pair is not None and (event.pair.create == event.pair.mod) != (expected.prev_kv is None):
+            violations.setdefault(
                 "is_create", f"{event} has a create revision that marks a new key as updated, or an updated key as new"
             )
 
 
-def _gaps(watched: WatchHistory, events: list[ObservedEvent], log: Log, last: int, broken: dict[str, str]) -> None:
+def _check_gaps(
+    watch: WatchHistory, events: list[ObservedEvent], log: RevisionLog, last: int, violations: dict[str, str]
+) -> None:
     """Check that the watcher missed no event.
 
     No revision may be missing ("reliable"), even after the watch was resumed ("resumable"). Each revision must arrive
@@ -109,20 +112,22 @@ def _gaps(watched: WatchHistory, events: list[ObservedEvent], log: Log, last: in
     for event in events:
         delivered.setdefault(event.revision, set()).add(event.key)
     for revision, changes in log.items():
-        wanted = {event.key for event in changes if watched.wants(event)}
+        wanted = {event.key for event in changes if watch.matches(event)}
         if revision > last or not wanted or delivered.get(revision) == wanted:
             continue
-        if any(revision in skipped for skipped in watched.compacted_away):
+        if any(revision in skipped for skipped in watch.compacted_ranges):
             continue
         if revision in delivered:
-            broken.setdefault(
+            violations.setdefault(
                 "atomic", f"revision {revision} arrived with {len(delivered[revision])} of {len(wanted)} events"
             )
         else:
-            broken.setdefault("resumable" if watched.resumed else "reliable", f"revision {revision} was not delivered")
+            violations.setdefault(
+                "resumable" if watch.resumed else "reliable", f"revision {revision} was not delivered"
+            )
 
 
-def replay(log: Log, base: dict[bytes, Pair], *, versions: bool = True) -> str:
+def find_log_inconsistency(log: RevisionLog, base: dict[bytes, Pair], *, versions: bool = True) -> str:
     """Check that each event in the revision history ``log`` follows from the events before it.
 
     The check covers the previous value, the create revision, the mod revision and the version of each key.
@@ -139,8 +144,8 @@ def replay(log: Log, base: dict[bytes, Pair], *, versions: bool = True) -> str:
     for revision in sorted(log):
         for event in log[revision]:
             old = pairs.get(event.key)
-            if event.before != old:
-                return f"{event} has prev_kv {event.before}, but the previous value was {old}"
+            if event.prev_kv != old:
+                return f"{event} has prev_kv {event.prev_kv}, but the previous value was {old}"
             if event.deleted:
                 pairs.pop(event.key, None)
                 continue

@@ -14,21 +14,21 @@ import grpc
 from pyetcd.pb import kv_pb2, rpc_pb2
 
 from ..wire.client import Credentials, close_channel, connect
-from .history import NEVER, ObservedEvent, Operation, Pair, WatchHistory, WatchReport
+from .history import NEVER, ObservedEvent, ObservedResponse, Operation, Pair, WatchHistory
 
 PREFIX = b"stress/"
 CALL_SECONDS = 10.0
 RECONNECT_SECONDS = 0.05  # the delay before a watcher opens a new stream
-OWED_SECONDS = 8.0  # the wait for events that a progress response has already passed
+LATE_EVENT_SECONDS = 8.0  # the wait for events that a progress response has already passed
 READ_SECONDS = 60.0  # the time limit for reading the entire history
 
 
 @dataclass(frozen=True, slots=True)
-class Load:
+class WorkloadConfig:
     """The parameters of the workload.
 
     - ``prefix`` is the prefix of all keys, and ends with a slash.
-    - ``patience`` is the timeout of one request in seconds.
+    - ``timeout`` is the timeout of one request in seconds.
     - ``padding`` is the number of bytes that are added to each value.
     - ``kubernetes`` restricts the workload to the requests of the Kubernetes API server.
     """
@@ -38,42 +38,45 @@ class Load:
     seed: int = 1
     pause: float = 0.002
     prefix: bytes = PREFIX
-    patience: float = CALL_SECONDS
+    timeout: float = CALL_SECONDS
     padding: int = 0
     kubernetes: bool = False
 
     @property
-    def end(self) -> bytes:
+    def range_end(self) -> bytes:
         """The ``range_end`` that, together with ``prefix``, selects the workload's keys."""
         return self.prefix[:-1] + b"0"
 
     @property
-    def mark(self) -> bytes:
+    def marker_key(self) -> bytes:
         """The key that is written last to mark the end of the workload. It sorts just before the other keys."""
         return self.prefix[:-1] + b"-over"
 
 
-class Members:
+class FailoverClient:
     """A client for the endpoints of one cluster. Requests go to one endpoint until that endpoint fails."""
 
     def __init__(self, addresses: Sequence[str], credentials: Credentials | None = None, first: int = 0) -> None:
-        self._addresses, self._credentials, self._turn = tuple(addresses), credentials, first
+        self._addresses, self._credentials, self._index = tuple(addresses), credentials, first
         self.channel = self._connect()
 
     def _connect(self) -> grpc.Channel:
-        return connect(self._addresses[self._turn % len(self._addresses)], self._credentials)
+        return connect(self._addresses[self._index % len(self._addresses)], self._credentials)
 
     def next_endpoint(self) -> None:
         """Use the next endpoint from now on."""
         if len(self._addresses) > 1:
-            self._turn += 1
+            self._index += 1
             self.channel.close()
             self.channel = self._connect()
 
-    def ask(self, path: str, request: Any, reply: Any, seconds: float = CALL_SECONDS) -> Any:
-        """Call a method such as "KV/Put", and decode the response with the class ``reply``. Raises grpc.RpcError."""
+    def call(self, path: str, request: Any, response_type: Any, timeout: float = CALL_SECONDS) -> Any:
+        """Call a method such as "KV/Put", and decode the response with the class ``response_type``.
+
+        Raises grpc.RpcError.
+        """
         call = self.channel.unary_unary("/etcdserverpb." + path)
-        return reply.FromString(call(request.SerializeToString(), timeout=seconds))
+        return response_type.FromString(call(request.SerializeToString(), timeout=timeout))
 
     def close(self) -> None:
         close_channel(self.channel)
@@ -94,27 +97,27 @@ class Client:
 
     KINDS: ClassVar[dict[str, int]] = {"put": 30, "get": 30, "delete": 10, "cas": 25, "list": 5}
 
-    def __init__(self, number: int, members: Members, load: Load) -> None:
+    def __init__(self, number: int, connection: FailoverClient, load: WorkloadConfig) -> None:
         self.number = number
         self.history: list[Operation] = []
         self._random = Random(load.seed * 1000 + number)
         self._load = load
         self._keys = [load.prefix + b"%d" % key for key in range(load.keys)]
-        self._members = members
+        self._connection = connection
         self._mods: dict[bytes, int] = {}
         self._count = 0
         self.latest_revision_seen = 0  # the latest revision in any response
 
     def run(self, stop: threading.Event) -> None:
         while not stop.is_set():
-            self.call_any()
+            self.call_random()
             time.sleep(self._random.random() * 2 * self._load.pause)
         self.close()
 
     def close(self) -> None:
-        self._members.close()
+        self._connection.close()
 
-    def call_any(self) -> bool:
+    def call_random(self) -> bool:
         kind = self._random.choices(list(self.KINDS), list(self.KINDS.values()))[0]
         return self.call(kind, self._random.choice(self._keys))
 
@@ -128,44 +131,44 @@ class Client:
         expected = self._mods.get(key, 0)
         start = time.monotonic()
         try:
-            seen = getattr(self, "_" + kind)(key, value, expected)
+            result = getattr(self, "_" + kind)(key, value, expected)
             end = time.monotonic()
         except grpc.RpcError:
-            seen, end = None, NEVER
-            self._members.next_endpoint()
-        if seen or (seen is None and kind not in ("get", "list")):
-            self.history.append(Operation(self.number, start, end, kind, key, value, expected, seen))
-        self.latest_revision_seen = max(self.latest_revision_seen, seen[0] if seen else 0)
-        return seen is not None
+            result, end = None, NEVER
+            self._connection.next_endpoint()
+        if result or (result is None and kind not in ("get", "list")):
+            self.history.append(Operation(self.number, start, end, kind, key, value, expected, result))
+        self.latest_revision_seen = max(self.latest_revision_seen, result[0] if result else 0)
+        return result is not None
 
-    def _ask(self, path: str, request: Any, kind: Any) -> Any:
-        return self._members.ask(path, request, kind, self._load.patience)
+    def _send(self, path: str, request: Any, response_type: Any) -> Any:
+        return self._connection.call(path, request, response_type, self._load.timeout)
 
     def _put(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        response = self._ask("KV/Put", rpc_pb2.PutRequest(key=key, value=value), rpc_pb2.PutResponse)
+        response = self._send("KV/Put", rpc_pb2.PutRequest(key=key, value=value), rpc_pb2.PutResponse)
         self._mods[key] = response.header.revision
         return (response.header.revision,)
 
     def _get(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        response = self._ask("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse)
+        response = self._send("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse)
         pair = to_pair(response.kvs[0]) if response.kvs else None
         self._mods[key] = pair.mod if pair else 0
         return response.header.revision, pair
 
     def _list(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        everything = rpc_pb2.RangeRequest(key=self._load.prefix, range_end=self._load.end)
-        response = self._ask("KV/Range", everything, rpc_pb2.RangeResponse)
+        everything = rpc_pb2.RangeRequest(key=self._load.prefix, range_end=self._load.range_end)
+        response = self._send("KV/Range", everything, rpc_pb2.RangeResponse)
         return response.header.revision, tuple((kv.key, to_pair(kv)) for kv in response.kvs)
 
     def _delete(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        response = self._ask("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=key), rpc_pb2.DeleteRangeResponse)
+        response = self._send("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=key), rpc_pb2.DeleteRangeResponse)
         self._mods[key] = 0
         return response.header.revision, response.deleted
 
     def _cas(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
         condition = rpc_pb2.Compare(target="MOD", key=key, mod_revision=expected)
         change = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=key, value=value))
-        response = self._ask("KV/Txn", rpc_pb2.TxnRequest(compare=[condition], success=[change]), rpc_pb2.TxnResponse)
+        response = self._send("KV/Txn", rpc_pb2.TxnRequest(compare=[condition], success=[change]), rpc_pb2.TxnResponse)
         return response.header.revision, response.succeeded
 
 
@@ -176,34 +179,34 @@ class Watcher:
     """
 
     def __init__(
-        self, watched: WatchHistory, members: Members, seed: int, restless: bool, *, slow: bool = False
+        self, watch: WatchHistory, connection: FailoverClient, seed: int, reconnects: bool, *, slow: bool = False
     ) -> None:
-        self.watched = watched
+        self.watch = watch
         self._slow = slow
-        self._members = members
+        self._connection = connection
         self._random = Random(seed)
-        self._reconnects = restless
-        self._next = watched.start
+        self._reconnects = reconnects
+        self._next = watch.start
         self._stopped = False
         self._expected_revision, self._expected_deadline = 0, 0.0
         self._call: grpc.Future | None = None
 
     def expect(self, log: dict[int, tuple[ObservedEvent, ...]]) -> None:
-        """Tell the watcher which events it must still receive, and give it OWED_SECONDS to receive them.
+        """Tell the watcher which events it must still receive, and give it LATE_EVENT_SECONDS to receive them.
 
         ``log`` is the store's complete revision history. Without this call, the watcher stops at the first progress
         response for the workload's final revision. An event that arrives after that response would then be reported as
         lost.
         """
         self._expected_revision = max(
-            (at for at, events in log.items() if any(map(self.watched.wants, events))), default=0
+            (at for at, events in log.items() if any(map(self.watch.matches, events))), default=0
         )
-        self._expected_deadline = time.monotonic() + OWED_SECONDS
+        self._expected_deadline = time.monotonic() + LATE_EVENT_SECONDS
 
     def _is_waiting_for_events(self) -> bool:
         return self._next <= self._expected_revision and time.monotonic() < self._expected_deadline
 
-    def leave(self) -> None:
+    def cancel(self) -> None:
         """Stop ``run`` from another thread, without waiting for more events."""
         self._stopped = True
         if self._call is not None:
@@ -223,15 +226,15 @@ class Watcher:
         while time.monotonic() < end and not self._stopped:
             if stop.is_set() and end == NEVER:
                 end = time.monotonic() + 20
-            if self._session(stop, last):
-                self.watched.complete = True
+            if self._run_stream(stop, last):
+                self.watch.complete = True
                 break
-            self.watched.resumed += 1
-            self._members.next_endpoint()
+            self.watch.resumed += 1
+            self._connection.next_endpoint()
             time.sleep(RECONNECT_SECONDS)
-        self._members.close()
+        self._connection.close()
 
-    def _session(self, stop: threading.Event, last: list[int]) -> bool:
+    def _run_stream(self, stop: threading.Event, last: list[int]) -> bool:
         """Open one watch stream, and record its responses. The arguments are the same as for ``run``.
 
         Return True once the workload has stopped and all of its events have arrived. Return False if the server or the
@@ -239,12 +242,18 @@ class Watcher:
         """
         requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         requests.put(self._create())
-        call = self._call = self._members.channel.stream_stream("/etcdserverpb.Watch/Watch")(_iterate_queue(requests))
-        leave = time.monotonic() + self._random.uniform(0.5, 2.0) if self._reconnects and not stop.is_set() else NEVER
-        ask = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()).SerializeToString()
+        call = self._call = self._connection.channel.stream_stream("/etcdserverpb.Watch/Watch")(
+            _iterate_queue(requests)
+        )
+        reconnect_at = (
+            time.monotonic() + self._random.uniform(0.5, 2.0) if self._reconnects and not stop.is_set() else NEVER
+        )
+        request = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()).SerializeToString()
         next_sleep = time.monotonic() + self._random.uniform(0.2, 2.0) if self._slow else NEVER
         announced, finished = False, threading.Event()
-        threading.Thread(target=_request_progress, args=(requests, ask, finished), name="progress", daemon=True).start()
+        threading.Thread(
+            target=_request_progress, args=(requests, request, finished), name="progress", daemon=True
+        ).start()
         try:
             for body in call:
                 response = rpc_pb2.WatchResponse.FromString(body)
@@ -264,7 +273,7 @@ class Watcher:
                     and not self._is_waiting_for_events()
                 ):
                     return True
-                if time.monotonic() > leave or self._stopped:
+                if time.monotonic() > reconnect_at or self._stopped:
                     return False
         except grpc.RpcError:
             return False
@@ -275,27 +284,27 @@ class Watcher:
         return False
 
     def _create(self) -> bytes:
-        watched = self.watched
-        filters = [number for number, wanted in ((0, watched.puts), (1, watched.deletes)) if not wanted]
+        watch = self.watch
+        filters = [number for number, wanted in ((0, watch.puts), (1, watch.deletes)) if not wanted]
         create = rpc_pb2.WatchCreateRequest(
-            key=watched.key, range_end=watched.end, start_revision=self._next, prev_kv=watched.prev_kv
+            key=watch.key, range_end=watch.end, start_revision=self._next, prev_kv=watch.prev_kv
         )
-        create.progress_notify = watched.notified
+        create.progress_notify = watch.progress_notify
         create.filters.extend(filters)  # type: ignore[arg-type]
         return rpc_pb2.WatchRequest(create_request=create).SerializeToString()
 
     def _skip_compacted(self, revision: int) -> None:
         """Continue at the oldest available revision, because the store has compacted the earlier revisions."""
         if revision > self._next:
-            self.watched.compacted_away.append(range(self._next, revision))
+            self.watch.compacted_ranges.append(range(self._next, revision))
             self._next = revision
 
-    def _record_response(self, answer: rpc_pb2.WatchResponse) -> bool:
+    def _record_response(self, response: rpc_pb2.WatchResponse) -> bool:
         """Record a response. Return True if it is a progress response."""
-        if answer.created:
+        if response.created:
             return False
-        events = tuple(to_observed_event(event) for event in answer.events)
-        self.watched.reports.append(WatchReport(answer.header.revision, events))
+        events = tuple(to_observed_event(event) for event in response.events)
+        self.watch.responses.append(ObservedResponse(response.header.revision, events))
         self._next = max(self._next, events[-1].revision + 1) if events else self._next
         return not events
 
@@ -305,24 +314,26 @@ def _iterate_queue(requests: queue.SimpleQueue[bytes | None]) -> Iterator[bytes]
         yield body
 
 
-def _request_progress(requests: queue.SimpleQueue[bytes | None], ask: bytes, finished: threading.Event) -> None:
-    """Put the serialized progress request ``ask`` on the queue ``requests`` every 50 ms, until ``finished`` is set."""
+def _request_progress(requests: queue.SimpleQueue[bytes | None], request: bytes, finished: threading.Event) -> None:
+    """Put the serialized progress ``request`` on the queue ``requests`` every 50 ms, until ``finished`` is set."""
     while not finished.wait(0.05):
-        requests.put(ask)
+        requests.put(request)
 
 
-def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, tuple[ObservedEvent, ...]]:
+def read_log(
+    connection: FailoverClient, load: WorkloadConfig, start: int, last: int
+) -> dict[int, tuple[ObservedEvent, ...]]:
     """Return the workload's events from revision ``start`` to revision ``last``, grouped by revision.
 
     The caller must choose a revision ``last`` that has exactly one event, because the function stops at the first event
     of that revision. Events that do not arrive within READ_SECONDS are missing from the result.
     """
     # This read does not rely on progress responses.
-    return read_changes(members, load, start, last)[0]
+    return read_changes(connection, load, start, last)[0]
 
 
 def read_changes(
-    members: Members, load: Load, start: int, last: int
+    connection: FailoverClient, load: WorkloadConfig, start: int, last: int
 ) -> tuple[dict[int, tuple[ObservedEvent, ...]], int]:
     """Read all changes of the workload from revision ``start`` to revision ``last`` through a watch.
 
@@ -332,28 +343,30 @@ def read_changes(
     log: dict[int, list[ObservedEvent]] = {}
     end = time.monotonic() + READ_SECONDS
     while start <= last and time.monotonic() < end:
-        for event in _changes(members, load, start, end):
+        for event in _changes(connection, load, start, end):
             start = event.revision + 1
-            if event.key != load.mark:
+            if event.key != load.marker_key:
                 log.setdefault(event.revision, []).append(event)
             if event.revision >= last:
                 break
         else:
-            members.next_endpoint()
+            connection.next_endpoint()
             time.sleep(RECONNECT_SECONDS)
-    members.close()
+    connection.close()
     return {revision: tuple(events) for revision, events in log.items()}, start - 1
 
 
-def _changes(members: Members, load: Load, start: int, end: float) -> Iterator[ObservedEvent]:
+def _changes(connection: FailoverClient, load: WorkloadConfig, start: int, end: float) -> Iterator[ObservedEvent]:
     """Watch the workload's keys from revision ``start``, and yield each event.
 
     The generator stops when the watch fails, or when ``time.monotonic()`` reaches ``end``.
     """
-    create = rpc_pb2.WatchCreateRequest(key=load.mark, range_end=load.end, start_revision=start, prev_kv=True)
+    create = rpc_pb2.WatchCreateRequest(
+        key=load.marker_key, range_end=load.range_end, start_revision=start, prev_kv=True
+    )
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
     requests.put(rpc_pb2.WatchRequest(create_request=create).SerializeToString())
-    watch = members.channel.stream_stream("/etcdserverpb.Watch/Watch")
+    watch = connection.channel.stream_stream("/etcdserverpb.Watch/Watch")
     call = watch(_iterate_queue(requests), timeout=max(0.0, end - time.monotonic()))
     try:
         for body in call:

@@ -31,7 +31,7 @@ def root_token(channel: grpc.Channel, passwords: list[str]) -> str:
     Raises grpc.RpcError.
     """
     status = call_rpc(
-        channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=UNIMPLEMENTED
+        channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, empty_if=UNIMPLEMENTED
     )
     problem: grpc.RpcError | None = None
     for password in reversed(passwords) if status.enabled else ():
@@ -48,42 +48,44 @@ def root_token(channel: grpc.Channel, passwords: list[str]) -> str:
 def disarm(channel: grpc.Channel) -> None:
     """Clear all alarms.  Raises grpc.RpcError."""
     for alarm in call_rpc(
-        channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, none_if=UNIMPLEMENTED
+        channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, empty_if=UNIMPLEMENTED
     ).alarms:
         off = rpc.AlarmRequest(action=rpc.AlarmRequest.DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm)
         call_rpc(channel, "Maintenance/Alarm", off, rpc.AlarmResponse)
 
 
-def empty_store(channel: grpc.Channel, spared: Callable[[bytes], bool] = lambda key: False) -> list[bytes]:
-    """Delete all keys except those for which ``spared(key)`` is true, and return the spared keys.
+def empty_store(channel: grpc.Channel, keep: Callable[[bytes], bool] = lambda key: False) -> list[bytes]:
+    """Delete all keys except those for which ``keep(key)`` is true, and return the spared keys.
 
     The function also revokes every lease that has no spared key. Raises grpc.RpcError if a request fails.
     """
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
     keys = [pair.key for pair in call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).kvs]
-    left = [key for key in keys if spared(key)]
+    kept_keys = [key for key in keys if keep(key)]
     leases = call_rpc(
-        channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=UNIMPLEMENTED
+        channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, empty_if=UNIMPLEMENTED
     )
     for lease in leases.leases:
-        _revoke(channel, lease.ID, left)
-    for key in set(keys) - set(left) if left else ():
+        _revoke(channel, lease.ID, kept_keys)
+    for key in set(keys) - set(kept_keys) if kept_keys else ():
         _delete(channel, key)
-    if not left:
+    if not kept_keys:
         _delete(channel, b"\0", b"\0")
     # Add two revisions, so that the revision at which a case starts does not affect a key that the case watches.
     call_rpc(channel, "KV/Put", rpc.PutRequest(key=SEPARATOR), rpc.PutResponse)
     _delete(channel, SEPARATOR)
-    return left
+    return kept_keys
 
 
-def _revoke(channel: grpc.Channel, lease: int, left: list[bytes]) -> None:
-    """Revoke a lease, unless any of its keys is in ``left``, the list of keys that must stay in the store."""
-    if left:
+def _revoke(channel: grpc.Channel, lease: int, kept_keys: list[bytes]) -> None:
+    """Revoke a lease, unless any of its keys is in ``kept_keys``, the list of keys that must stay in the store."""
+    if kept_keys:
         request = rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)
-        if set(call_rpc(channel, "Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse).keys) & set(left):
+        if set(call_rpc(channel, "Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse).keys) & set(kept_keys):
             return
-    call_rpc(channel, "Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), rpc.LeaseRevokeResponse, none_if=NOT_FOUND)
+    call_rpc(
+        channel, "Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), rpc.LeaseRevokeResponse, empty_if=NOT_FOUND
+    )
 
 
 def _delete(channel: grpc.Channel, key: bytes, end: bytes = b"") -> None:
@@ -104,7 +106,7 @@ def _delete_as_kubernetes(channel: grpc.Channel, key: bytes, end: bytes) -> None
 def list_users(channel: grpc.Channel) -> set[str]:
     """Return all users.  Raises grpc.RpcError."""
     listed = call_rpc(
-        channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse, none_if=UNIMPLEMENTED
+        channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse, empty_if=UNIMPLEMENTED
     )
     return set(listed.users)
 
@@ -112,7 +114,7 @@ def list_users(channel: grpc.Channel) -> set[str]:
 def list_roles(channel: grpc.Channel) -> set[str]:
     """Return all roles.  Raises grpc.RpcError."""
     listed = call_rpc(
-        channel, "Auth/RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse, none_if=UNIMPLEMENTED
+        channel, "Auth/RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse, empty_if=UNIMPLEMENTED
     )
     return set(listed.roles)
 

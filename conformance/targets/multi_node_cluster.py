@@ -17,10 +17,10 @@ from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ..case_format.case import Step, StepKind
-from ..case_format.id_mapping import NumberMapping
+from ..case_format.id_mapping import IdMapping
 from ..case_format.text_format import MEMBER_ID
 from ..wire.client import Credentials, close_channel, connect
-from ..wire.probe_endpoint import Answer, call_rpc
+from ..wire.probe_endpoint import ResponseT, call_rpc
 from .cleanup import ROOT_PASSWORD, root_token
 
 ELECTION = ("--heartbeat-interval=200", "--election-timeout=2000")
@@ -28,7 +28,7 @@ ELECTION = ("--heartbeat-interval=200", "--election-timeout=2000")
 READY_SECONDS, AGREE_SECONDS, POLL_SECONDS = 120.0, 60.0, 0.05
 CONNECTED_SECONDS = 7.0
 """The wait between a start and a membership change. etcd considers a member connected only after five seconds."""
-MEMBER_VERBS = (StepKind.KILL, StepKind.START, StepKind.LEAD)
+MEMBER_STEP_KINDS = (StepKind.KILL, StepKind.START, StepKind.LEAD)
 LINEARIZABLE_METHODS = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange", "KV.Txn"}
 """Requests that see all earlier acknowledged writes on any member, unless they are serializable."""
 
@@ -74,10 +74,10 @@ class ClusterSession:
         self._leader = self._term = 0
         try:
             self._start_all()
-            self.numbers = self._map_members()
-            self._lead(1)
+            self.mapping = self._map_members()
+            self._make_leader(1)
         except BaseException:
-            self.end()
+            self.stop()
             raise
         self.address = self.address_of("")
 
@@ -86,7 +86,7 @@ class ClusterSession:
             list(pool.map(lambda member: member.start(READY_SECONDS), self._members))
         self._started = time.monotonic()
 
-    def _map_members(self) -> NumberMapping:
+    def _map_members(self) -> IdMapping:
         """Sort the members by ID, and return a mapping that translates their IDs, names and URLs to fixed values.
 
         The expected responses in the test cases use those fixed values, such as the name ``m1``.
@@ -97,12 +97,12 @@ class ClusterSession:
             )
         order = [member.peerURLs[0] for member in found.members]
         self._members.sort(key=lambda member: order.index(member.advertised.peer))
-        numbers = NumberMapping(cluster_id=found.header.cluster_id, member_id=found.members[0].ID)
+        mapping = IdMapping(cluster_id=found.header.cluster_id, member_id=found.members[0].ID)
         for number, member in enumerate(found.members, 1):
-            numbers.members[member.ID] = MEMBER_ID + number - 1
+            mapping.members[member.ID] = MEMBER_ID + number - 1
             urls = (member.clientURLs[0], f"http://m{number}:2379"), (member.peerURLs[0], f"http://m{number}:2380")
-            numbers.names.update({member.name: f"m{number}", **dict(urls)})
-        return numbers
+            mapping.names.update({member.name: f"m{number}", **dict(urls)})
+        return mapping
 
     # -- the Session interface ---------------------------------------------------------------------------------------
 
@@ -111,15 +111,15 @@ class ClusterSession:
 
         If that member is down, return the address of the first running member.
         """
-        wanted = self._members[_number(client) - 1]
+        wanted = self._members[_member_number(client) - 1]
         return wanted.endpoint if wanted.process else self._members[self._running()[0] - 1].endpoint
 
-    def before(self, step: Step, client: str) -> None:
+    def before_step(self, step: Step, client: str) -> None:
         self._passwords += ROOT_PASSWORD.findall(step.request)
-        number = _number(client)
+        number = _member_number(client)
         if number != self._caught_up_member:
             self._caught_up_member = 0  # a linearizable request can be rejected before it reaches the leader
-            if step.verb not in MEMBER_VERBS and is_served_locally(step):
+            if step.kind not in MEMBER_STEP_KINDS and is_served_locally(step):
                 self._catch_up(self.address_of(client))
                 self._caught_up_member = number
         if step.method in ("Cluster.MemberAdd", "Cluster.MemberRemove"):
@@ -141,31 +141,31 @@ class ClusterSession:
             member.stop()
         self._start_all()
         self._caught_up_member = 0
-        self._lead(1)
+        self._make_leader(1)
 
-    def change(self, step: Step) -> None:
+    def run_member_step(self, step: Step) -> None:
         """Kill a member, start a member, or make a member the leader, as ``step`` specifies.
 
         The method ignores a kill step while any member is down.
         """
         self._caught_up_member, member = 0, self._members[step.member - 1]
-        if step.verb is StepKind.LEAD:
-            self._lead(step.member)
-        elif step.verb is StepKind.START and member.process is None:
+        if step.kind is StepKind.LEAD:
+            self._make_leader(step.member)
+        elif step.kind is StepKind.START and member.process is None:
             member.start(READY_SECONDS)
             self._started = time.monotonic()
-        elif step.verb is StepKind.KILL and len(self._running()) == len(self._members):
+        elif step.kind is StepKind.KILL and len(self._running()) == len(self._members):
             # Kill only one member at a time. A second kill could cost the quorum, and a differential test cannot
             # compare the responses of clusters without a quorum.
             member.kill()
-            self._lead(self._leader if self._leader != step.member else self._running()[0])
+            self._make_leader(self._leader if self._leader != step.member else self._running()[0])
 
     def _running(self) -> list[int]:
         return [number for number, member in enumerate(self._members, 1) if member.process is not None]
 
-    def _lead(self, number: int) -> None:
+    def _make_leader(self, number: int) -> None:
         """Make member ``number`` the leader, and wait until all running members report it as the leader."""
-        wanted = [*self.numbers.members][number - 1]
+        wanted = [*self.mapping.members][number - 1]
 
         def leads() -> bool:
             found = self._statuses()
@@ -174,16 +174,16 @@ class ClusterSession:
                 return True
             for status in found:
                 if status.leader == status.header.member_id:
-                    self._move(status.leader, wanted)
+                    self._move_leader(status.leader, wanted)
             return False
 
         _eventually(leads, f"member {number} did not become the leader within {AGREE_SECONDS:.0f} s")
 
-    def _move(self, leader: int, wanted: int) -> None:
-        channel = self._channel(self._members[[*self.numbers.members].index(leader)].endpoint)
+    def _move_leader(self, leader: int, wanted: int) -> None:
+        channel = self._channel(self._members[[*self.mapping.members].index(leader)].endpoint)
         move = rpc.MoveLeaderRequest(targetID=wanted)
         with suppress(grpc.RpcError):
-            self._ask_as_root(channel, "Maintenance/MoveLeader", move, rpc.MoveLeaderResponse)
+            self._call_as_root(channel, "Maintenance/MoveLeader", move, rpc.MoveLeaderResponse)
 
     def had_unexpected_election(self) -> bool:
         """Return whether there was an election that no step requested."""
@@ -194,21 +194,25 @@ class ClusterSession:
         addresses = [self._members[number - 1].endpoint for number in self._running()]
         try:
             return [
-                self._ask_as_root(self._channel(address), "Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
+                self._call_as_root(
+                    self._channel(address), "Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse
+                )
                 for address in addresses
             ]
         except grpc.RpcError:
             return []
 
-    def _ask_as_root(self, channel: grpc.Channel, path: str, request: Message, kind: type[Answer]) -> Answer:
+    def _call_as_root(
+        self, channel: grpc.Channel, path: str, request: Message, response_type: type[ResponseT]
+    ) -> ResponseT:
         """Send a request as root, with a new token if the previous token has expired. Raises grpc.RpcError."""
         try:
-            return call_rpc(channel, path, request, kind, token=self._token)
+            return call_rpc(channel, path, request, response_type, token=self._token)
         except grpc.RpcError:
             if not self._passwords:
                 raise
             self._token = root_token(channel, self._passwords)
-            return call_rpc(channel, path, request, kind, token=self._token)
+            return call_rpc(channel, path, request, response_type, token=self._token)
 
     def _channel(self, address: str) -> grpc.Channel:
         if address not in self._channels:
@@ -216,9 +220,9 @@ class ClusterSession:
         return self._channels[address]
 
     def close(self) -> None:
-        self.end()
+        self.stop()
 
-    def end(self) -> None:
+    def stop(self) -> None:
         """Stop all members, even if the start was incomplete."""
         for channel in self._channels.values():
             close_channel(channel)
@@ -226,7 +230,7 @@ class ClusterSession:
             member.close()
 
 
-def _number(client: str) -> int:
+def _member_number(client: str) -> int:
     return int(client[-1]) if client[-1:].isdigit() else 1
 
 

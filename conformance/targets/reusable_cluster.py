@@ -46,7 +46,7 @@ class InitialState:
             self._restore(member)
         cancel = rpc.DowngradeRequest(action=rpc.DowngradeRequest.CANCEL)
         no_downgrade = (*UNIMPLEMENTED, grpc.StatusCode.FAILED_PRECONDITION)
-        call_rpc(self.channel, "Maintenance/Downgrade", cancel, rpc.DowngradeResponse, none_if=no_downgrade)
+        call_rpc(self.channel, "Maintenance/Downgrade", cancel, rpc.DowngradeResponse, empty_if=no_downgrade)
         disarm(self.channel)
         empty_store(self.channel)
         delete_users(self.channel, list_users(self.channel), list_roles(self.channel))
@@ -66,28 +66,28 @@ class SharedClusterSession(ClusterSession):
     Args:
         command: The command that starts a member.
         size: The number of members.
-        back: A callback that makes the cluster available to the next case. It is called with this object after a case
-            has ended and the cleanup has succeeded.
+        release: A callback that makes the cluster available to the next case. It is called with this object after a
+            case has ended and the cleanup has succeeded.
     """
 
-    def __init__(self, command: str, size: int, back: Callable[[SharedClusterSession], object]) -> None:
+    def __init__(self, command: str, size: int, release: Callable[[SharedClusterSession], object]) -> None:
         super().__init__(command, [], size)
-        self._release = back
+        self._release = release
 
     def begin(self) -> None:
         """Prepare the cluster for a test case, and make the first member the leader."""
         self._last = 0
-        self._lead(1)
+        self._make_leader(1)
         channel = self._channel(self.address)
         # Earlier cases have raised the revision. Save the offsets that make the cluster look new to this case.
-        found = probe(channel).numbers
-        self.numbers = replace(self.numbers, revision=found.revision, auth_revision=found.auth_revision)
+        found = probe(channel).mapping
+        self.mapping = replace(self.mapping, revision=found.revision, auth_revision=found.auth_revision)
         self._initial_state = InitialState(channel)
         self._initial_state.remember()
 
-    def before(self, step: Step, client: str) -> None:
+    def before_step(self, step: Step, client: str) -> None:
         self._initial_state.passwords += ROOT_PASSWORD.findall(step.request)
-        super().before(step, client)
+        super().before_step(step, client)
 
     def close(self) -> None:
         """Keep the cluster for the next case, or stop the cluster if it cannot be emptied or has lost a member."""
@@ -100,7 +100,7 @@ class SharedClusterSession(ClusterSession):
         if complete:
             self._release(self)
         else:
-            self.end()
+            self.stop()
 
 
 class SharedClusterTarget:
@@ -127,10 +127,10 @@ class SharedClusterTarget:
         try:
             cluster.begin()
         except BaseException:
-            cluster.end()
+            cluster.stop()
             raise
         return cluster
 
     def close(self) -> None:
         while self._idle:
-            self._idle.pop().end()
+            self._idle.pop().stop()

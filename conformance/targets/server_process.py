@@ -60,9 +60,9 @@ class ServerProcess(EtcdProcess):
         return super().launch()
 
     def is_ready(self) -> bool:
-        return self._reads() if self.has_placeholders else super().is_ready()
+        return self._serves_reads() if self.has_placeholders else super().is_ready()
 
-    def _reads(self) -> bool:
+    def _serves_reads(self) -> bool:
         try:
             with connect(self.endpoint) as channel:
                 call_rpc(channel, "KV/Range", rpc_pb2.RangeRequest(key=b"x"), rpc_pb2.RangeResponse)

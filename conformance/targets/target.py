@@ -19,11 +19,11 @@ from pyetcd.launch.program import NotReady
 from pyetcd.launch.shell_words import words_of
 
 from ..case_format.case import Case, Step
-from ..case_format.id_mapping import NumberMapping
+from ..case_format.id_mapping import IdMapping
 from ..terminal import terminal
 from ..wire.client import PLAIN, Credentials, connect
 from ..wire.probe_endpoint import CannotTest, Probe, probe
-from .external.preflight import survey
+from .external.preflight import run_preflight
 from .external.safe_requests import skip_reason
 from .external.server import ExternalServer
 from .multi_node_cluster import ClusterSession
@@ -37,16 +37,16 @@ class Session(Protocol):
 
     address: str
     credentials: Credentials | None
-    numbers: NumberMapping
+    mapping: IdMapping
 
     def address_of(self, client: str) -> str:
         """Return the server address for a client, given the client's name."""
 
-    def before(self, step: Step, client: str) -> None:
+    def before_step(self, step: Step, client: str) -> None:
         """Run before each step, for example to check that the step is safe or to let a member catch up."""
 
     def restart(self) -> None: ...
-    def change(self, step: Step) -> None:
+    def run_member_step(self, step: Step) -> None:
         """Kill a member, restart it, or make it the leader."""
 
     def had_unexpected_election(self) -> bool:
@@ -69,12 +69,12 @@ class ManagedSession:
 
     def __init__(self, command: str, flags: list[str]) -> None:
         self._server = ServerProcess(command, flags=flags, advertised=LOCALHOST)
-        self.numbers = NumberMapping()
+        self.mapping = IdMapping()
         try:
             self._server.start()
             if self._server.has_placeholders:  # the server has its own IDs, and may have written data
                 with connect(self._server.endpoint) as channel:
-                    self.numbers = probe(channel).numbers
+                    self.mapping = probe(channel).mapping
         except BaseException:
             self._server.close()
             raise
@@ -83,12 +83,12 @@ class ManagedSession:
     def address_of(self, client: str) -> str:
         return self.address
 
-    def before(self, step: Step, client: str) -> None: ...
+    def before_step(self, step: Step, client: str) -> None: ...
 
     def restart(self) -> None:
         self._server.restart()
 
-    def change(self, step: Step) -> None:
+    def run_member_step(self, step: Step) -> None:
         raise CannotTest(NEEDS_CLUSTER)
 
     def had_unexpected_election(self) -> bool:
@@ -135,20 +135,20 @@ class RemoteSession:
 
     def __init__(self, external: ExternalServer) -> None:
         self._external = external
-        self.address, self.credentials = external.survey.address, external.survey.credentials
-        self.numbers = external.begin()
+        self.address, self.credentials = external.preflight.address, external.preflight.credentials
+        self.mapping = external.begin()
 
     def address_of(self, client: str) -> str:
         return self.address
 
-    def before(self, step: Step, client: str) -> None:
+    def before_step(self, step: Step, client: str) -> None:
         """Raise CannotTest if ``step`` is not safe to run on this server.
 
         Every subcommand sends its steps through this check, so no subcommand can send an unsafe step.
         """
-        if reason := skip_reason(self._external.survey, step):
+        if reason := skip_reason(self._external.preflight, step):
             raise CannotTest(f"{step.method} was not sent because {reason}")
-        if advice := self._external.sent(step):
+        if advice := self._external.track_step(step):
             terminal().print(advice)
 
     def restart(self) -> None:
@@ -157,7 +157,7 @@ class RemoteSession:
             "To run this case, let the tool start the server with --server"
         )
 
-    def change(self, step: Step) -> None:
+    def run_member_step(self, step: Step) -> None:
         raise CannotTest(NEEDS_CLUSTER)
 
     def had_unexpected_election(self) -> bool:
@@ -181,32 +181,32 @@ class RemoteTarget:
     name: str = ""
     managed: bool = False
     login: Callable[[], UserCredentials] = UserCredentials
-    borrowed: ExternalServer | None = None
+    external: ExternalServer | None = None
 
     def check(self, allow_dirty: bool) -> Probe:
         """Inspect the server without writing to it.
 
         Raises CannotTest if the server has an active alarm, or if it contains data and ``allow_dirty`` is false.
         """
-        found = survey(self.address, self.credentials or PLAIN, self.login)
-        if found.standing.alarms:
+        found = run_preflight(self.address, self.credentials or PLAIN, self.login)
+        if found.baseline.alarms:
             raise CannotTest(
-                f"{self.address} has an active alarm ({', '.join(found.standing.alarms)}). Fix its cause, and then "
+                f"{self.address} has an active alarm ({', '.join(found.baseline.alarms)}). Fix its cause, and then "
                 "clear the alarm with `etcdctl alarm disarm`"
             )
-        if found.standing.contents and not allow_dirty:
+        if found.baseline.contents and not allow_dirty:
             raise CannotTest(
-                f"the store at {self.address} is not empty ({found.standing.contents}). Use an empty server, "
+                f"the store at {self.address} is not empty ({found.baseline.contents}). Use an empty server, "
                 "or pass --allow-dirty to delete all its keys and leases"
             )
-        self.borrowed = ExternalServer(found)
+        self.external = ExternalServer(found)
         return found.probe
 
     def session(self, case: Case) -> Session:
-        if self.borrowed is None:
+        if self.external is None:
             self.check(allow_dirty=False)
-        assert self.borrowed is not None
-        return RemoteSession(self.borrowed)
+        assert self.external is not None
+        return RemoteSession(self.external)
 
 
 def remote_targets(urls: Sequence[str], arguments: argparse.Namespace) -> list[RemoteTarget]:
@@ -236,10 +236,10 @@ def restore_external_servers(*targets: Target) -> Iterator[None]:
     Raises CannotTest if a server is then not in its original state.
     """
     external_servers = [
-        each.borrowed for each in targets if isinstance(each, RemoteTarget) and each.borrowed is not None
+        each.external for each in targets if isinstance(each, RemoteTarget) and each.external is not None
     ]
     for external in external_servers:
-        terminal().print(f"{external.survey.address}: {external.survey.describe()}")
+        terminal().print(f"{external.preflight.address}: {external.preflight.describe()}")
     try:
         yield
     finally:

@@ -21,25 +21,25 @@ class Login:
         self.name = name
         self._password = password
         self._token = ""
-        self._until = 0.0
+        self._expires_at = 0.0
         self._lock = threading.Lock()
 
     def token(self, channel: grpc.Channel) -> str:
         """Return a token that is valid for a few more minutes. Raises grpc.RpcError."""
         with self._lock:
-            if time.monotonic() > self._until:
-                self._token = self._ask(channel)
-                self._until = time.monotonic() + TOKEN_SECONDS
+            if time.monotonic() > self._expires_at:
+                self._token = self._authenticate(channel)
+                self._expires_at = time.monotonic() + TOKEN_SECONDS
             return self._token
 
-    def forget(self) -> None:
+    def discard_token(self) -> None:
         """Discard the current token, so that the next request authenticates again.
 
         A restarted server may no longer accept the current token.
         """
-        self._until = 0.0
+        self._expires_at = 0.0
 
-    def _ask(self, channel: grpc.Channel) -> str:
+    def _authenticate(self, channel: grpc.Channel) -> str:
         request = rpc.AuthenticateRequest(name=self.name, password=self._password)
         call = channel.unary_unary("/etcdserverpb.Auth/Authenticate")
         return rpc.AuthenticateResponse.FromString(call(request.SerializeToString(), timeout=10)).token
@@ -56,7 +56,7 @@ class _Details(NamedTuple):
     compression: Any
 
 
-class _Tokens(
+class _TokenInterceptor(
     grpc.UnaryUnaryClientInterceptor,  # type: ignore[misc]
     grpc.UnaryStreamClientInterceptor,  # type: ignore[misc]
     grpc.StreamUnaryClientInterceptor,  # type: ignore[misc]
@@ -67,14 +67,14 @@ class _Tokens(
     def __init__(self, channel: grpc.Channel, login: Login) -> None:
         self._channel, self._login = channel, login
 
-    def _go_on(self, call: Callable[[Any, Any], Any], details: Any, request: Any) -> Any:
+    def _intercept(self, call: Callable[[Any, Any], Any], details: Any, request: Any) -> Any:
         metadata = [*(details.metadata or ()), ("token", self._login.token(self._channel))]
         rest = (details.credentials, details.wait_for_ready, details.compression)
         return call(_Details(details.method, details.timeout, metadata, *rest), request)
 
-    intercept_unary_unary = intercept_unary_stream = intercept_stream_unary = intercept_stream_stream = _go_on
+    intercept_unary_unary = intercept_unary_stream = intercept_stream_unary = intercept_stream_stream = _intercept
 
 
 def with_authentication(channel: grpc.Channel, login: Login) -> grpc.Channel:
     """Wrap a channel so that its requests are authenticated as this user."""
-    return grpc.intercept_channel(channel, _Tokens(channel, login))
+    return grpc.intercept_channel(channel, _TokenInterceptor(channel, login))

@@ -18,10 +18,10 @@ from .auth import Login, with_authentication
 
 OPTIONS = {"grpc.initial_reconnect_backoff_ms": 50, "grpc.max_reconnect_backoff_ms": 200}
 """Short reconnect delays, so that a restarted member is reached quickly."""
-LARGE = 4096
+MAX_RECORDED_BYTES = 4096
 """The size in bytes above which a message is kept as length and SHA-256."""
 
-LOCAL = {"Locally cancelled by application!", "Deadline Exceeded"}
+LOCAL_ERRORS = {"Locally cancelled by application!", "Deadline Exceeded"}
 """Status messages that grpcio generates locally, without a response from the server."""
 CONNECTION_ERRORS = ("Stream removed", "Socket closed", "recvmsg:", "sendmsg:", "failed to connect")
 """The prefixes of grpcio's messages about a broken connection."""
@@ -83,7 +83,7 @@ def to_status(error: grpc.RpcError) -> Status:
     code = "".join(part.capitalize() for part in error.code().name.split("_"))
     code = {"Ok": "OK", "Cancelled": "Canceled"}.get(code, code)
     details = error.details() or ""
-    return Status(code, None if details in LOCAL or details.startswith(CONNECTION_ERRORS) else details)
+    return Status(code, None if details in LOCAL_ERRORS or details.startswith(CONNECTION_ERRORS) else details)
 
 
 class Call:
@@ -102,11 +102,11 @@ class Call:
         timeout: float | None,
         gzip: bool,
     ) -> None:
-        self._answers: queue.SimpleQueue[object] = queue.SimpleQueue()
+        self._responses: queue.SimpleQueue[object] = queue.SimpleQueue()
         self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._stash: object | None = None
         self.status: Status | None = None
-        self.unanswered = 0  # progress requests from settle() that may still get a response
+        self.pending_progress = 0  # progress requests from settle() that may still get a response
         compression = grpc.Compression.Gzip if gzip else None
         first = request if request is not None else b""
         if rpc.client_streams:
@@ -133,22 +133,22 @@ class Call:
     def _pull(self) -> None:
         try:
             for body in self._call:
-                self._answers.put(body)
+                self._responses.put(body)
             self.status = Status("OK", "")
         except grpc.RpcError as error:
             self.status = to_status(error)
         self._requests.put(None)  # Ends the thread in which gRPC waits for the next request.
-        self._answers.put(_END)
+        self._responses.put(_END)
 
     def _pull_unary(self) -> None:
         try:
-            self._answers.put(self._call.result())
+            self._responses.put(self._call.result())
             self.status = Status("OK", "")
         except grpc.RpcError as error:
             self.status = to_status(error)
         except grpc.FutureCancelledError:
             self.status = Status("Canceled")
-        self._answers.put(_END)
+        self._responses.put(_END)
 
     def send(self, body: bytes) -> None:
         self._requests.put(body)
@@ -164,7 +164,7 @@ class Call:
         """Return the next message, or None if the call has ended or the timeout expires."""
         if self._stash is None:
             try:
-                self._stash = self._answers.get(timeout=timeout)
+                self._stash = self._responses.get(timeout=timeout)
             except queue.Empty:
                 return None
         if self._stash is _END:

@@ -33,11 +33,11 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
     # The server ignores progress requests while a watcher is catching up on past events, so repeat the request.
     while silent < SILENT_POLLS and not call.ended:
         call.send(PROGRESS)
-        call.unanswered += 1
+        call.pending_progress += 1
         silent += 1
         while (body := call.next(POLL_SECONDS)) is not None:
             if is_progress(body):
-                call.unanswered -= 1
+                call.pending_progress -= 1
                 return to_outcome(bodies, None)
             bodies.append(body)
             silent = 0
@@ -45,20 +45,21 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
     return to_outcome(bodies, call.status if call.ended else None)
 
 
-def next_response(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
+def next_response(call: Call, timeout: float, return_skipped: bool = True) -> bytes | None:
     """Return the next serialized message of the watch stream ``call``, or None if none arrives in ``timeout`` seconds.
 
-    The ``settle`` function may have left progress requests unanswered, and ``call.unanswered`` counts them. Their
+    The ``settle`` function may have left progress requests unanswered, and ``call.pending_progress`` counts them. Their
     responses are not part of the test case, so this function skips that many progress responses.
 
-    If ``or_late`` is true and only skipped responses arrive, the function returns the last of them instead of None.
+    If ``return_skipped`` is true and only skipped responses arrive, the function returns the last of them instead of
+    None.
     """
     late = None
-    while (body := call.next(timeout)) is not None and call.unanswered and is_progress(body):
-        call.unanswered -= 1
+    while (body := call.next(timeout)) is not None and call.pending_progress and is_progress(body):
+        call.pending_progress -= 1
         late = body
     # All progress responses look alike, so the skipped response may be the one that the test case is waiting for.
-    return late if body is None and or_late else body
+    return late if body is None and return_skipped else body
 
 
 def is_progress(body: bytes) -> bool:

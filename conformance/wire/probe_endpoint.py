@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 from pyetcd.launch.etcd_process import LOCALHOST, NAME
 from pyetcd.pb import rpc_pb2
 
-from ..case_format.id_mapping import NumberMapping
+from ..case_format.id_mapping import IdMapping
 from .client import to_status
 
 FRESH_TERM, FRESH_INDEX = 2, 4
@@ -23,7 +23,7 @@ ONLY_KUBERNETES = (
     "such as kine. Only the requests and fields that Kubernetes uses are tested (as with --kubernetes)"
 )
 
-Answer = TypeVar("Answer", bound=Message)
+ResponseT = TypeVar("ResponseT", bound=Message)
 
 
 class CannotTest(RuntimeError):
@@ -39,7 +39,7 @@ class Probe:
     """The version, IDs, counters and members that an endpoint reported."""
 
     version: str
-    numbers: NumberMapping
+    mapping: IdMapping
     members: list[rpc_pb2.Member]
 
 
@@ -48,7 +48,7 @@ def probe(channel: grpc.Channel) -> Probe:
     everything = rpc_pb2.RangeRequest(key=b"\0", count_only=True)
     try:
         auth = call_rpc(
-            channel, "Auth/AuthStatus", rpc_pb2.AuthStatusRequest(), rpc_pb2.AuthStatusResponse, none_if=UNIMPLEMENTED
+            channel, "Auth/AuthStatus", rpc_pb2.AuthStatusRequest(), rpc_pb2.AuthStatusResponse, empty_if=UNIMPLEMENTED
         )
         keys = call_rpc(channel, "KV/Range", everything, rpc_pb2.RangeResponse)
         members = list_members(channel)
@@ -56,17 +56,17 @@ def probe(channel: grpc.Channel) -> Probe:
     except grpc.RpcError as error:
         raise CannotTest(describe_probe_failure(error)) from None
     (member,) = members if len(members) == 1 else (rpc_pb2.Member(),)
-    numbers = NumberMapping(
+    mapping = IdMapping(
         cluster_id=status.header.cluster_id,
         member_id=status.header.member_id,
         revision=keys.header.revision - 1,
         raft_term=status.raftTerm - FRESH_TERM,
         raft_index=status.raftIndex - FRESH_INDEX,
         names=_names(member),
-        one_of_several=len(members) > 1,
+        multi_node=len(members) > 1,
         auth_revision=max(0, auth.authRevision - 1),
     )
-    return Probe(status.version, numbers, members)
+    return Probe(status.version, mapping, members)
 
 
 def _names(member: rpc_pb2.Member) -> dict[str, str]:
@@ -87,7 +87,7 @@ def list_members(channel: grpc.Channel) -> list[rpc_pb2.Member]:
     """
     request = rpc_pb2.MemberListRequest()
     return list(
-        call_rpc(channel, "Cluster/MemberList", request, rpc_pb2.MemberListResponse, none_if=UNIMPLEMENTED).members
+        call_rpc(channel, "Cluster/MemberList", request, rpc_pb2.MemberListResponse, empty_if=UNIMPLEMENTED).members
     )
 
 
@@ -95,24 +95,24 @@ def call_rpc(
     channel: grpc.Channel,
     path: str,
     request: Message,
-    kind: type[Answer],
+    response_type: type[ResponseT],
     *,
     token: str = "",
-    seconds: float = 10,
-    none_if: Container[grpc.StatusCode] = (),
-) -> Answer:
-    """Send a unary request, and return the response. ``kind`` is the message class of the response.
+    timeout: float = 10,
+    empty_if: Container[grpc.StatusCode] = (),
+) -> ResponseT:
+    """Send a unary request, and return the response. ``response_type`` is the message class of the response.
 
-    If the request fails with a status code that is in ``none_if``, the function returns an empty response. Any other
+    If the request fails with a status code that is in ``empty_if``, the function returns an empty response. Any other
     failure raises grpc.RpcError.
     """
     metadata = [("token", token)] if token else []
     call = channel.unary_unary("/etcdserverpb." + path)
     try:
-        return kind.FromString(call(request.SerializeToString(), metadata=metadata, timeout=seconds))
+        return response_type.FromString(call(request.SerializeToString(), metadata=metadata, timeout=timeout))
     except grpc.RpcError as error:
-        if (grpc.StatusCode.UNIMPLEMENTED if is_unimplemented(error) else error.code()) in none_if:
-            return kind()
+        if (grpc.StatusCode.UNIMPLEMENTED if is_unimplemented(error) else error.code()) in empty_if:
+            return response_type()
         raise
 
 

@@ -143,7 +143,7 @@ def check(
             operation = history[node.operation]
             new, must = model(state, operation)
             marked = (mask | 1 << node.operation, new)
-            if (operation.seen is None or operation.seen == must) and marked not in tried:
+            if (operation.result is None or operation.result == must) and marked not in tried:
                 tried.add(marked)
                 order.append((node, state))
                 state, mask = marked[1], marked[0]

@@ -74,9 +74,9 @@ def hunt(site: Sandbox, plan: Plan, bugs: list[Bug], end: float) -> list[Bug]:
     """Return the bugs that were not found in time."""
     started_at = time.monotonic()
     with closing(RoundExecutor(site)) as executor:
-        rounds = executor.fit(plan)[0].rounds()
+        rounds = executor.restrict_to_supported(plan)[0].rounds()
         while bugs and time.monotonic() < end:
-            test_round = executor.play(next(rounds))
+            test_round = executor.run_round(next(rounds))
             _print_round(test_round, bugs, time.monotonic() - started_at)
             bugs = [bug for bug in bugs if not bug.witness(test_round)]
     return bugs
@@ -116,7 +116,7 @@ def main() -> int:
     print(
         f"{known - len(missed)} of {known} bugs found",
         *(f"missed {bug.number}" for bug in missed),
-        *site.lacks.values(),
+        *site.unsupported.values(),
         sep="; ",
     )
     return int(bool(missed))

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from pyetcd.conformance.case_format.allowed_differences import entries
+from pyetcd.conformance.case_format.allowed_differences import load_allowed_differences
 from pyetcd.conformance.case_format.case import Outcome, ResponseMessage, Status
 from pyetcd.conformance.case_format.compare import compare, digest
-from pyetcd.conformance.case_format.id_mapping import COUNTER_FIELDS, NumberMapping, Variable
+from pyetcd.conformance.case_format.id_mapping import COUNTER_FIELDS, IdMapping, Variable
 from pyetcd.conformance.case_format.schema import RPCS
 from pyetcd.conformance.case_format.text_format import CLUSTER_ID, MEMBER_ID
 
@@ -21,9 +21,9 @@ def outcome(*messages: object, status: Status | None = None) -> Outcome:
 
 
 def differing_fields(
-    left: Outcome, right: Outcome, kind: type = rpc_pb2.RangeResponse, numbers: NumberMapping | None = None
+    left: Outcome, right: Outcome, kind: type = rpc_pb2.RangeResponse, numbers: IdMapping | None = None
 ) -> list[str]:
-    return [item.where for item in compare(left, right, kind, numbers or NumberMapping(), False).differences]
+    return [item.path for item in compare(left, right, kind, numbers or IdMapping(), False).differences]
 
 
 def test_identical_responses_have_no_differences() -> None:
@@ -88,7 +88,7 @@ def test_large_messages_are_compared_by_digest() -> None:
 
 
 def test_ids_and_revisions_that_differ_from_the_recording_are_translated_before_comparison() -> None:
-    shifted = NumberMapping(cluster_id=11, member_id=12, revision=100, raft_term=3, raft_index=50)
+    shifted = IdMapping(cluster_id=11, member_id=12, revision=100, raft_term=3, raft_index=50)
     there = rpc_pb2.RangeResponse(
         header={"cluster_id": 11, "member_id": 12, "revision": 105, "raft_term": 5},
         kvs=[{"key": b"a", "create_revision": 103, "mod_revision": 104, "version": 2}],
@@ -98,13 +98,13 @@ def test_ids_and_revisions_that_differ_from_the_recording_are_translated_before_
     )
     assert differing_fields(outcome(here), outcome(there), numbers=shifted) == []
     assert differing_fields(outcome(here), outcome(there)) != []
-    request = shifted.request(rpc_pb2.RangeRequest(revision=4, min_mod_revision=0, max_mod_revision=-1))
+    request = shifted.translate_request(rpc_pb2.RangeRequest(revision=4, min_mod_revision=0, max_mod_revision=-1))
     assert request == rpc_pb2.RangeRequest(revision=104, max_mod_revision=-1)
 
 
 def test_comparison_accepts_a_lease_id_that_the_server_chose_differently_from_etcd() -> None:
     """The lease ID appears in lock keys and in ID fields."""
-    numbers = NumberMapping(variables={"L": Variable(recorded=0x1234567890, actual=0x9876543210)})
+    numbers = IdMapping(variables={"L": Variable(recorded=0x1234567890, actual=0x9876543210)})
     here = lock_pb2.LockResponse(key=b"name/1234567890")
     there = lock_pb2.LockResponse(key=b"name/9876543210")
     assert differing_fields(outcome(here), outcome(there), lock_pb2.LockResponse, numbers) == []
@@ -116,8 +116,8 @@ def test_comparison_accepts_a_lease_id_that_the_server_chose_differently_from_et
 def test_fields_that_are_allowed_to_differ_are_recorded_but_do_not_fail_the_comparison() -> None:
     left = rpc_pb2.StatusResponse(header=HEADER, dbSize=1, raftIndex=4)
     right = rpc_pb2.StatusResponse(header=HEADER, dbSize=2, raftIndex=4)
-    found = compare(outcome(left), outcome(right), rpc_pb2.StatusResponse, NumberMapping(), False)
-    assert (found.same, found.declared) == (True, ["etcdserverpb.StatusResponse.dbSize"])
+    found = compare(outcome(left), outcome(right), rpc_pb2.StatusResponse, IdMapping(), False)
+    assert (found.same, found.allowed) == (True, ["etcdserverpb.StatusResponse.dbSize"])
     right.raftIndex = 5
     assert differing_fields(outcome(left), outcome(right), rpc_pb2.StatusResponse) == ["raftIndex"]
 
@@ -146,7 +146,7 @@ def test_order_is_ignored_only_for_fields_that_are_listed_as_unordered() -> None
 
 def test_watch_responses_are_sorted_by_watch_id() -> None:
     one, two = (rpc_pb2.WatchResponse(header=HEADER, watch_id=number) for number in (1, 2))
-    found = compare(outcome(one, two), outcome(two, one), rpc_pb2.WatchResponse, NumberMapping(), True)
+    found = compare(outcome(one, two), outcome(two, one), rpc_pb2.WatchResponse, IdMapping(), True)
     assert found.same
     assert differing_fields(outcome(one, two), outcome(two, one), rpc_pb2.WatchResponse) != []
 
@@ -166,5 +166,5 @@ def test_every_field_listed_in_the_comparison_rules_exists_in_the_protobuf_messa
         walk(rpc.request.DESCRIPTOR)
         walk(rpc.response.DESCRIPTOR)
     assert set(COUNTER_FIELDS) <= known
-    assert {entry.path for entry in entries() if "." in entry.path} <= known
-    assert all(entry.reason for entry in entries())
+    assert {entry.path for entry in load_allowed_differences() if "." in entry.path} <= known
+    assert all(entry.reason for entry in load_allowed_differences())

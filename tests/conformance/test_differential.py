@@ -42,7 +42,7 @@ def two() -> Iterator[tuple[str, str]]:
 def test_every_generated_step_parses(group: str, members: int) -> None:
     """Every request must also parse as a message, with placeholders for the variables that a run would set."""
     grammar = ScriptGenerator(Random(7), [group], members)
-    grammar.opening()
+    grammar.open_streams()
     variables = {"cluster": 1, "member": 2, "ROOT": "r", "USER": "u"} | {f"L{number}": number for number in range(200)}
     variables |= {f"m{number}": number for number in range(1, 4)}
     for _ in range(300):

@@ -20,7 +20,7 @@ def by_every_order(history: list[Operation]) -> bool:
         state = State(1)
         for operation in order:
             state, must = step(state, operation)
-            if operation.seen is not None and operation.seen != must:
+            if operation.result is not None and operation.result != must:
                 break
         else:
             return True
@@ -36,7 +36,7 @@ def test_checker_accepts_every_valid_history(history: list[Operation]) -> None:
 @given(histories(5), st.data())
 def test_checker_agrees_with_a_brute_force_search_of_all_orders(history: list[Operation], data: st.DataObject) -> None:
     """The responses are shuffled at random, which makes most histories invalid."""
-    responses = data.draw(st.permutations([operation.seen for operation in history]))
+    responses = data.draw(st.permutations([operation.result for operation in history]))
     mixed = [
         Operation(o.client, o.start, o.end, o.kind, o.key, o.value, o.expected, seen)
         for o, seen in zip(history, responses, strict=True)
@@ -58,8 +58,8 @@ def test_checker_detects_stale_read() -> None:
     pair = Pair(b"1", 2, 2, 1)
     history = [
         Operation(0, 0, 1, "put", b"a", b"1", 0, (2,)),
-        Operation(1, 2, 3, "get", b"a", seen=(2, pair)),
-        Operation(1, 4, 5, "get", b"a", seen=(1, None)),
+        Operation(1, 2, 3, "get", b"a", result=(2, pair)),
+        Operation(1, 4, 5, "get", b"a", result=(1, None)),
     ]
     verdict = check(history, State(1))
     assert not verdict.good

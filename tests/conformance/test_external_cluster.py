@@ -18,7 +18,7 @@ from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.case_format.parse import parse_step
 from pyetcd.conformance.case_format.schema import RPCS
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.targets.external.safe_requests import TABLE, unclassified
+from pyetcd.conformance.targets.external.safe_requests import SAFETY_CHECKS, unclassified
 from pyetcd.conformance.targets.target import RemoteTarget
 from pyetcd.conformance.wire.client import connect
 from pyetcd.conformance.wire.probe_endpoint import CannotTest, ServerInUse, call_rpc
@@ -188,7 +188,7 @@ def target(alone: ExternalCluster) -> RemoteTarget:
 def test_keys_written_by_other_clients_are_not_deleted(alone: ExternalCluster, target: RemoteTarget) -> None:
     """The keys are kept both during a case and between two cases."""
     session = target.session(CASE)
-    session.before(parse_step('KV.Put key: "a"'), "a")
+    session.before_step(parse_step('KV.Put key: "a"'), "a")
     alone.ctl("put", "a", "ours")
     alone.ctl("put", "app/1", "theirs")
     with pytest.raises(ServerInUse, match=r"another client is writing to .*\. Its keys \(app/1\) were kept"):
@@ -202,15 +202,15 @@ def test_keys_written_by_other_clients_are_not_deleted(alone: ExternalCluster, t
 @pytest.mark.all
 def test_cleanup_succeeds_after_server_restart(alone: ExternalCluster, target: RemoteTarget) -> None:
     session = target.session(CASE)
-    session.before(parse_step('KV.Put key: "a"'), "a")
+    session.before_step(parse_step('KV.Put key: "a"'), "a")
     alone.ctl("put", "a", "ours")
     with ThreadPoolExecutor(1) as pool:
         alone.members["a"].kill()
         closing = pool.submit(session.close)
         alone.members["a"].start()
         closing.result()
-    assert target.borrowed is not None
-    target.borrowed.verify_restored()
+    assert target.external is not None
+    target.external.verify_restored()
     assert alone.ctl("get", "--from-key", "!", "--keys-only") == ""
 
 
@@ -219,9 +219,9 @@ def test_cleanup_reports_a_cluster_change_that_the_test_run_did_not_make(
 ) -> None:
     target.session(CASE).close()
     alone.ctl("role", "add", "surprise")
-    assert target.borrowed is not None
+    assert target.external is not None
     with pytest.raises(CannotTest, match=r"changed during the test: roles: surprise was added .*`etcdctl role delete"):
-        target.borrowed.verify_restored()
+        target.external.verify_restored()
 
 
 def test_requests_that_could_damage_an_existing_cluster_are_not_sent(target: RemoteTarget) -> None:
@@ -238,7 +238,7 @@ def test_requests_that_could_damage_an_existing_cluster_are_not_sent(target: Rem
             "Maintenance.Alarm action: ACTIVATE alarm: CORRUPT",
         ):
             with pytest.raises(CannotTest, match="was not sent because the request would"):
-                session.before(parse_step(line), "a")
+                session.before_step(parse_step(line), "a")
 
 
 def test_killed_conformance_run_has_printed_a_working_command_to_disable_auth(alone: ExternalCluster) -> None:
@@ -262,7 +262,9 @@ def is_auth_enabled(cluster: ExternalCluster) -> bool:
 
 def test_every_rpc_has_a_rule_for_whether_it_is_safe_to_send_to_an_external_cluster() -> None:
     """A new RPC fails this test until the table says which servers may receive it."""
-    assert [name for name in RPCS if (TABLE.get(name) or TABLE[name.split(".")[0]]) is unclassified] == []
+    assert [
+        name for name in RPCS if (SAFETY_CHECKS.get(name) or SAFETY_CHECKS[name.split(".")[0]]) is unclassified
+    ] == []
 
 
 # -- TLS and Unix socket endpoints ----------------------------------------------------------------------------------
@@ -298,7 +300,7 @@ def test_cases_that_enable_auth_are_skipped_with_the_client_certificate_of_the_r
 def test_upstream_etcd_passes_the_http_cases_over_tls(
     with_tls: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    names = [case.name for case in load_all() if any(step.verb is StepKind.HTTP for step in case.steps)]
+    names = [case.name for case in load_all() if any(step.kind is StepKind.HTTP for step in case.steps)]
     assert main(["run", "--endpoint", with_tls.url, *with_tls.tls, *only(*names)]) == 0, capsys.readouterr().err
 
 

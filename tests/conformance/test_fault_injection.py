@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.fault_injection.sandbox.disk import PoweredDisk
-from pyetcd.conformance.fault_injection.sandbox.namespaces import MARK, has_private_namespace
+from pyetcd.conformance.fault_injection.sandbox.disk import PowerLossDisk
+from pyetcd.conformance.fault_injection.sandbox.namespaces import NAMESPACES_ENV, has_private_namespace
 from pyetcd.conformance.fault_injection.sandbox.system_commands import UnsupportedHost
 
 from tests.conformance.server_commands import placeholder_command
@@ -28,7 +28,7 @@ def power_cuts(tmp_path: Path) -> None:
     if os.geteuid():
         pytest.skip("mounting a disk requires root")
     try:
-        PoweredDisk(tmp_path / "tried").close()
+        PowerLossDisk(tmp_path / "tried").close()
     except UnsupportedHost as problem:
         pytest.skip(str(problem))
 
@@ -119,7 +119,7 @@ def test_fault_injection_assumes_private_namespaces_only_if_it_runs_as_pid_1(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """An environment variable lists the private Linux namespaces, but any process can inherit the variable."""
-    monkeypatch.setenv(MARK, "mounts network")
+    monkeypatch.setenv(NAMESPACES_ENV, "mounts network")
     monkeypatch.setattr(os, "getpid", lambda: 2)
     assert not has_private_namespace("network") and not has_private_namespace("mounts")
     monkeypatch.setattr(os, "getpid", lambda: 1)

@@ -9,7 +9,7 @@ from typing import Any
 import grpc
 import pytest
 from pyetcd.conformance.fault_injection.leases import workload
-from pyetcd.conformance.fault_injection.leases.checker import overdue
+from pyetcd.conformance.fault_injection.leases.checker import describe_overdue
 from pyetcd.conformance.fault_injection.leases.workload import LeaseWorkload
 from pyetcd.conformance.fault_injection.sandbox.cluster import Cluster
 
@@ -51,4 +51,4 @@ def test_lease_workload_reports_no_violation_if_repeated_elections_keep_a_lease_
     member: Any = OverloadedMember()
     leases = LeaseWorkload(Cluster([], []), 1, b"")
     leases.await_expiry(member, [8])
-    assert leases.calls and not overdue(leases.calls)
+    assert leases.calls and not describe_overdue(leases.calls)

@@ -10,8 +10,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from pyetcd.conformance.fault_injection.sandbox.disk_stall import check_stalls, stalled_syncs
-from pyetcd.conformance.fault_injection.sandbox.namespaces import enter, possible
+from pyetcd.conformance.fault_injection.sandbox.disk_stall import check_stall_support, stalled_syncs
+from pyetcd.conformance.fault_injection.sandbox.namespaces import can_unshare, reexec_in_namespaces
 from pyetcd.conformance.fault_injection.sandbox.system_commands import UnsupportedHost
 
 from tests.upstream_tools import ROOT
@@ -29,7 +29,7 @@ with open(sys.argv[1], "wb") as file:
 
 def test_disk_stall_injection_is_refused_outside_a_private_pid_namespace() -> None:
     with pytest.raises(UnsupportedHost, match="namespaces are not available"):
-        check_stalls()
+        check_stall_support()
     with pytest.raises(AssertionError, match="private PID namespace"), stalled_syncs(0):
         pass
 
@@ -39,7 +39,7 @@ def test_disk_stall_ends_when_the_process_that_started_the_stall_exits(
     ending: signal.Signals | None, tmp_path: Path
 ) -> None:
     """The stall blocks fsync until then."""
-    if not (shutil.which("strace") and possible(network=False)):
+    if not (shutil.which("strace") and can_unshare(network=False)):
         pytest.skip("stalling a disk requires strace and namespaces")
     command = [sys.executable, "-m", __name__, str(tmp_path / "file")]
     environment, pipe = {**os.environ, "PYTHONPATH": str(ROOT)}, subprocess.PIPE
@@ -57,7 +57,7 @@ def test_disk_stall_ends_when_the_process_that_started_the_stall_exits(
 
 
 def _stall_until_input(file: str) -> None:
-    enter("tests.conformance.test_fault_injection_stall", [file], network=False)
+    reexec_in_namespaces("tests.conformance.test_fault_injection_stall", [file], network=False)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     pipe = subprocess.PIPE
     with subprocess.Popen([sys.executable, "-c", MEMBER, file], stdin=pipe, stdout=pipe, process_group=0) as member:

@@ -14,7 +14,7 @@ from xml.etree import ElementTree
 import pytest
 from pyetcd.conformance.fault_injection.fault_round import Round
 from pyetcd.conformance.fault_injection.faults.registry import FAULTS
-from pyetcd.conformance.fault_injection.guarantees import MEANINGS, BrokenGuarantee
+from pyetcd.conformance.fault_injection.guarantees import DESCRIPTIONS, BrokenGuarantee
 from pyetcd.conformance.fault_injection.known_violations import KnownViolations
 from pyetcd.conformance.fault_injection.plan import Plan
 from pyetcd.conformance.fault_injection.reports import as_html, as_json, as_json_summary, as_junit
@@ -41,7 +41,7 @@ class ScriptedExecutor(RoundExecutor):
     def __init__(self, breaks: Callable[[Plan], bool]) -> None:
         self._breaks, self._rounds, self._cluster = breaks, 0, None
 
-    def play(self, plan: Plan) -> Round:
+    def run_round(self, plan: Plan) -> Round:
         self._rounds += 1
         if self._rounds > 30:
             raise KeyboardInterrupt
@@ -54,7 +54,9 @@ class ScriptedExecutor(RoundExecutor):
 def run_hunt(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> HuntResult:
     verdict = HuntResult("etcd")
     with pytest.raises(KeyboardInterrupt):
-        HuntRunner(ScriptedExecutor(breaks), verdict, KnownViolations(known), again=10).hunt(plan, float("inf"))
+        HuntRunner(ScriptedExecutor(breaks), verdict, KnownViolations(known), repro_attempts=10).hunt(
+            plan, float("inf")
+        )
     return verdict
 
 
@@ -85,13 +87,13 @@ def test_minimizing_a_failed_run_keeps_only_the_flags_needed_to_reproduce_the_vi
 def test_reported_reproduction_rate_excludes_the_run_that_first_found_the_violation() -> None:
     outcomes = iter([True] * 4)
     verdict = run_hunt(SMALL, lambda plan: "kill" in plan.faults and next(outcomes, False))
-    assert verdict.finds["durable"].certainty() == "a matter of chance: reproduced in 3 of 10 attempts"
+    assert verdict.violations["durable"].certainty() == "a matter of chance: reproduced in 3 of 10 attempts"
 
 
 def test_violation_caused_by_several_faults_is_reported_once_and_lists_each_fault(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    violation = run_hunt(PLAN, lambda plan: bool({"kill", "pause"} & set(plan.faults))).finds["durable"]
+    violation = run_hunt(PLAN, lambda plan: bool({"kill", "pause"} & set(plan.faults))).violations["durable"]
     assert sorted([*violation.faults, *violation.also]) == ["kill", "pause"]
     assert capsys.readouterr().err.count("VIOLATED") == 1
 
@@ -112,8 +114,10 @@ def test_violation_listed_in_the_known_violations_file_is_reported_but_does_not_
 
 
 def test_summary_and_reports_name_the_faults_that_were_not_tried() -> None:
-    verdict = HuntResult("etcd", left_out={"power_cut": "root is required"})
-    HuntRunner(ScriptedExecutor(lambda plan: False), verdict, KnownViolations(""), again=0).hunt(PLAN, seconds=0)
+    verdict = HuntResult("etcd", skipped_faults={"power_cut": "root is required"})
+    HuntRunner(ScriptedExecutor(lambda plan: False), verdict, KnownViolations(""), repro_attempts=0).hunt(
+        PLAN, seconds=0
+    )
     assert verdict.summary() == "no violations in 1 round; no time to try 2 faults: kill, pause"
     summary = json.loads(as_json_summary(verdict))
     assert (summary["faults_injected"], summary["faults_not_tried"]) == ({"mute": 1}, ["kill", "pause"])
@@ -154,7 +158,7 @@ def test_typo_in_known_violations_file_is_reported_with_line_number(tmp_path: Pa
 
 def test_guide_documents_every_fault_and_guarantee() -> None:
     manual = (ROOT / "docs/guides/conformance/fault-injection.md").read_text("utf-8")
-    assert [name for name in [*FAULTS, *MEANINGS] if f"`{name}`" not in manual] == []
+    assert [name for name in [*FAULTS, *DESCRIPTIONS] if f"`{name}`" not in manual] == []
 
 
 @pytest.mark.parametrize(

@@ -8,13 +8,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.conformance.stress.history import NEVER, ObservedEvent, Operation
 from pyetcd.conformance.stress.linearizability import find_violation
-from pyetcd.conformance.stress.watch_checker import Log
+from pyetcd.conformance.stress.watch_checker import RevisionLog
 
 from tests.conformance.exhaustive_checker import State, check, step
 from tests.conformance.histories import histories
 
 
-def log_of(history: list[Operation]) -> Log:
+def log_of(history: list[Operation]) -> RevisionLog:
     """Return the store's log after these operations have taken effect in order."""
     state, log = State(1), {}
     for operation in history:
@@ -30,7 +30,7 @@ def test_checker_accepts_valid_history_with_any_number_of_lost_responses(
     history: list[Operation], data: st.DataObject
 ) -> None:
     lost = data.draw(st.sets(st.integers(0, max(0, len(history) - 1))))
-    known = [replace(one, end=NEVER, seen=None) if at in lost else one for at, one in enumerate(history)]
+    known = [replace(one, end=NEVER, result=None) if at in lost else one for at, one in enumerate(history)]
     assert find_violation(known, log_of(history)) == ""
 
 
@@ -43,7 +43,7 @@ def test_history_accepted_by_the_log_based_checker_is_accepted_by_the_exhaustive
     for kind in ("put", "get", "delete", "cas", "list"):
         alike = [at for at, operation in enumerate(history) if operation.kind == kind]
         for at, other in zip(alike, data.draw(st.permutations(alike)), strict=True):
-            mixed = [*mixed[:at], replace(mixed[at], seen=history[other].seen), *mixed[at + 1 :]]
+            mixed = [*mixed[:at], replace(mixed[at], result=history[other].result), *mixed[at + 1 :]]
     if find_violation(mixed, log_of(history)) == "":
         assert check(mixed, State(1)).good
 

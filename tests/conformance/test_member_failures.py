@@ -24,11 +24,11 @@ def _deaths(case: Case, random: Random) -> int:
     played = distribute_steps(case.steps, 3, random)
     assert [step.source for step in played if step.source] == [step.source for step in case.steps]
     for step in played:
-        deaths += step.verb is StepKind.KILL
+        deaths += step.kind is StepKind.KILL
         down = _who_is_down(step, down)
-        if step.verb is StepKind.OPEN:
+        if step.kind is StepKind.OPEN:
             streams[step.name] = step.client[-1]
-        elif step.verb in (StepKind.CANCEL, StepKind.END):
+        elif step.kind in (StepKind.CANCEL, StepKind.END):
             streams.pop(step.name, None)
         assert str(down) not in streams.values()
     assert not down
@@ -36,7 +36,7 @@ def _deaths(case: Case, random: Random) -> int:
 
 
 def _who_is_down(step: Step, before: int) -> int:
-    if step.verb is StepKind.START:
+    if step.kind is StepKind.START:
         assert step.member == before
         return 0
-    return step.member if step.verb is StepKind.KILL else before
+    return step.member if step.kind is StepKind.KILL else before

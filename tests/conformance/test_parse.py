@@ -56,17 +56,17 @@ def test_every_kind_of_step_is_parsed() -> None:
     assert (put.client, put.options) == ("b", {"token": "$T", "gzip": "", "timeout": "0.5"})
     assert put.request == 'key: "a"\nvalue: "1"'
     assert (put.captures, put.captured) == ({"R": "header.revision"}, {"R": 2})
-    assert put.outcome is not None and put.outcome.answers[0].body == bytes.fromhex("0a021802")
+    assert put.outcome is not None and put.outcome.responses[0].body == bytes.fromhex("0a021802")
     assert refused.outcome is not None
     assert refused.outcome.status == Status("InvalidArgument", "etcdserver: key is not provided")
-    assert (opened.verb, opened.name, opened.method) == (StepKind.OPEN, "w", "Watch.Watch")
+    assert (opened.kind, opened.name, opened.method) == (StepKind.OPEN, "w", "Watch.Watch")
     assert (expect.count, expect.any_order, expect.outcome) == (2, True, None)
-    assert quiet.outcome is not None and not quiet.outcome.answers and quiet.outcome.status is None
-    assert cancel.verb is StepKind.CANCEL
+    assert quiet.outcome is not None and not quiet.outcome.responses and quiet.outcome.status is None
+    assert cancel.kind is StepKind.CANCEL
     assert end.outcome is not None and end.outcome.status == Status("Canceled", None)
     assert list(fill.numbers) == [1, 2, 3]
     assert (http.method, http.options, http.request) == ("POST /v3/kv/range", {"A": "b"}, '{"key":[1]}')
-    assert (sleep.seconds, restart.verb) == (0.5, StepKind.RESTART)
+    assert (sleep.seconds, restart.kind) == (0.5, StepKind.RESTART)
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_recorded_responses_round_trip_through_the_text_format() -> None:
     for case in load_all(only=["kv"]):
         for step in case.steps:
             opened[step.name] = step.method or opened.get(step.name, "")
-            for response in step.outcome.answers if step.outcome else ():
+            for response in step.outcome.responses if step.outcome else ():
                 kind = rpc_for(step.method or opened[step.name]).response
                 if response.body is not None:
                     text = describe(response.body, kind).replace("\n", " ")

@@ -10,7 +10,7 @@ from pyetcd.conformance import case_commands, skip_reasons
 from pyetcd.conformance.case_format.case import Outcome, ResponseMessage
 from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.case_format.compare import compare
-from pyetcd.conformance.case_format.id_mapping import NumberMapping
+from pyetcd.conformance.case_format.id_mapping import IdMapping
 from pyetcd.conformance.execution.runner import CaseResult
 from pyetcd.conformance.report import Report, write_html, write_json
 from pyetcd.conformance.terminal import terminal
@@ -20,8 +20,8 @@ from pyetcd.conformance.terminal import terminal
 def report() -> Report:
     first, second = load_all(only=["traps/01*", "traps/02*"])
     results = [
-        CaseResult(first, left_out=Counter({skip_reasons.LEADER: 2})),
-        CaseResult(second, skipped=skip_reasons.NEEDS_NEW_SERVER),
+        CaseResult(first, skip_counts=Counter({skip_reasons.LEADER: 2})),
+        CaseResult(second, skip_reason=skip_reasons.NEEDS_NEW_SERVER),
     ]
     return Report("etcd", "3.7.1", results)
 
@@ -37,7 +37,7 @@ def test_skip_reasons_are_fixed_identifiers_in_json_and_explanations_in_the_text
     first, second = json.loads(write_json(report))["cases"]
     assert (first["skipped"], first["left_out"]) == ("", {"it would have another member lead": 2})
     assert second["skipped"] == "it needs a freshly started server"
-    assert "would transfer leadership" in "".join(report.left_out())
+    assert "would transfer leadership" in "".join(report.skip_messages())
 
 
 def test_every_skip_reason_has_an_identifier() -> None:
@@ -67,4 +67,4 @@ def test_comparison_ignores_an_extra_grpc_metadata_http_header_only_over_tls(
     """The header is part of a response from the JSON gateway. Other extra headers are reported."""
     bodies = (b"200 OK\n\n{}", f"200 OK\n{header}: x\n\n{{}}".encode())
     recorded, actual = (Outcome((ResponseMessage(body, len(body)),), None) for body in bodies)
-    assert compare(recorded, actual, None, NumberMapping(), False, tls=tls).same is same
+    assert compare(recorded, actual, None, IdMapping(), False, tls=tls).same is same

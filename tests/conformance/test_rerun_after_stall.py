@@ -21,14 +21,14 @@ CASE = Case(Path("c"), "c", "", {}, [], [])
         (["", "never played"], 3.0, 1),
         (["the lease is gone", "", "never played"], 3.0, 2),
         (["a difference", "never played"], 0.1, 1),
-        (["a difference"] * 9, 3.0, runner.TRIES),
+        (["a difference"] * 9, 3.0, runner.MAX_ATTEMPTS),
     ],
 )
 def test_failed_case_is_rerun_only_if_the_machine_froze_while_the_case_ran(
     monkeypatch: pytest.MonkeyPatch, outcomes: list[str], late: float, played: int
 ) -> None:
-    results = [CaseResult(CASE, broken=broken) for broken in outcomes]
+    results = [CaseResult(CASE, error=broken) for broken in outcomes]
     left = iter(results)
-    monkeypatch.setattr(runner, "_play", lambda *_: next(left))
-    monkeypatch.setattr(runner, "MachinePause", lambda: nullcontext(SimpleNamespace(late=late)))
+    monkeypatch.setattr(runner, "_run_once", lambda *_: next(left))
+    monkeypatch.setattr(runner, "StallDetector", lambda: nullcontext(SimpleNamespace(max_delay=late)))
     assert runner.run_case(CASE, cast(Any, SimpleNamespace())) is results[played - 1]

@@ -6,13 +6,13 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 
 import pytest
-from pyetcd.conformance.stress.history import ObservedEvent, WatchHistory, WatchReport
+from pyetcd.conformance.stress.history import ObservedEvent, ObservedResponse, WatchHistory
 from pyetcd.conformance.stress.watch_checker import check_watch
-from pyetcd.conformance.stress.workload import Load, Members, Watcher, read_log
+from pyetcd.conformance.stress.workload import FailoverClient, Watcher, WorkloadConfig, read_log
 
 from pyetcd.pb import rpc_pb2
 
-LOAD = Load()
+LOAD = WorkloadConfig()
 MARK = 8
 
 
@@ -29,7 +29,7 @@ class Stream:
         self._answers = iter(())
 
 
-class ScriptedMembers(Members):
+class ScriptedMembers(FailoverClient):
     """A fake store that serves each new watch from the next of ``streams``."""
 
     def __init__(self, *streams: Iterable[bytes]) -> None:
@@ -51,7 +51,7 @@ def watch_response(revision: int, *keys: bytes, created: bool = False) -> bytes:
 
 def test_stress_client_ignores_watch_progress_that_precedes_the_created_response() -> None:
     """Upstream etcd delays the events of a new watch, but not the progress notifications of its stream."""
-    watched = WatchHistory("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False)
+    watched = WatchHistory("everything", LOAD.prefix, LOAD.range_end, 5, prev_kv=False)
     responses = [
         watch_response(7),
         watch_response(7, created=True),
@@ -60,11 +60,11 @@ def test_stress_client_ignores_watch_progress_that_precedes_the_created_response
     ]
     stop = threading.Event()
     stop.set()
-    Watcher(watched, ScriptedMembers(responses), 0, restless=False).run(stop, [7])
+    Watcher(watched, ScriptedMembers(responses), 0, reconnects=False).run(stop, [7])
     assert watched.complete
-    assert [report.revision for report in watched.reports] == [6, 7]
+    assert [report.revision for report in watched.responses] == [6, 7]
     log = read_log(
-        ScriptedMembers([watch_response(6, LOAD.prefix + b"1"), watch_response(MARK, LOAD.mark)]), LOAD, 5, MARK
+        ScriptedMembers([watch_response(6, LOAD.prefix + b"1"), watch_response(MARK, LOAD.marker_key)]), LOAD, 5, MARK
     )
     assert check_watch(watched, log, 7) == {}
 
@@ -72,17 +72,20 @@ def test_stress_client_ignores_watch_progress_that_precedes_the_created_response
 def test_events_sent_after_their_progress_notification_are_reported_as_late_not_lost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("pyetcd.conformance.stress.workload.OWED_SECONDS", float("inf"))
+    monkeypatch.setattr("pyetcd.conformance.stress.workload.LATE_EVENT_SECONDS", float("inf"))
     watched, put = (
-        WatchHistory("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False),
+        WatchHistory("everything", LOAD.prefix, LOAD.range_end, 5, prev_kv=False),
         watch_response(6, LOAD.prefix + b"1"),
     )
-    log, stop = read_log(ScriptedMembers([put, watch_response(MARK, LOAD.mark)]), LOAD, 5, MARK), threading.Event()
+    log, stop = (
+        read_log(ScriptedMembers([put, watch_response(MARK, LOAD.marker_key)]), LOAD, 5, MARK),
+        threading.Event(),
+    )
     watcher = Watcher(
         watched,
         ScriptedMembers([watch_response(7, created=True), watch_response(7), put, watch_response(7)]),
         0,
-        restless=False,
+        reconnects=False,
     )
     watcher.expect(log)
     stop.set()
@@ -92,7 +95,9 @@ def test_events_sent_after_their_progress_notification_are_reported_as_late_not_
 
 def test_watch_checker_ignores_an_event_that_is_newer_than_the_last_revision_being_checked() -> None:
     late = ObservedEvent(MARK + 1, LOAD.prefix + b"1", True, None, None)
-    watched = WatchHistory("everything", LOAD.prefix, LOAD.end, 5, False, reports=[WatchReport(MARK + 1, (late,))])
+    watched = WatchHistory(
+        "everything", LOAD.prefix, LOAD.range_end, 5, False, responses=[ObservedResponse(MARK + 1, (late,))]
+    )
     assert check_watch(watched, {}, MARK) == {}
     assert list(check_watch(watched, {}, MARK + 1)) == ["reliable"]
 
@@ -104,6 +109,6 @@ def test_stress_client_reads_all_events_even_if_a_progress_notification_overtake
         watch_response(MARK),
         watch_response(6, keys[1]),
         watch_response(7, keys[2]),
-        watch_response(MARK, LOAD.mark),
+        watch_response(MARK, LOAD.marker_key),
     ]
     assert sorted(read_log(ScriptedMembers(first, second), LOAD, 5, MARK)) == [5, 6, 7]

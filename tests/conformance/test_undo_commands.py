@@ -12,8 +12,8 @@ def test_conformance_run_prints_a_new_undo_command_when_the_root_password_change
     external = server.ExternalServer(Mock(url="http://127.0.0.1:2379", credentials=Mock(ca=None)))
 
     def enable_auth(password):
-        external.sent(parse_step(f'Auth.UserAdd name: "root" password: "{password}"'))
-        return external.sent(parse_step("Auth.AuthEnable"))
+        external.track_step(parse_step(f'Auth.UserAdd name: "root" password: "{password}"'))
+        return external.track_step(parse_step("Auth.AuthEnable"))
 
     assert "--user=root:first auth disable" in enable_auth("first")
     assert enable_auth("first") == ""

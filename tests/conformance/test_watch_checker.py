@@ -6,12 +6,12 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from pyetcd.conformance.stress.history import ObservedEvent, Pair, WatchHistory, WatchReport
-from pyetcd.conformance.stress.watch_checker import GUARANTEES, Log, check_watch, replay
+from pyetcd.conformance.stress.history import ObservedEvent, ObservedResponse, Pair, WatchHistory
+from pyetcd.conformance.stress.watch_checker import GUARANTEES, RevisionLog, check_watch, find_log_inconsistency
 
 A1, A2, A4 = Pair(b"1", 2, 2, 1), Pair(b"2", 2, 3, 2), Pair(b"4", 5, 5, 1)
 B3 = Pair(b"x", 3, 3, 1)
-LOG: Log = {
+LOG: RevisionLog = {
     2: (ObservedEvent(2, b"a", False, A1, None),),
     3: (ObservedEvent(3, b"a", False, A2, A1), ObservedEvent(3, b"b", False, B3, None)),
     4: (ObservedEvent(4, b"a", True, None, A2),),
@@ -20,49 +20,49 @@ LOG: Log = {
 }
 
 
-def watcher(reports: list[WatchReport], **changes: object) -> WatchHistory:
-    watched = WatchHistory("w", b"a", b"c", 2, prev_kv=True, reports=reports)
+def watcher(reports: list[ObservedResponse], **changes: object) -> WatchHistory:
+    watched = WatchHistory("w", b"a", b"c", 2, prev_kv=True, responses=reports)
     for name, value in changes.items():
         setattr(watched, name, value)
     return watched
 
 
-def correct_stream() -> list[WatchReport]:
+def correct_stream() -> list[ObservedResponse]:
     """Return a correct stream with one response per revision, and a progress response after the third."""
-    reports = [WatchReport(revision, LOG[revision]) for revision in (2, 3, 4, 5)]
-    return [*reports[:3], WatchReport(4), reports[3]]
+    reports = [ObservedResponse(revision, LOG[revision]) for revision in (2, 3, 4, 5)]
+    return [*reports[:3], ObservedResponse(4), reports[3]]
 
 
 def test_correct_event_stream_has_no_violations() -> None:
     assert check_watch(watcher(correct_stream()), LOG, 6) == {}
-    caught_up = [WatchReport(5, LOG[2] + LOG[3] + LOG[4] + LOG[5])]
+    caught_up = [ObservedResponse(5, LOG[2] + LOG[3] + LOG[4] + LOG[5])]
     assert check_watch(watcher(caught_up), LOG, 6) == {}
 
 
 def test_checker_accepts_a_watch_that_opts_out_of_deletes_or_previous_values() -> None:
-    puts = [WatchReport(revision, LOG[revision]) for revision in (2, 3, 5)]
+    puts = [ObservedResponse(revision, LOG[revision]) for revision in (2, 3, 5)]
     assert check_watch(watcher(puts, deletes=False), LOG, 6) == {}
     bare = [
-        WatchReport(one.revision, tuple(replace(event, before=None) for event in one.events))
+        ObservedResponse(one.revision, tuple(replace(event, prev_kv=None) for event in one.events))
         for one in correct_stream()
     ]
     assert check_watch(watcher(bare, prev_kv=False), LOG, 6) == {}
 
 
-Corruption = Callable[[list[WatchReport]], list[WatchReport]]
+Corruption = Callable[[list[ObservedResponse]], list[ObservedResponse]]
 
 STREAM_ERRORS: list[tuple[str, Corruption]] = [
     ("ordered", lambda r: [r[1], r[0], *r[2:]]),
     ("unique", lambda r: [*r, r[-1]]),
-    ("atomic", lambda r: [r[0], WatchReport(3, LOG[3][:1]), *r[2:]]),
-    ("unique", lambda r: [r[0], WatchReport(3, LOG[3][:1]), WatchReport(3, LOG[3][1:]), *r[2:]]),
+    ("atomic", lambda r: [r[0], ObservedResponse(3, LOG[3][:1]), *r[2:]]),
+    ("unique", lambda r: [r[0], ObservedResponse(3, LOG[3][:1]), ObservedResponse(3, LOG[3][1:]), *r[2:]]),
     ("reliable", lambda r: [r[0], *r[2:]]),
     ("reliable", lambda r: r[:-1]),
-    ("reliable", lambda r: [WatchReport(2, (replace(LOG[2][0], pair=replace(A1, value=b"?")),)), *r[1:]]),
-    ("bookmarkable", lambda r: [WatchReport(2), *r]),
-    ("filtered", lambda r: [*r, WatchReport(6, LOG[6])]),
-    ("prev_kv", lambda r: [*r[:2], WatchReport(4, (replace(LOG[4][0], before=A1),)), *r[3:]]),
-    ("prev_kv", lambda r: [*r[:2], WatchReport(4, (replace(LOG[4][0], before=None),)), *r[3:]]),
+    ("reliable", lambda r: [ObservedResponse(2, (replace(LOG[2][0], pair=replace(A1, value=b"?")),)), *r[1:]]),
+    ("bookmarkable", lambda r: [ObservedResponse(2), *r]),
+    ("filtered", lambda r: [*r, ObservedResponse(6, LOG[6])]),
+    ("prev_kv", lambda r: [*r[:2], ObservedResponse(4, (replace(LOG[4][0], prev_kv=A1),)), *r[3:]]),
+    ("prev_kv", lambda r: [*r[:2], ObservedResponse(4, (replace(LOG[4][0], prev_kv=None),)), *r[3:]]),
 ]
 
 
@@ -80,7 +80,7 @@ def test_missing_event_after_a_watch_resumes_is_reported_as_a_violation_of_the_r
 def test_create_event_for_an_existing_key_is_a_violation() -> None:
     """The log shows that the key existed, but its create revision says that it is new."""
     false = {**LOG, 3: (ObservedEvent(3, b"a", False, replace(A2, create=3), A1), LOG[3][1])}
-    assert "is_create" in check_watch(watcher([WatchReport(3, false[3])], start=3), false, 3)
+    assert "is_create" in check_watch(watcher([ObservedResponse(3, false[3])], start=3), false, 3)
 
 
 def test_this_file_has_a_test_for_every_watch_guarantee() -> None:
@@ -88,6 +88,8 @@ def test_this_file_has_a_test_for_every_watch_guarantee() -> None:
 
 
 def test_checker_detects_an_inconsistent_event_log() -> None:
-    assert replay(LOG, {}) == ""
-    assert "instead of" in replay({**LOG, 2: (ObservedEvent(2, b"a", False, replace(A1, version=2), None),)}, {})
-    assert "the previous value was" in replay({**LOG, 5: (ObservedEvent(5, b"a", False, A4, A2),)}, {})
+    assert find_log_inconsistency(LOG, {}) == ""
+    assert "instead of" in find_log_inconsistency(
+        {**LOG, 2: (ObservedEvent(2, b"a", False, replace(A1, version=2), None),)}, {}
+    )
+    assert "the previous value was" in find_log_inconsistency({**LOG, 5: (ObservedEvent(5, b"a", False, A4, A2),)}, {})

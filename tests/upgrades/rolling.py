@@ -17,7 +17,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from pyetcd.conformance.stress.command import Run, find_violations, run_workload
-from pyetcd.conformance.stress.workload import Load
+from pyetcd.conformance.stress.workload import WorkloadConfig
 
 from tests.clusters.cluster import Cluster, eventually
 from tests.servers import command_under_test
@@ -51,7 +51,7 @@ def roll(cluster: Cluster, title: str, command: Sequence[str], seconds: float) -
     """Restart every member with ``command`` under load. Return whether all guarantees held."""
     print(title, flush=True)
     endpoints = [member.endpoint for member in cluster.members.values()]
-    load = Load(clients=9, pause=0.02, prefix=b"%d/" % time.time_ns(), patience=3)
+    load = WorkloadConfig(clients=9, pause=0.02, prefix=b"%d/" % time.time_ns(), timeout=3)
     seen = run_workload(endpoints, None, load, lambda: replace_all(cluster, command, seconds))
     broken = find_violations(seen)
     same = eventually(cluster.in_step)
@@ -78,7 +78,7 @@ def replace_all(cluster: Cluster, command: Sequence[str], seconds: float) -> Non
 
 def summarize(seen: Run) -> str:
     """Summarize the clients' requests and the longest gap between acknowledged writes."""
-    writes = sorted(one.end for one in seen.history if one.kind == "put" and one.seen)
+    writes = sorted(one.end for one in seen.history if one.kind == "put" and one.result)
     gap = max(late - early for early, late in pairwise(writes))
     return f"{len(seen.history)} requests, {len(writes)} acknowledged puts, longest gap between puts {gap:.2f} s"
 

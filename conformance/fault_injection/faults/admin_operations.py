@@ -24,10 +24,10 @@ def move_leader(target: FaultTarget) -> None:
 def replace(target: FaultTarget) -> None:
     """Kill a member and delete its data, remove it from the cluster, and add a new member in its place."""
     node = target.node
-    target.cluster.settle()
+    target.cluster.wait_for_all()
     node.kill()
-    _retry_request(target, "Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=node.id), done="not found")
-    node.lose_data()
+    _retry_request(target, "Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=node.id), ok_error="not found")
+    node.delete_data()
     _retry_request(target, "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[node.peer_url]))
     for other in target.others:  # the new member may request the member list from any member
         target.cluster.wait_for(other)
@@ -41,23 +41,23 @@ def authentication_while_behind(target: FaultTarget) -> None:
     While the target member is down, the function enables authentication and adds a user. After the member has caught up
     from a snapshot, the function writes a key as the new user, and checks that all members reach the same revision.
     """
-    with target.crowd.silent():
+    with target.workload.suspended():
         user = f"writer-{check_revisions(target.cluster)}"
         _enable_auth_while_down(target, user)
         target.cluster.retry(lambda: _token(target.node, user), f"member {target.node.name} rejected authentication")
         _retry_request(target, "KV/Put", rpc.PutRequest(key=KEY), user=user)
-        _retry_request(target, "Auth/AuthDisable", rpc.AuthDisableRequest(), user="root", done="not enabled")
+        _retry_request(target, "Auth/AuthDisable", rpc.AuthDisableRequest(), user="root", ok_error="not enabled")
         check_revisions(target.cluster)
 
 
 def _enable_auth_while_down(target: FaultTarget, user: str) -> None:
     target.node.kill()
-    target.cluster.leader(besides=target.node)
+    target.cluster.leader(exclude=target.node)
     _add_user(target, "root")
     _add_user(target, user)
     with suppress(grpc.RpcError):
         write_past_log_retention(target)
-    _retry_request(target, "Auth/AuthEnable", rpc.AuthEnableRequest(), done="user name is empty")
+    _retry_request(target, "Auth/AuthEnable", rpc.AuthEnableRequest(), ok_error="user name is empty")
     target.node.launch()
 
 
@@ -75,11 +75,11 @@ def _token(node: Node, user: str) -> str:
 
 
 def _retry_request(
-    target: FaultTarget, path: str, request: Message, *, user: str = "", done: str = "already exist"
+    target: FaultTarget, path: str, request: Message, *, user: str = "", ok_error: str = "already exist"
 ) -> None:
     """Send a request to one of the members that the fault does not affect, and retry on failure.
 
-    An error counts as success if its message contains the string passed as ``done``. Such an error shows that an
+    An error counts as success if its message contains the string passed as ``ok_error``. Such an error shows that an
     earlier attempt was applied and its response was lost.
     """
     node = target.others[0]
@@ -88,7 +88,7 @@ def _retry_request(
         try:
             node.call(path, request, Empty, token=_token(node, user) if user else "")
         except grpc.RpcError as error:
-            if done not in (error.details() or ""):
+            if ok_error not in (error.details() or ""):
                 raise
         return True
 

@@ -16,19 +16,19 @@ BATCH = 1000  # the number of revisions that etcd compacts in one batch
 
 
 def compact(target: FaultTarget) -> None:
-    target.compact(target.crowd.read_history(), physical=target.random.random() < 0.5)
+    target.compact(target.workload.save_history(), physical=target.random.random() < 0.5)
 
 
 def kill_in_compaction(target: FaultTarget) -> None:
-    target.compact(target.crowd.read_history())
+    target.compact(target.workload.save_history())
     target.wait(0.0, 0.15)
-    target.crash()
+    target.crash_and_restart()
 
 
 def compact_at_a_delete(target: FaultTarget) -> None:
     """Compact at the revision of a delete, and start a watch at that revision."""
-    with target.crowd.silent():
-        target.crowd.leases.revoke_all(target.node)
+    with target.workload.suspended():
+        target.workload.leases.revoke_all(target.node)
         if delete_revision := _put_and_delete(target):
             target.compact(delete_revision, physical=True)
             _watch_from(target, delete_revision)
@@ -40,30 +40,30 @@ def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
     After restarting the member, the function starts a watch at the deletion's revision. The events that this watch
     receives are checked at the end of the test round.
     """
-    with target.crowd.silent():
-        target.crowd.leases.revoke_all(target.node)
-        _fill_a_batch(target, but=2)
+    with target.workload.suspended():
+        target.workload.leases.revoke_all(target.node)
+        _fill_batch(target, reserve=2)
         if delete_revision := _put_and_delete(target):
             target.compact(delete_revision)
             target.wait(0.0, 0.05)
-            target.crash()
+            target.crash_and_restart()
             time.sleep(0.3)  # an unfinished compaction resumes
             _watch_from(target, delete_revision)
 
 
-def _fill_a_batch(target: FaultTarget, but: int) -> None:
+def _fill_batch(target: FaultTarget, reserve: int) -> None:
     """Write filler keys, so that etcd's next compaction ends with a full batch and then sleeps.
 
     etcd compacts revisions in batches of a fixed size, and sleeps after each full batch. The sleep gives the caller
     time to kill the member before the compaction finishes.
 
-    If the caller will write N more revisions before it compacts, it must pass ``but=N`` to leave room for them.
+    If the caller will write N more revisions before it compacts, it must pass ``reserve=N`` to leave room for them.
     """
-    compacted = target.compact(target.crowd.read_history(), physical=True)
+    compacted = target.compact(target.workload.save_history(), physical=True)
     request = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=compacted)
     kept = target.node.call("KV/Range", request, rpc_pb2.RangeResponse)
     stored = kept.count + kept.header.revision - compacted
-    flood(target.node.channel, range(-(stored + but) % BATCH))
+    flood(target.node.channel, range(-(stored + reserve) % BATCH))
 
 
 def _put_and_delete(target: FaultTarget) -> int:
@@ -71,16 +71,18 @@ def _put_and_delete(target: FaultTarget) -> int:
 
     Return the revision of the deletion, or 0 if a request failed.
     """
-    client, key = target.crowd.fault_client, target.crowd.load.prefix + b"0"
+    client, key = target.workload.fault_client, target.workload.load.prefix + b"0"
     answered = all(client.call(kind, key) for kind in ("get", "cas", "delete"))
     deleted = (
-        answered and client.history[-1].kind == "delete" and client.history[-1].seen == (client.latest_revision_seen, 1)
+        answered
+        and client.history[-1].kind == "delete"
+        and client.history[-1].result == (client.latest_revision_seen, 1)
     )
-    return target.crowd.read_to(client.latest_revision_seen) if deleted else 0
+    return target.workload.save_history_to(client.latest_revision_seen) if deleted else 0
 
 
 def _watch_from(target: FaultTarget, delete_revision: int) -> None:
-    target.crowd.watch(f"from the compacted revision {delete_revision}", target.node, delete_revision)
+    target.workload.watch(f"from the compacted revision {delete_revision}", target.node, delete_revision)
     time.sleep(0.3)  # lets the watch be served before the next compaction
 
 
@@ -90,7 +92,7 @@ def compacted_read_in_transaction(target: FaultTarget) -> None:
     The function sends the target member a transaction with two operations: a read at a compacted revision, and a put.
     """
     check_revisions(target.cluster)
-    compacted_revision = target.compact(target.crowd.read_history(), physical=True) - 1
+    compacted_revision = target.compact(target.workload.save_history(), physical=True) - 1
     read = rpc_pb2.RequestOp(request_range={"key": b"x", "revision": compacted_revision})
     request = rpc_pb2.TxnRequest(success=[read, rpc_pb2.RequestOp(request_put={"key": b"forbidden"})])
     with suppress(grpc.RpcError):

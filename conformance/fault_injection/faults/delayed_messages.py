@@ -21,7 +21,7 @@ from contextlib import ExitStack
 from ..guarantees import LINEARIZABLE, Violated
 from ..sandbox.network import Machine
 from ..sandbox.node import Node
-from .partitions import both_ways, cut
+from .partitions import both_ways, cut_links
 from .target_member import FaultTarget, paused, send_in_background
 
 ARRIVAL_SECONDS = 0.1
@@ -29,15 +29,15 @@ READ_INDEX_RETRY_SECONDS = 0.55
 
 
 def pause_with_late_messages(target: FaultTarget) -> None:
-    with target.crowd.silent(), ExitStack() as links:
-        target.cluster.settle()
+    with target.workload.suspended(), ExitStack() as links:
+        target.cluster.wait_for_all()
         leader = target.cluster.leader()
-        target.crowd.leases.revoke_all(leader)
+        target.workload.leases.revoke_all(leader)
         follower, *rest = target.random.sample(target.cluster.others(leader), len(target.others))
-        _hold_a_repeated_read(leader, follower, links)
+        _delay_read_index_retry(leader, follower, links)
         with paused(leader):
-            links.enter_context(cut(both_ways(leader, rest)))
-            written = target.cluster.leader(besides=leader).put(b"after-the-pause")
+            links.enter_context(cut_links(both_ways(leader, rest)))
+            written = target.cluster.leader(exclude=leader).put(b"after-the-pause")
         if (read := _read_as_messages_arrive(leader, follower)) < written:
             raise Violated(
                 LINEARIZABLE,
@@ -45,7 +45,7 @@ def pause_with_late_messages(target: FaultTarget) -> None:
             )
 
 
-def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:
+def _delay_read_index_retry(leader: Node, follower: Node, links: ExitStack) -> None:
     """Make ``follower`` retry a ReadIndex request, and delay two of its messages to ``leader``.
 
     The delayed messages are:
@@ -56,10 +56,10 @@ def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> Non
 
     The messages are delivered when the caller closes the ExitStack ``links`` or restores the network link.
     """
-    with cut([(leader, follower)], Machine.delay_packets_to):
+    with cut_links([(leader, follower)], Machine.delay_packets_to):
         send_in_background(follower.get)
         time.sleep(ARRIVAL_SECONDS)
-        links.enter_context(cut([(follower, leader)], Machine.delay_packets_to))
+        links.enter_context(cut_links([(follower, leader)], Machine.delay_packets_to))
         time.sleep(READ_INDEX_RETRY_SECONDS)
 
 
@@ -72,5 +72,5 @@ def _read_as_messages_arrive(leader: Node, follower: Node) -> int:
     with ThreadPoolExecutor(1) as pool:
         read = pool.submit(leader.get, timeout=1)
         time.sleep(ARRIVAL_SECONDS)
-        follower.machine.reach(leader.machine)
+        follower.machine.restore_link_to(leader.machine)
         return read.result().header.revision

@@ -30,8 +30,8 @@ def stall_leader_disk(target: FaultTarget) -> None:
     Two rules are checked. The stalled leader must not renew a lease that the new leader has revoked. When the disk
     recovers, the old leader must not revoke the lock's lease, which the client has kept renewing.
     """
-    target.cluster.settle()
-    leader, leases = target.cluster.leader(), target.crowd.leases
+    target.cluster.wait_for_all()
+    leader, leases = target.cluster.leader(), target.workload.leases
     other, client = target.cluster.others(leader)[0], leases.client
     revoked, holder = leases.grant_with_key(other, 60), leases.grant_with_key(other, LONG_TTL)
     lock = f"stall-{holder:x}"
@@ -69,7 +69,7 @@ def _stalled(target: FaultTarget, node: Node, *, large_write: bool) -> Iterator[
     with ExitStack() as stall:
         with ExitStack() as silence:
             if large_write:
-                silence.enter_context(target.crowd.silent())
+                silence.enter_context(target.workload.suspended())
             stall.enter_context(stalled_syncs(node.pid))
             if large_write:
                 # Some servers write small entries on their main thread and large entries in the background. If the

@@ -37,14 +37,14 @@ def refuse_leader_connections(target: FaultTarget) -> None:
     A premature expiry is easier to detect if the server command sets a long election timeout, because the old leader
     then keeps acknowledging renewals for longer.
     """
-    target.cluster.settle()
-    leader, leases = target.cluster.leader(), target.crowd.leases
+    target.cluster.wait_for_all()
+    leader, leases = target.cluster.leader(), target.workload.leases
     followers, timeout = target.cluster.others(leader), target.cluster.election_seconds
     lease = leases.grant_with_key(leader, SHORT_TTL)
     with ExitStack() as stack:
         for follower in followers:
             stack.enter_context(follower.machine.refused_by(leader.machine))
-        _poll(lambda: not leases.client.renew(leader, lease, seconds=0.3 * timeout), STEP_DOWN_TIMEOUTS * timeout)
+        _poll(lambda: not leases.client.renew(leader, lease, timeout=0.3 * timeout), STEP_DOWN_TIMEOUTS * timeout)
         _poll(lambda: leases.client.read(followers[0], lease) is False, EXPIRY_TIMEOUTS * timeout)
 
 
@@ -53,13 +53,13 @@ def pause_leader(target: FaultTarget) -> None:
 
     A renewal of that lease is sent to the paused member, which receives the renewal when it resumes.
     """
-    target.cluster.settle()
-    leader, leases = target.cluster.leader(), target.crowd.leases
+    target.cluster.wait_for_all()
+    leader, leases = target.cluster.leader(), target.workload.leases
     lease = leases.grant_with_key(leader, 60)
     with paused(leader):
-        leases.client.revoke(target.cluster.leader(besides=leader), lease)
+        leases.client.revoke(target.cluster.leader(exclude=leader), lease)
         time.sleep(step_down_seconds(target.cluster.election_seconds) + 1.0)
-        renewal = send_in_background(lambda: leases.client.renew(leader, lease, seconds=2))
+        renewal = send_in_background(lambda: leases.client.renew(leader, lease, timeout=2))
         time.sleep(ARRIVAL_SECONDS)
     renewal.join()
 
@@ -70,9 +70,9 @@ def slow_first_commit(target: FaultTarget) -> None:
     The function forces an election in which the quorum includes a follower that is far behind and has a slow network
     link. Committing the first entry of the new term then takes longer than a request timeout.
     """
-    cluster, leases = target.cluster, target.crowd.leases
-    with target.crowd.silent():
-        cluster.settle()
+    cluster, leases = target.cluster, target.workload.leases
+    with target.workload.suspended():
+        cluster.wait_for_all()
         leader = cluster.leader()
         behind, *rest = cluster.others(leader)
         down = rest[: (len(cluster.nodes) - 1) // 2]
@@ -94,10 +94,11 @@ def slow_first_commit(target: FaultTarget) -> None:
 def _elect_over_slow_links(target: FaultTarget, behind: Node, candidates: list[Node]) -> None:
     with ExitStack() as stack:
         for node in candidates:
-            node.machine.slow_down(SLOW_RATE, queue="50ms")  # a long queue would delay heartbeats and cause elections
-            stack.callback(node.machine.speed_up)
+            # a long queue would delay heartbeats and cause elections
+            node.machine.limit_bandwidth(SLOW_RATE, queue="50ms")
+            stack.callback(node.machine.restore_bandwidth)
         behind.launch()
-        target.cluster.leader(besides=behind)
+        target.cluster.leader(exclude=behind)
         time.sleep(SLOW_SECONDS)
 
 
@@ -112,10 +113,10 @@ def busy_leader(target: FaultTarget) -> None:
 
     The follower then acknowledges lease grants and revocations that the leader has not applied yet.
     """
-    target.cluster.settle()
-    leader, client = target.cluster.leader(), target.crowd.leases.client
+    target.cluster.wait_for_all()
+    leader, client = target.cluster.leader(), target.workload.leases.client
     follower = target.cluster.others(leader)[0]
-    existing = target.crowd.leases.grant_with_key(follower, 60)
+    existing = target.workload.leases.grant_with_key(follower, 60)
 
     def use_new_lease(use: Callable[[Node, int], object]) -> None:
         if lease := client.grant(follower, SHORT_TTL):

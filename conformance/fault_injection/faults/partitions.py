@@ -18,38 +18,38 @@ def both_ways(node: Node, others: Sequence[Node]) -> Links:
 
 
 @contextmanager
-def cut(links: Links, how: Callable[[Machine, Machine], None] = Machine.drop_packets_to) -> Iterator[None]:
+def cut_links(links: Links, disrupt: Callable[[Machine, Machine], None] = Machine.drop_packets_to) -> Iterator[None]:
     for source, target in links:
-        how(source.machine, target.machine)
+        disrupt(source.machine, target.machine)
     try:
         yield
     finally:
         for source, target in links:
-            source.machine.reach(target.machine)
+            source.machine.restore_link_to(target.machine)
 
 
 def cut_off(target: FaultTarget) -> None:
-    _cut_for_a_while(target, both_ways(target.node, target.others))
+    _cut_temporarily(target, both_ways(target.node, target.others))
 
 
 def mute(target: FaultTarget) -> None:
-    _cut_for_a_while(target, [(target.node, other) for other in target.others])
+    _cut_temporarily(target, [(target.node, other) for other in target.others])
 
 
 def deafen(target: FaultTarget) -> None:
-    _cut_for_a_while(target, [(other, target.node) for other in target.others])
+    _cut_temporarily(target, [(other, target.node) for other in target.others])
 
 
 def cut_one_link(target: FaultTarget) -> None:
-    _cut_for_a_while(target, both_ways(target.node, [target.random.choice(target.others)]))
+    _cut_temporarily(target, both_ways(target.node, [target.random.choice(target.others)]))
 
 
-def _cut_for_a_while(target: FaultTarget, links: Links) -> None:
-    with cut(links):
+def _cut_temporarily(target: FaultTarget, links: Links) -> None:
+    with cut_links(links):
         target.wait(0.5, 8)
 
 
 def slow_down(target: FaultTarget) -> None:
-    target.node.machine.slow_down(target.random.choice(["200kbit", "1mbit"]))
+    target.node.machine.limit_bandwidth(target.random.choice(["200kbit", "1mbit"]))
     target.wait(1, 6)
-    target.node.machine.speed_up()
+    target.node.machine.restore_bandwidth()

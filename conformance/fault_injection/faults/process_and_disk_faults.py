@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import grpc
 
-from ..sandbox.disk import PoweredDisk
+from ..sandbox.disk import PowerLossDisk
 from ..sandbox.node import Node
 from .target_member import FaultTarget, paused, send_in_background
 
@@ -58,24 +58,24 @@ def power_cut(target: FaultTarget) -> None:
     if target.random.random() < 0.5:
         _cut_power(target, nodes)
     else:
-        with target.crowd.silent():
+        with target.workload.suspended():
             _disk(target.node).congest()
             _cut_power(target, nodes, target.node.put(b"ballast", bytes(100_000)))
 
 
-def _cut_power(target: FaultTarget, nodes: list[Node], told: int = 0) -> None:
+def _cut_power(target: FaultTarget, nodes: list[Node], acked_revision: int = 0) -> None:
     for node in nodes:
         node.signal(signal.SIGKILL)
         _disk(node).cut_power()
     for node in nodes:
         node.kill()
         _disk(node).remount()
-    target.start(*nodes, told=told)
+    target.start(*nodes, acked_revision=acked_revision)
 
 
-def _disk(node: Node) -> PoweredDisk:
-    assert isinstance(node.place.disk, PoweredDisk)
-    return node.place.disk
+def _disk(node: Node) -> PowerLossDisk:
+    assert isinstance(node.sandbox.disk, PowerLossDisk)
+    return node.sandbox.disk
 
 
 def pause(target: FaultTarget) -> None:
@@ -96,7 +96,7 @@ def kill_in_defragmentation(target: FaultTarget) -> None:
     while work.is_alive() and _files(target.node) == before:
         time.sleep(0.001)
     target.wait(0.0, target.random.choice([0.0, 0.1]))
-    target.crash()
+    target.crash_and_restart()
     work.join()
 
 
@@ -109,9 +109,9 @@ def fill_disk(target: FaultTarget) -> None:
 
     If the full disk makes the member exit, the test restarts the member and does not report a failure.
     """
-    assert target.node.place.disk is not None
+    assert target.node.sandbox.disk is not None
     through = (target.others or [target.node])[0]
-    with target.node.place.disk.full(), suppress(grpc.RpcError):
+    with target.node.sandbox.disk.full(), suppress(grpc.RpcError):
         for _ in range(MEGABYTES):
             through.put(b"ballast", bytes(1_000_000))
-    target.cluster.settle()
+    target.cluster.wait_for_all()

@@ -27,30 +27,30 @@ LEASES = (Requirement.MEMBERS, Requirement.LEASES)
 class Fault(NamedTuple):
     """A fault that can be injected, and what the fault requires of the machine and the server.
 
-    ``hurt`` is the function that injects the fault. ``times`` is the minimum number of injections in a test round that
-    uses only this fault. The number is higher for faults that expose a bug only with the right timing.
+    ``inject`` is the function that injects the fault. ``min_injections`` is the minimum number of injections in a test
+    round that uses only this fault. The number is higher for faults that expose a bug only with the right timing.
     """
 
-    hurt: Callable[[FaultTarget], None]
+    inject: Callable[[FaultTarget], None]
     needs: tuple[Requirement, ...] = ()
-    times: int = 1
+    min_injections: int = 1
 
 
 FAULTS = {
-    fault.hurt.__name__: fault
+    fault.inject.__name__: fault
     for fault in (
-        Fault(process_and_disk_faults.kill, times=5),
-        Fault(process_and_disk_faults.power_cut, (Requirement.POWER,), times=6),
+        Fault(process_and_disk_faults.kill, min_injections=5),
+        Fault(process_and_disk_faults.power_cut, (Requirement.POWER,), min_injections=6),
         Fault(process_and_disk_faults.restart),
         Fault(process_and_disk_faults.pause),
         Fault(process_and_disk_faults.fill_disk, (Requirement.DISK,)),
-        Fault(disk_stalls.stall_disk, (Requirement.STALLS,), times=2),
+        Fault(disk_stalls.stall_disk, (Requirement.STALLS,), min_injections=2),
         Fault(process_and_disk_faults.defragment, (Requirement.DEFRAGMENT,)),
-        Fault(process_and_disk_faults.kill_in_defragmentation, (Requirement.DEFRAGMENT,), times=4),
+        Fault(process_and_disk_faults.kill_in_defragmentation, (Requirement.DEFRAGMENT,), min_injections=4),
         Fault(compactions.compact),
         Fault(compactions.kill_in_compaction),
         Fault(compactions.compact_at_a_delete),
-        Fault(compactions.kill_behind_a_compacted_delete, times=3),
+        Fault(compactions.kill_behind_a_compacted_delete, min_injections=3),
         Fault(slow_readers.slow_readers),
         Fault(process_and_disk_faults.kill_all, (Requirement.MEMBERS,)),
         Fault(compactions.compacted_read_in_transaction, (Requirement.MEMBERS, Requirement.ALL_CALLS)),
@@ -70,10 +70,14 @@ FAULTS = {
         Fault(snapshots.defragment_at_a_snapshot, (*LINKS, Requirement.DEFRAGMENT, Requirement.ALL_CALLS)),
         Fault(snapshots.two_snapshots_while_busy, (*LINKS, Requirement.DEFRAGMENT, Requirement.ALL_CALLS)),
         Fault(disk_stalls.stall_leader_disk, (*LEASES, Requirement.STALLS)),
-        Fault(leader_changes.refuse_leader_connections, (*LEASES, Requirement.NETWORK, Requirement.REFUSALS), times=5),
+        Fault(
+            leader_changes.refuse_leader_connections,
+            (*LEASES, Requirement.NETWORK, Requirement.REFUSALS),
+            min_injections=5,
+        ),
         Fault(leader_changes.slow_first_commit, (*LEASES, Requirement.NETWORK, Requirement.THIN_LINE)),
         Fault(leader_changes.pause_leader, LEASES),
-        Fault(leader_changes.busy_leader, LEASES, times=4),
+        Fault(leader_changes.busy_leader, LEASES, min_injections=4),
         Fault(process_and_disk_faults.none),
     )
 }

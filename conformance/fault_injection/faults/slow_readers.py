@@ -25,7 +25,7 @@ STREAM_SECONDS, READ_SECONDS = 7.0, 0.003
 
 
 @contextmanager
-def narrow_channel(node: Node) -> Iterator[grpc.Channel]:
+def small_window_channel(node: Node) -> Iterator[grpc.Channel]:
     """Yield a gRPC channel to ``node`` that buffers only a small amount of unread data.
 
     When the client stops reading, the server soon cannot send any more data.
@@ -47,7 +47,7 @@ def slow_readers(target: FaultTarget) -> None:
     """
     with _stream_with_many_watchers(target.node) as responses:
         written = [target.node.put(KEY, VALUE) for _ in range(UNREAD_PUTS)]
-        target.compact(target.crowd.read_history())
+        target.compact(target.workload.save_history())
         received = _read_slowly(responses, target.node, written)
     for revisions in received.values():
         if missed := [each for each in written if each < max(revisions) and each not in revisions]:
@@ -60,7 +60,7 @@ def slow_readers(target: FaultTarget) -> None:
 def _stream_with_many_watchers(node: Node) -> Iterator[Iterator[rpc_pb2.WatchResponse]]:
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
     create = rpc_pb2.WatchRequest(create_request={"key": KEY, "start_revision": node.get().header.revision + 1})
-    with narrow_channel(node) as channel, ExitStack() as stack:
+    with small_window_channel(node) as channel, ExitStack() as stack:
         stack.callback(requests.put, None)
         call = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(requests.get, None), timeout=STREAM_SECONDS)
         for _ in range(WATCHERS):
@@ -69,14 +69,14 @@ def _stream_with_many_watchers(node: Node) -> Iterator[Iterator[rpc_pb2.WatchRes
         yield map(rpc_pb2.WatchResponse.FromString, call)
 
 
-def _read_slowly(answers: Iterator[rpc_pb2.WatchResponse], node: Node, written: list[int]) -> dict[int, set[int]]:
+def _read_slowly(responses: Iterator[rpc_pb2.WatchResponse], node: Node, written: list[int]) -> dict[int, set[int]]:
     """Read watch responses slowly until the stream ends, and return the received revisions by watch ID.
 
     The function keeps sending puts to ``node`` while it reads, and appends their revisions to ``written``.
     """
     received: dict[int, set[int]] = defaultdict(set)
     with suppress(grpc.RpcError):
-        for number, response in enumerate(answers):
+        for number, response in enumerate(responses):
             for event in response.events:
                 received[response.watch_id].add(event.kv.mod_revision)
             if number % READS_PER_PUT == 0:

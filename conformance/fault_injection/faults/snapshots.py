@@ -8,8 +8,8 @@ from contextlib import contextmanager
 
 from ..background_load import flood
 from ..sandbox.node import Node
-from .partitions import both_ways, cut
-from .slow_readers import narrow_channel
+from .partitions import both_ways, cut_links
+from .slow_readers import small_window_channel
 from .target_member import FaultTarget, send_in_background
 
 FAR_FUTURE = 1 << 40
@@ -21,8 +21,8 @@ def write_past_log_retention(target: FaultTarget) -> None:
 
     The target member then needs a snapshot to catch up.
     """
-    leader = target.cluster.leader(besides=target.node)
-    flood(leader.channel, range(leader.log_entries))
+    leader = target.cluster.leader(exclude=target.node)
+    flood(leader.channel, range(leader.entries_until_snapshot))
 
 
 def cut_off_until_snapshot(target: FaultTarget) -> None:
@@ -31,14 +31,14 @@ def cut_off_until_snapshot(target: FaultTarget) -> None:
     The function first starts two watchers on the member, one at the next revision and one at a far future revision.
     Both watchers stay open while the member installs the snapshot.
     """
-    target.crowd.watch(f"pinned to member {target.node.name}", target.node, target.cluster.wait_for(target.node) + 1)
-    target.crowd.watch("from a future revision", target.node, FAR_FUTURE)
+    target.workload.watch(f"pinned to member {target.node.name}", target.node, target.cluster.wait_for(target.node) + 1)
+    target.workload.watch("from a future revision", target.node, FAR_FUTURE)
     target.wait(0.5, 1.0)
-    with target.crowd.silent():
+    with target.workload.suspended():
         time.sleep(0.3)  # lets its watchers receive all events
-        with cut(both_ways(target.node, target.others)):
+        with cut_links(both_ways(target.node, target.others)):
             write_past_log_retention(target)
-        target.cluster.settle()
+        target.cluster.wait_for_all()
     target.wait(0.5, 1.0)
 
 
@@ -49,7 +49,7 @@ def defragment_at_a_snapshot(target: FaultTarget) -> None:
     """
     _send_snapshots_while_defragmenting(target, 1)
     target.wait(0.5, 1.0)
-    target.crash()
+    target.crash_and_restart()
 
 
 def two_snapshots_while_busy(target: FaultTarget) -> None:
@@ -58,13 +58,13 @@ def two_snapshots_while_busy(target: FaultTarget) -> None:
 
 
 def _send_snapshots_while_defragmenting(target: FaultTarget, count: int) -> None:
-    with target.crowd.silent():
-        target.cluster.settle()
+    with target.workload.suspended():
+        target.cluster.wait_for_all()
         target.cluster.leader().transfer_leadership(target.others[0])
         with _defragmenting(target.node):
             for _ in range(count):
                 _send_a_snapshot(target)
-    target.cluster.settle()
+    target.cluster.wait_for_all()
 
 
 def _send_a_snapshot(target: FaultTarget) -> None:
@@ -72,10 +72,10 @@ def _send_a_snapshot(target: FaultTarget) -> None:
 
     The caller must keep the member defragmenting, so that the member cannot install the snapshot yet.
     """
-    leader = target.cluster.leader(besides=target.node)
+    leader = target.cluster.leader(exclude=target.node)
     rest = [other for other in target.others if other is not leader]
-    with cut(both_ways(target.node, [leader])):
-        with cut(both_ways(target.node, rest)):
+    with cut_links(both_ways(target.node, [leader])):
+        with cut_links(both_ways(target.node, rest)):
             write_past_log_retention(target)
             # The snapshot must come from a new leader for two reasons:
             # - The old leader has log entries queued for the member. Those entries would block until the
@@ -94,7 +94,7 @@ def _defragmenting(node: Node) -> Iterator[None]:
     etcd's defragmentation cannot finish while a Snapshot stream is open.
     """
     node.put(b"ballast", bytes(1_000_000))  # larger than the stream's flow control window
-    with narrow_channel(node) as channel:
+    with small_window_channel(node) as channel:
         backup = channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=120)
         next(backup, None)
         send_in_background(node.defragment)

@@ -24,7 +24,7 @@ class FaultTarget:
 
     node: Node
     cluster: Cluster
-    crowd: Workload
+    workload: Workload
     random: Random
 
     @property
@@ -34,28 +34,28 @@ class FaultTarget:
     def wait(self, shortest: float, longest: float) -> None:
         time.sleep(self.random.uniform(shortest, longest))
 
-    def start(self, *nodes: Node, told: int = 0) -> None:
+    def start(self, *nodes: Node, acked_revision: int = 0) -> None:
         """Start the given members, and check that none of them has lost an acknowledged write.
 
         Each member must reach the highest revision that the workload's clients have seen. If the caller has made a
-        write of its own, the caller must pass the revision of that write as ``told``.
+        write of its own, the caller must pass the revision of that write as ``acked_revision``.
 
         Raises:
             Violated: If a member restarts at a revision below an acknowledged revision.
             NotReady: If a member does not become ready.
         """
-        told = max(told, self.crowd.latest_revision_seen())
+        acked_revision = max(acked_revision, self.workload.latest_revision_seen())
         for node in nodes:
             node.launch()
         for node in nodes:
-            if (found := self.cluster.wait_for(node)) < told:
+            if (found := self.cluster.wait_for(node)) < acked_revision:
                 raise Violated(
                     DURABLE,
                     f"member {node.name} went back to revision {found} after a restart, but a client had already seen "
-                    f"revision {told}",
+                    f"revision {acked_revision}",
                 )
 
-    def crash(self) -> None:
+    def crash_and_restart(self) -> None:
         """Kill the member and start it again."""
         self.node.check_running()
         self.node.kill()
@@ -65,9 +65,9 @@ class FaultTarget:
         """Compact the store at ``revision``, and return ``revision``.
 
         The compaction deletes revision history that the later checks need. The caller must therefore first save the
-        history up to ``revision`` with ``Workload.read_history`` or ``Workload.read_to``.
+        history up to ``revision`` with ``Workload.save_history`` or ``Workload.save_history_to``.
         """
-        self.crowd.compacted = revision
+        self.workload.compacted = revision
         self.node.compact(revision, physical=physical)
         return revision
 

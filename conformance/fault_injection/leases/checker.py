@@ -54,13 +54,13 @@ def violations(history: LeaseHistory) -> list[BrokenGuarantee]:
         LEASE_TTL: (text for lease in leases for text in lease.expired_early()),
         LEASE_REVOKED: (text for lease in leases for text in lease.renewed_after_deletion()),
         LEASE_FOUND: (text for lease in leases for text in lease.reported_missing()),
-        LEASE_EXPIRES: (text for each in calls.values() if (text := overdue(each))),
+        LEASE_EXPIRES: (text for each in calls.values() if (text := describe_overdue(each))),
         MUTUAL_EXCLUSION: _overlapping_holds(leases),
     }
     return [BrokenGuarantee(guarantee, text) for guarantee, texts in checks.items() if (text := next(texts, ""))]
 
 
-def overdue(calls: Sequence[LeaseCall]) -> str:
+def describe_overdue(calls: Sequence[LeaseCall]) -> str:
     """Check the recorded requests ``calls`` of one lease for evidence that the lease outlived its TTL.
 
     Return a message that describes the violation, or an empty string if there is none.
@@ -86,7 +86,7 @@ class _Lease:
 
     def __init__(self, calls: Iterable[LeaseCall], history: LeaseHistory) -> None:
         self._history = history
-        self._step_down = step_down_seconds(history.election_seconds) + history.lag
+        self._step_down = step_down_seconds(history.election_seconds) + history.max_delay
         self._calls = sorted(calls, key=lambda call: call.end)
         self._grant = self._calls[0]
         self._name = f"lease {self._grant.lease:x}"
@@ -152,7 +152,7 @@ class _Lease:
         expiry = max((call.start + call.ttl for call in self._renewals if call.start < lost), default=-inf)
         for call in self._calls:
             if call.lock:
-                yield call.lock, _Hold(call.end, min(lost, expiry - TICK_SECONDS - self._history.lag), call.lease)
+                yield call.lock, _Hold(call.end, min(lost, expiry - TICK_SECONDS - self._history.max_delay), call.lease)
 
     def _contradicted_renewal(self, absence: LeaseCall) -> LeaseCall | None:
         """Return the latest grant or renewal whose TTL was still running when a response reported the lease as missing.
@@ -165,7 +165,7 @@ class _Lease:
             return None
         for renewal in reversed(self._renewals):
             # After a leader change, the lease may end early by TICK_SECONDS plus the measured scheduling delay.
-            tolerance = 0.0 if renewal.term == absence.term else TICK_SECONDS + self._history.lag
+            tolerance = 0.0 if renewal.term == absence.term else TICK_SECONDS + self._history.max_delay
             if renewal.start < absence.end < renewal.start + renewal.ttl - tolerance:
                 return renewal
         return None

@@ -24,11 +24,11 @@ class LeaseClient:
 
     A failed request raises no exception. Its outcome is recorded as unknown.
 
-    ``seconds`` is the timeout of a request.  Several threads may share a client.
+    ``timeout`` is the timeout of a request.  Several threads may share a client.
     """
 
-    def __init__(self, calls: list[LeaseCall], namespace: bytes, seconds: float = CALL_SECONDS) -> None:
-        self._calls, self._namespace, self._seconds = calls, namespace, seconds
+    def __init__(self, calls: list[LeaseCall], namespace: bytes, timeout: float = CALL_SECONDS) -> None:
+        self._calls, self._namespace, self._timeout = calls, namespace, timeout
 
     def grant(self, node: Node, ttl: int) -> int:
         """Grant a lease and return its ID, or 0 if the request failed."""
@@ -43,11 +43,11 @@ class LeaseClient:
         self._calls.append(_with_header(call, granted))
         return int(granted.ID)
 
-    def renew(self, node: Node, lease: int, seconds: float = CALL_SECONDS) -> bool | None:
+    def renew(self, node: Node, lease: int, timeout: float = CALL_SECONDS) -> bool | None:
         """Renew a lease. Return True on success, False if the lease was not found, and None if the request failed."""
 
         def send() -> tuple[Any, dict[str, Any]]:
-            if (response := node.keep_alive(lease, seconds)) is None:
+            if (response := node.keep_alive(lease, timeout)) is None:
                 return rpc_pb2.LeaseKeepAliveResponse(), {"exists": None}
             return response, {"exists": response.TTL > 0, "ttl": response.TTL}
 
@@ -116,13 +116,13 @@ class LeaseClient:
         request = lock_pb2.LockRequest(name=LOCKS + self._namespace + name.encode(), lease=lease)
 
         def send() -> tuple[Any, dict[str, Any]]:
-            body = node.channel.unary_unary("/v3lockpb.Lock/Lock")(request.SerializeToString(), timeout=self._seconds)
+            body = node.channel.unary_unary("/v3lockpb.Lock/Lock")(request.SerializeToString(), timeout=self._timeout)
             return lock_pb2.LockResponse.FromString(body), {"lock": name}
 
         return bool(self._record(node, lease, Action.LOCK, send).lock)
 
     def _send(self, node: Node, path: str, request: Any, response: Any) -> Any:
-        return node.call(path, request, response, self._seconds)
+        return node.call(path, request, response, self._timeout)
 
     def _record(
         self, node: Node, lease: int, action: Action, send: Callable[[], tuple[Any, dict[str, Any]]]

@@ -64,11 +64,11 @@ class LeaseHistory:
     """The recorded requests and member pauses of one test round, which are checked against the lease guarantees.
 
     Attributes:
-        lag: The longest scheduling delay that the test measured during the round, in seconds.
+        max_delay: The longest scheduling delay that the test measured during the round, in seconds.
         election_seconds: The election timeout of the cluster.
     """
 
     calls: list[LeaseCall] = field(default_factory=list)
     pauses: list[Pause] = field(default_factory=list)
-    lag: float = 0.0
+    max_delay: float = 0.0
     election_seconds: float = 1.0

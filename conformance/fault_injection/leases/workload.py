@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from random import Random
 
-from ...execution.stall_detection import MachinePause
+from ...execution.stall_detection import StallDetector
 from ..sandbox.cluster import Cluster
 from ..sandbox.node import Node
-from .checker import overdue
+from .checker import describe_overdue
 from .client import LeaseClient
 from .client_scenarios import CLIENTS, SHORT_TTL, Scripts, Steps
 from .history import Action, LeaseCall, LeaseHistory, Pause
@@ -32,12 +32,12 @@ class LeaseWorkload:
         self.calls: list[LeaseCall] = []
         self.client = LeaseClient(self.calls, namespace)
         self._long_timeout_client = LeaseClient(self.calls, namespace, LONG_TIMEOUT_SECONDS)
-        self._quiet, self._stop = threading.Event(), threading.Event()
+        self._suspended, self._stop = threading.Event(), threading.Event()
         self._client_locks: dict[threading.Thread, threading.Lock] = {}
-        self._clock, self._running = MachinePause(), ExitStack()
+        self._stall_detector, self._running = StallDetector(), ExitStack()
 
     def start(self) -> None:
-        self._running.enter_context(self._clock)
+        self._running.enter_context(self._stall_detector)
         for number, script in enumerate(CLIENTS):
             scripts, lock = Scripts(self.client, self._cluster.nodes, Random(self._seed + number)), threading.Lock()
             thread = threading.Thread(target=self._repeat, args=(script, scripts, lock), daemon=True)
@@ -48,7 +48,7 @@ class LeaseWorkload:
         steps, seconds = script(scripts), 0.0
         while not self._stop.wait(seconds):
             with lock:
-                step = REPEAT_SECONDS if self._quiet.is_set() else next(steps, None)
+                step = REPEAT_SECONDS if self._suspended.is_set() else next(steps, None)
             if step is None:
                 steps, step = script(scripts), REPEAT_SECONDS
             seconds = step
@@ -60,11 +60,11 @@ class LeaseWorkload:
         self._running.close()
 
     @contextmanager
-    def silent(self) -> Iterator[None]:
+    def suspended(self) -> Iterator[None]:
         """Suspend all lease and lock clients for the duration of the ``with`` block."""
         with ExitStack() as stack:
-            self._quiet.set()
-            stack.callback(self._quiet.clear)
+            self._suspended.set()
+            stack.callback(self._suspended.clear)
             for lock in self._client_locks.values():
                 stack.enter_context(lock)
             yield
@@ -91,7 +91,7 @@ class LeaseWorkload:
         short = [lease for lease, ttl in self._remaining().items() if ttl <= SHORT_TTL and lease in attached]
         self.await_expiry(node, short or [self.grant_with_key(node, SHORT_TTL)])
         pauses = [Pause(each.name, *interval) for each in self._cluster.nodes for interval in each.pauses]
-        return LeaseHistory(self.calls, pauses, self._clock.late, self._cluster.election_seconds)
+        return LeaseHistory(self.calls, pauses, self._stall_detector.max_delay, self._cluster.election_seconds)
 
     def grant_with_key(self, node: Node, ttl: int) -> int:
         """Return a new lease with an attached key.
@@ -123,7 +123,7 @@ class LeaseWorkload:
         end = time.monotonic() + EXPIRY_WAIT_SECONDS
         for lease in leases:
             while self._long_timeout_client.read(node, lease, Action.POLL) is not False:
-                if time.monotonic() > end or overdue([call for call in self.calls if call.lease == lease]):
+                if time.monotonic() > end or describe_overdue([call for call in self.calls if call.lease == lease]):
                     return
                 time.sleep(POLL_SECONDS)
 

@@ -35,7 +35,7 @@ class Cluster:
         for node in self.nodes:
             node.configure("new", self.nodes)
             node.launch()
-        self.settle()
+        self.wait_for_all()
 
     def close(self) -> None:
         """Stop all members and delete their data."""
@@ -70,7 +70,7 @@ class Cluster:
         """
         started_at, timeout, last_error = time.monotonic(), RECOVERY_TIMEOUT, ""
         while time.monotonic() < started_at + timeout:
-            timeout = max(timeout, RECOVERY_TIMEOUT * _overload())
+            timeout = max(timeout, RECOVERY_TIMEOUT * _load_factor())
             self.check_running()
             try:
                 if (result := call()) is not None:
@@ -80,7 +80,7 @@ class Cluster:
             time.sleep(POLL_SECONDS)
         raise NotReady(f"{problem} for {timeout:.0f} s", last_error)
 
-    def settle(self) -> None:
+    def wait_for_all(self) -> None:
         for node in self.nodes:
             self.wait_for(node)
 
@@ -90,18 +90,18 @@ class Cluster:
         node.id = header.member_id
         return header.revision
 
-    def leader(self, besides: Node | None = None) -> Node:
-        """Wait until a member other than ``besides`` reports itself as the leader, and return that member.
+    def leader(self, exclude: Node | None = None) -> Node:
+        """Wait until a member other than ``exclude`` reports itself as the leader, and return that member.
 
         If the servers do not report member IDs, return the first member.
         """
-        nodes = [node for node in self.nodes if node is not besides]
+        nodes = [node for node in self.nodes if node is not exclude]
         if len(nodes) == 1 or not any(node.id for node in nodes):
             return nodes[0]
         return self.retry(lambda: next(filter(_is_leader, nodes), None), "the cluster had no leader")
 
 
-def _overload() -> float:
+def _load_factor() -> float:
     """Return how busy the machine is, where 1.0 is the load that this test normally causes.
 
     ``Cluster.retry`` extends its timeout by this factor, so that it does not mistake a slow member for a dead one.

@@ -1,4 +1,4 @@
-"""Give each member a private disk that can be filled up. A PoweredDisk can also simulate a power loss."""
+"""Give each member a private disk that can be filled up. A PowerLossDisk can also simulate a power loss."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Disk:
         subprocess.run(["umount", "--lazy", str(self.path)], capture_output=True)
 
 
-class PoweredDisk(Disk):
+class PowerLossDisk(Disk):
     """An ext4 file system in an image file in ``folder``. Only synced data survives a simulated power loss."""
 
     def __init__(self, folder: Path) -> None:

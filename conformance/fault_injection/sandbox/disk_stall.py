@@ -22,7 +22,7 @@ SYNC_CALLS = "fsync,fdatasync,pwritev2"
 LONGEST_MICROSECONDS = 600_000_000
 
 
-def check_stalls() -> None:
+def check_stall_support() -> None:
     """Raise UnsupportedHost unless this machine allows the test to stall the disk writes of its own processes."""
     if not has_private_namespace("mounts"):
         raise UnsupportedHost("Linux namespaces are not available")

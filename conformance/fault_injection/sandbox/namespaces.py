@@ -10,12 +10,12 @@ from collections.abc import Sequence
 
 from pyetcd.launch.python_subprocess import python_module
 
-MARK = "PYETCD_OWN_NAMESPACES"
+NAMESPACES_ENV = "PYETCD_OWN_NAMESPACES"
 FIRST_PROCESS = ("setpriv", "--pdeathsig=KILL", "unshare", "--mount-proc")
 TRIAL_NETWORK = "ip link add try0 type bridge && ip link add try1 type veth peer name try2"
 
 
-def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
+def reexec_in_namespaces(module: str, arguments: Sequence[str], *, network: bool) -> None:
     """Replace this process with ``python -m module``, running in new Linux namespaces.
 
     If this process already runs in those namespaces, or if the machine does not allow namespaces, the function returns
@@ -26,18 +26,18 @@ def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
     if has_private_namespace("mounts"):
         signal.signal(signal.SIGTERM, signal.default_int_handler)  # PID 1 would otherwise ignore the signal
         return
-    network = network and possible(network=True)
-    if network or possible(network=False):
+    network = network and can_unshare(network=True)
+    if network or can_unshare(network=False):
         command = [*_unshare(network), *python_module(__name__), *python_module(module), *arguments]
-        os.execvpe(command[0], command, {**os.environ, MARK: "mounts network" if network else "mounts"})
+        os.execvpe(command[0], command, {**os.environ, NAMESPACES_ENV: "mounts network" if network else "mounts"})
 
 
-def has_private_namespace(what: str) -> bool:
-    """Return whether this test created a private Linux namespace of the kind ``what`` ("mounts" or "network")."""
-    return os.getpid() == 1 and what in os.environ.get(MARK, "").split()
+def has_private_namespace(kind: str) -> bool:
+    """Return whether this test created a private Linux namespace of the kind ``kind`` ("mounts" or "network")."""
+    return os.getpid() == 1 and kind in os.environ.get(NAMESPACES_ENV, "").split()
 
 
-def possible(*, network: bool) -> bool:
+def can_unshare(*, network: bool) -> bool:
     command = [*_unshare(network), "--fork", *FIRST_PROCESS, "sh", "-c", TRIAL_NETWORK if network else "true"]
     try:
         return subprocess.run(command, capture_output=True).returncode == 0

@@ -31,7 +31,7 @@ def make_machines(count: int) -> list[Machine]:
     machines = [Machine(number) for number in range(1, count + 1)]
     for machine in machines:
         for other in machines:
-            machine.reach(other)
+            machine.restore_link_to(other)
     return machines
 
 
@@ -57,13 +57,13 @@ class Machine:
     """
 
     def __init__(self, number: int) -> None:
-        self.address, self._hardware = f"10.77.0.{10 + number}", f"02:00:00:00:00:{number:02x}"
+        self.address, self._mac = f"10.77.0.{10 + number}", f"02:00:00:00:00:{number:02x}"
         holder = _new_namespace()
         self.prefix = ("nsenter", f"--net=/proc/{holder}/ns/net")
         run("ip", "link", "add", f"port{number}", "type", "veth", "peer", "name", "eth0", "netns", str(holder))
         run("ip", "link", "set", f"port{number}", "master", "switch", "up")
         self._run(f"ip addr add {self.address}/24 dev eth0")
-        self._run(f"ip link set eth0 address {self._hardware} up")
+        self._run(f"ip link set eth0 address {self._mac} up")
         self._run("ip link set lo up")
 
     def _run(self, command: str) -> None:
@@ -80,9 +80,9 @@ class Machine:
         """
         self._run(f"ip neigh replace {to.address} dev eth0 nud incomplete")
 
-    def reach(self, to: Machine) -> None:
+    def restore_link_to(self, to: Machine) -> None:
         """Undo ``drop_packets_to`` or ``delay_packets_to``. Delayed packets are delivered immediately."""
-        self._run(f"ip neigh replace {to.address} lladdr {to._hardware} dev eth0 nud permanent")
+        self._run(f"ip neigh replace {to.address} lladdr {to._mac} dev eth0 nud permanent")
 
     @contextmanager
     def refused_by(self, other: Machine) -> Iterator[None]:
@@ -100,12 +100,12 @@ class Machine:
         finally:
             self._run(f"ip route del local {other.address} dev lo")
 
-    def slow_down(self, rate: str, queue: str = "1s") -> None:
+    def limit_bandwidth(self, rate: str, queue: str = "1s") -> None:
         """Limit this machine's outgoing traffic to ``rate``, such as "1mbit".
 
         ``queue`` is the longest time that a packet may wait to be sent, such as "1s".
         """
         self._run(f"tc qdisc replace dev eth0 root tbf rate {rate} burst 16k latency {queue}")
 
-    def speed_up(self) -> None:
+    def restore_bandwidth(self) -> None:
         self._run("tc qdisc del dev eth0 root")

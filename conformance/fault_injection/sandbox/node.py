@@ -19,7 +19,7 @@ from pyetcd.pb import rpc_pb2
 
 from ...targets.server_process import ServerProcess
 from ...wire.client import close_channel, connect
-from ...wire.probe_endpoint import Answer, call_rpc
+from ...wire.probe_endpoint import ResponseT, call_rpc
 from .exit_reason import extract_exit_reason
 from .network import Machine
 from .provisioning import MemberSandbox
@@ -39,11 +39,11 @@ class Node(ServerProcess):
 
     process_group = 0
 
-    def __init__(self, command: str | Sequence[str], place: MemberSandbox) -> None:
-        super().__init__(command, place.folder)
-        self.name, self.place, self.id = place.folder.name, place, 0
-        self.host = place.machine.address if place.machine else self.host
-        self.data_dir = (place.disk.path if place.disk else place.folder) / "data"
+    def __init__(self, command: str | Sequence[str], sandbox: MemberSandbox) -> None:
+        super().__init__(command, sandbox.folder)
+        self.name, self.sandbox, self.id = sandbox.folder.name, sandbox, 0
+        self.host = sandbox.machine.address if sandbox.machine else self.host
+        self.data_dir = (sandbox.disk.path if sandbox.disk else sandbox.folder) / "data"
         self.advertised = Advertised(self.url, self.peer_url)
         self.channel = connect(self.endpoint)
         self.pauses: list[tuple[float, float]] = []  # start and end of each SIGSTOP
@@ -51,8 +51,8 @@ class Node(ServerProcess):
 
     @property
     def machine(self) -> Machine:
-        assert self.place.machine is not None
-        return self.place.machine
+        assert self.sandbox.machine is not None
+        return self.sandbox.machine
 
     def configure(self, state: str, members: Sequence[Node]) -> None:
         """Set the flags for a cluster of ``members``. ``state`` is the initial cluster state, "new" or "existing"."""
@@ -66,7 +66,7 @@ class Node(ServerProcess):
             self.flags += _short_log_flags(self.command)
 
     @property
-    def log_entries(self) -> int:
+    def entries_until_snapshot(self) -> int:
         """The number of Raft log entries that a peer must miss before it needs a snapshot from this member."""
         return SHORT_LOG_ENTRIES if set(SHORT_LOG) <= set(self.flags) else USUAL_LOG_ENTRIES
 
@@ -80,28 +80,30 @@ class Node(ServerProcess):
         return {**super().placeholders(), "name": self.name, "cluster": self._initial_cluster}
 
     def arguments(self) -> list[str]:
-        return [*(self.machine.prefix if self.place.machine else ()), *super().arguments()]
+        return [*(self.machine.prefix if self.sandbox.machine else ()), *super().arguments()]
 
     # -- requests, which raise grpc.RpcError -------------------------------------------------------------------------
 
-    def call(self, path: str, request: Message, kind: type[Answer], seconds: float = 10, token: str = "") -> Answer:
-        return call_rpc(self.channel, path, request, kind, token=token, seconds=seconds)
+    def call(
+        self, path: str, request: Message, response_type: type[ResponseT], timeout: float = 10, token: str = ""
+    ) -> ResponseT:
+        return call_rpc(self.channel, path, request, response_type, token=token, timeout=timeout)
 
-    def get(self, key: bytes = b"x", seconds: float = 2) -> rpc_pb2.RangeResponse:
-        return self.call("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse, seconds)
+    def get(self, key: bytes = b"x", timeout: float = 2) -> rpc_pb2.RangeResponse:
+        return self.call("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse, timeout)
 
     def put(self, key: bytes, value: bytes = b"", token: str = "") -> int:
         """Put a key through this member, and return the resulting revision."""
         request = rpc_pb2.PutRequest(key=key, value=value)
         return self.call("KV/Put", request, rpc_pb2.PutResponse, 3, token).header.revision
 
-    def status(self, seconds: float = 2) -> rpc_pb2.StatusResponse:
-        return self.call("Maintenance/Status", rpc_pb2.StatusRequest(), rpc_pb2.StatusResponse, seconds)
+    def status(self, timeout: float = 2) -> rpc_pb2.StatusResponse:
+        return self.call("Maintenance/Status", rpc_pb2.StatusRequest(), rpc_pb2.StatusResponse, timeout)
 
-    def keep_alive(self, lease: int, seconds: float = 10) -> rpc_pb2.LeaseKeepAliveResponse | None:
+    def keep_alive(self, lease: int, timeout: float = 10) -> rpc_pb2.LeaseKeepAliveResponse | None:
         """Renew a lease once.  Return None if the server ends the stream without a response."""
         request = rpc_pb2.LeaseKeepAliveRequest(ID=lease).SerializeToString()
-        call = self.channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")(iter([request]), timeout=seconds)
+        call = self.channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")(iter([request]), timeout=timeout)
         try:
             return next(map(rpc_pb2.LeaseKeepAliveResponse.FromString, call), None)
         finally:
@@ -147,13 +149,13 @@ class Node(ServerProcess):
         _wait_for_group(group)
         return status
 
-    def lose_data(self) -> None:
+    def delete_data(self) -> None:
         shutil.rmtree(self.data_dir, ignore_errors=True)
 
     def close(self) -> None:
         super().close()
         close_channel(self.channel)
-        self.lose_data()
+        self.delete_data()
         self.log.unlink(missing_ok=True)
 
 

@@ -15,8 +15,8 @@ from typing import NamedTuple
 from pyetcd.launch.temp_directory import TemporaryFolder
 
 from ...targets.target import uninterrupted
-from .disk import Disk, PoweredDisk
-from .disk_stall import check_stalls
+from .disk import Disk, PowerLossDisk
+from .disk_stall import check_stall_support
 from .namespaces import has_private_namespace
 from .network import Machine, make_machines
 from .system_commands import UnsupportedHost
@@ -51,20 +51,20 @@ class MemberSandbox(NamedTuple):
 class Sandbox:
     """The test environment of a cluster: a temporary directory, and a disk and a network for each member.
 
-    Some faults need a capability, such as separate networks, that this machine may not have. ``lacks`` maps each
+    Some faults need a capability, such as separate networks, that this machine may not have. ``unsupported`` maps each
     missing capability (a Requirement) to the reason why it is missing.
     """
 
     def __init__(self, members: int) -> None:
-        self.lacks: dict[Requirement, str] = {}
+        self.unsupported: dict[Requirement, str] = {}
         self._directory = TemporaryFolder("hunt-")
         directories = [self._directory.path / name for name in NAMES[:members]]
-        self.places = list(map(MemberSandbox, directories, map(self._disk, directories), self._machines(members)))
+        self.members = list(map(MemberSandbox, directories, map(self._disk, directories), self._machines(members)))
         with self._record_if_unsupported(Requirement.STALLS, "stalling a disk requires strace and namespaces"):
-            check_stalls()
+            check_stall_support()
 
     def _disk(self, folder: Path) -> Disk | None:
-        for requirement, kind in ((Requirement.POWER, PoweredDisk), (Requirement.DISK, Disk)):
+        for requirement, kind in ((Requirement.POWER, PowerLossDisk), (Requirement.DISK, Disk)):
             with self._record_if_unsupported(requirement, "mounting a test disk requires Linux and root privileges"):
                 if not has_private_namespace("mounts"):
                     raise UnsupportedHost("Linux namespaces are not available")
@@ -76,8 +76,8 @@ class Sandbox:
         with self._record_if_unsupported(Requirement.NETWORK, "cannot create a network namespace for each member"):
             machines = make_machines(count)
             with self._record_if_unsupported(Requirement.THIN_LINE, "bandwidth cannot be limited"):
-                machines[0].slow_down("1mbit")
-                machines[0].speed_up()
+                machines[0].limit_bandwidth("1mbit")
+                machines[0].restore_bandwidth()
             with (
                 self._record_if_unsupported(Requirement.REFUSALS, "connections cannot be refused"),
                 machines[0].refused_by(machines[-1]),
@@ -90,11 +90,11 @@ class Sandbox:
         try:
             yield
         except UnsupportedHost as problem:
-            self.lacks[requirement] = f"{reason} ({problem})"
+            self.unsupported[requirement] = f"{reason} ({problem})"
 
     def close(self) -> None:
         with uninterrupted():
-            for sandbox in self.places:
+            for sandbox in self.members:
                 if sandbox.disk is not None:
                     sandbox.disk.close()
             self._directory.remove()

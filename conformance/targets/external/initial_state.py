@@ -67,8 +67,8 @@ def read_baseline(channel: grpc.Channel) -> ServerBaseline:
 
     This requires root permissions if authentication is enabled. Raises grpc.RpcError.
     """
-    alarms = call_rpc(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, none_if=UNIMPLEMENTED)
-    auth = call_rpc(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=UNIMPLEMENTED)
+    alarms = call_rpc(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, empty_if=UNIMPLEMENTED)
+    auth = call_rpc(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, empty_if=UNIMPLEMENTED)
     status = call_rpc(channel, "Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
     down = status.downgradeInfo
     return replace(
@@ -89,7 +89,7 @@ def read_store(channel: grpc.Channel) -> ServerBaseline:
     """
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
     leases = call_rpc(
-        channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=UNIMPLEMENTED
+        channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, empty_if=UNIMPLEMENTED
     )
     keys = call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).count
     return ServerBaseline(leases={f"{lease.ID:x}": "" for lease in leases.leases}, keys=keys)
@@ -97,7 +97,7 @@ def read_store(channel: grpc.Channel) -> ServerBaseline:
 
 def _users(channel: grpc.Channel) -> dict[str, str]:
     listed = call_rpc(
-        channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse, none_if=UNIMPLEMENTED
+        channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse, empty_if=UNIMPLEMENTED
     )
     return {
         name: " ".join(
@@ -109,7 +109,7 @@ def _users(channel: grpc.Channel) -> dict[str, str]:
 
 def _roles(channel: grpc.Channel) -> dict[str, str]:
     listed = call_rpc(
-        channel, "Auth/RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse, none_if=UNIMPLEMENTED
+        channel, "Auth/RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse, empty_if=UNIMPLEMENTED
     )
     found = {}
     for name in listed.roles:
@@ -122,7 +122,7 @@ def _text(message: Message) -> str:
     return MessageToString(message, as_one_line=True)
 
 
-def changes(before: ServerBaseline, after: ServerBaseline) -> Iterator[str]:
+def describe_changes(before: ServerBaseline, after: ServerBaseline) -> Iterator[str]:
     """Yield a message for each kind of state that has changed, with advice on how to restore it."""
     for each in fields(ServerBaseline):
         old, new = getattr(before, each.name), getattr(after, each.name)

@@ -22,7 +22,7 @@ ROOT_ADVICE = "Pass --user NAME[:PASSWORD] or a client certificate for a user wi
 
 
 @dataclass(frozen=True)
-class Survey:
+class Preflight:
     """The results of inspecting an already running server before a test writes to it.
 
     - ``address`` is ``host:port`` or ``unix:/path``.
@@ -32,23 +32,23 @@ class Survey:
 
     address: str
     probe: Probe
-    standing: ServerBaseline
+    baseline: ServerBaseline
     credentials: Credentials
     user: str
 
     @property
-    def alone(self) -> bool:
+    def is_single_node(self) -> bool:
         """Whether the endpoint is known to be the only member of its cluster."""
-        return len(self.standing.members) == 1
+        return len(self.baseline.members) == 1
 
     @property
     def has_users(self) -> bool:
-        return bool(self.standing.authentication or self.standing.users or self.standing.roles)
+        return bool(self.baseline.authentication or self.baseline.users or self.baseline.roles)
 
     @property
     def unused(self) -> bool:
         """Whether the endpoint is a single node without keys, leases or users, so that changes affect nobody."""
-        return self.alone and not self.has_users and not self.standing.keys and not self.standing.leases
+        return self.is_single_node and not self.has_users and not self.baseline.keys and not self.baseline.leases
 
     @property
     def unix(self) -> bool:
@@ -65,7 +65,7 @@ class Survey:
         return f"{self._describe_members()}, {'no TLS' if self.credentials.plain else 'TLS'}, {login}"
 
     def _describe_members(self) -> str:
-        if self.alone:
+        if self.is_single_node:
             return "single-node cluster"
         members = self.probe.members
         learners, unstarted = sum(each.isLearner for each in members), sum(not each.name for each in members)
@@ -74,7 +74,9 @@ class Survey:
         return ", ".join([size, *notes])
 
 
-def survey(address: str, credentials: Credentials, login: Callable[[], UserCredentials] = UserCredentials) -> Survey:
+def run_preflight(
+    address: str, credentials: Credentials, login: Callable[[], UserCredentials] = UserCredentials
+) -> Preflight:
     """Inspect the server at ``address`` without modifying it.
 
     If authentication is enabled, the function calls ``login`` to get a user name and password.
@@ -92,7 +94,7 @@ def survey(address: str, credentials: Credentials, login: Callable[[], UserCrede
         credentials, user = _as_root(address, credentials, login)
     with connect(address, credentials) as channel:
         try:
-            return Survey(address, probe(channel), read_baseline(channel), credentials, user)
+            return Preflight(address, probe(channel), read_baseline(channel), credentials, user)
         except grpc.RpcError as error:
             raise CannotTest(describe_probe_failure(error)) from None
 
@@ -100,7 +102,7 @@ def survey(address: str, credentials: Credentials, login: Callable[[], UserCrede
 def _is_auth_enabled(channel: grpc.Channel) -> bool:
     try:
         status = call_rpc(
-            channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=UNIMPLEMENTED
+            channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, empty_if=UNIMPLEMENTED
         )
     except grpc.RpcError as error:
         raise CannotTest(describe_probe_failure(error)) from None

@@ -21,52 +21,52 @@ from ... import skip_reasons
 from ...case_format.case import Step, StepKind
 from ...case_format.requests import decode_request
 from ...case_format.schema import Rpc
-from .preflight import Survey
+from .preflight import Preflight
 
-Condition = Callable[[Survey, Any], str]
+SafetyCheck = Callable[[Preflight, Any], str]
 """Returns why a request may not be sent, or an empty string. The request is None if it cannot be parsed."""
 
 
-def _always_allowed(survey: Survey, request: Message | None) -> str:
+def _always_allowed(preflight: Preflight, request: Message | None) -> str:
     return ""
 
 
-def unclassified(survey: Survey, request: Message | None) -> str:
+def unclassified(preflight: Preflight, request: Message | None) -> str:
     """Return the reason for skipping a Cluster or Maintenance RPC that has no safety check of its own."""
     return skip_reasons.UNKNOWN
 
 
-def _membership(survey: Survey, request: Message | None) -> str:
+def _membership(preflight: Preflight, request: Message | None) -> str:
     return skip_reasons.MEMBERSHIP
 
 
-def _single_node_only(survey: Survey, request: Message | None) -> str:
-    return "" if survey.alone else skip_reasons.ONE_MEMBER
+def _single_node_only(preflight: Preflight, request: Message | None) -> str:
+    return "" if preflight.is_single_node else skip_reasons.SINGLE_NODE_ONLY
 
 
-def _leader(survey: Survey, request: Message | None) -> str:
-    return "" if survey.alone else skip_reasons.LEADER
+def _leader(preflight: Preflight, request: Message | None) -> str:
+    return "" if preflight.is_single_node else skip_reasons.LEADER
 
 
-def _downgrade(survey: Survey, request: rpc_pb2.DowngradeRequest | None) -> str:
+def _downgrade(preflight: Preflight, request: rpc_pb2.DowngradeRequest | None) -> str:
     return "" if request is not None and request.action == rpc_pb2.DowngradeRequest.VALIDATE else skip_reasons.DOWNGRADE
 
 
-def _alarm(survey: Survey, request: rpc_pb2.AlarmRequest | None) -> str:
+def _alarm(preflight: Preflight, request: rpc_pb2.AlarmRequest | None) -> str:
     if request is not None and request.action == rpc_pb2.AlarmRequest.GET:
         return ""
-    return "" if survey.unused and request is not None and request.alarm != rpc_pb2.CORRUPT else skip_reasons.ALARM
+    return "" if preflight.unused and request is not None and request.alarm != rpc_pb2.CORRUPT else skip_reasons.ALARM
 
 
-def _defragment(survey: Survey, request: Message | None) -> str:
-    return "" if survey.unused else skip_reasons.DEFRAGMENT
+def _defragment(preflight: Preflight, request: Message | None) -> str:
+    return "" if preflight.unused else skip_reasons.DEFRAGMENT
 
 
-def _users(survey: Survey, request: Message | None) -> str:
-    return skip_reasons.OWN_USERS if survey.has_users else ""
+def _users(preflight: Preflight, request: Message | None) -> str:
+    return skip_reasons.EXISTING_USERS if preflight.has_users else ""
 
 
-def _toggle_auth(survey: Survey, request: Message | None) -> str:
+def _toggle_auth(preflight: Preflight, request: Message | None) -> str:
     """Return the reason for skipping an AuthEnable or AuthDisable request, or "" if the request may be sent.
 
     The request is skipped in two cases:
@@ -75,10 +75,10 @@ def _toggle_auth(survey: Survey, request: Message | None) -> str:
     - The test connects with a client certificate. With authentication enabled, the server would take the user name from
       the certificate, and its responses would differ from the recordings.
     """
-    return "" if survey.unused and not survey.credentials.certificate else skip_reasons.LOCKED_OUT
+    return "" if preflight.unused and not preflight.credentials.certificate else skip_reasons.LOCKED_OUT
 
 
-TABLE: Mapping[str, Condition] = {
+SAFETY_CHECKS: Mapping[str, SafetyCheck] = {
     **dict.fromkeys(("KV", "Lease", "Watch", "Lock", "Election", "Health"), _always_allowed),
     **dict.fromkeys(("Cluster", "Maintenance"), unclassified),
     "Cluster.MemberList": _single_node_only,
@@ -101,23 +101,24 @@ TABLE: Mapping[str, Condition] = {
 """The condition for each RPC, or for an entire service if all its RPCs have the same condition."""
 
 
-def skip_reason(survey: Survey, step: Step) -> str:
+def skip_reason(preflight: Preflight, step: Step) -> str:
     """Return why ``step`` must be skipped on an already running server, or an empty string if the step may run.
 
-    ``survey`` describes the server, for example whether other clients use it.
+    ``preflight`` describes the server, for example whether other clients use it.
     """
-    if step.verb is StepKind.HTTP and (survey.user or survey.unix):
+    if step.kind is StepKind.HTTP and (preflight.user or preflight.unix):
         return skip_reasons.NO_HTTP
-    if survey.user and "token" in step.options:
+    if preflight.user and "token" in step.options:
         return skip_reasons.OWN_TOKEN
     rpc, request = decode_request(step)
-    return _condition(rpc)(survey, request) if rpc is not None else ""
+    return _safety_check_for(rpc)(preflight, request) if rpc is not None else ""
 
 
-def _condition(known: Rpc) -> Condition:
-    """Return the function that decides whether a request to the RPC ``known`` is safe to send.
+def _safety_check_for(rpc: Rpc) -> SafetyCheck:
+    """Return the function that decides whether a request to the RPC ``rpc`` is safe to send.
 
-    If ``TABLE`` has no function for the RPC, use the function for the RPC's service, or else allow every request.
+    If ``SAFETY_CHECKS`` has no function for the RPC, use the function for the RPC's service, or else allow every
+    request.
     """
-    service = known.path.split("/")[1].rpartition(".")[2]
-    return TABLE.get(known.name) or TABLE.get(service, _always_allowed)
+    service = rpc.path.split("/")[1].rpartition(".")[2]
+    return SAFETY_CHECKS.get(rpc.name) or SAFETY_CHECKS.get(service, _always_allowed)

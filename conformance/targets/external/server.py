@@ -12,14 +12,14 @@ import grpc
 from pyetcd.pb.rpc_pb2 import AlarmRequest
 
 from ...case_format.case import Step
-from ...case_format.id_mapping import NumberMapping
+from ...case_format.id_mapping import IdMapping
 from ...case_format.requests import decode_request
 from ...wire.client import connect, to_status
 from ...wire.probe_endpoint import CannotTest, ServerInUse, probe
 from ..cleanup import ROOT_PASSWORD, delete_users, disable_auth, disarm, empty_store, list_roles, list_users
 from .created_resources import CreatedResources
-from .initial_state import changes, read_baseline, read_store
-from .preflight import Survey
+from .initial_state import describe_changes, read_baseline, read_store
+from .preflight import Preflight
 
 RESTART_SECONDS, POLL_SECONDS = 30.0, 0.2
 """How long to wait for an unresponsive server to come back, and the polling interval."""
@@ -37,16 +37,16 @@ class ExternalServer:
     state before the test.
     """
 
-    def __init__(self, survey: Survey) -> None:
-        self.survey = survey
-        self._baseline = replace(survey.standing, keys=0, leases={})
+    def __init__(self, preflight: Preflight) -> None:
+        self.preflight = preflight
+        self._baseline = replace(preflight.baseline, keys=0, leases={})
         self._passwords: list[str] = []  # the passwords that cases have set for root
         self._created = CreatedResources()
         self._last_undo_commands: dict[str, str] = {}  # by RPC
-        self._in_use = False  # the store may contain data from a case
+        self._needs_cleanup = False  # the store may contain data from a case
         self._begun = self._unreachable = False
 
-    def begin(self) -> NumberMapping:
+    def begin(self) -> IdMapping:
         """Empty the store for the next test case.
 
         Returns:
@@ -58,21 +58,21 @@ class ExternalServer:
         """
         return self._with_retries(self._begin)
 
-    def _begin(self, channel: grpc.Channel) -> NumberMapping:
+    def _begin(self, channel: grpc.Channel) -> IdMapping:
         """Make one attempt to empty the store, and return the same mapping as ``begin``.
 
         Raises ServerInUse if another client has written keys or leases since the test run began.
         """
         # If the store had data before the test run, the user has agreed to delete that data. In that situation, skip
         # the check before the first test case.
-        if self._begun or not self.survey.standing.contents:
-            if self._in_use:  # the cleanup after the last case failed
+        if self._begun or not self.preflight.baseline.contents:
+            if self._needs_cleanup:  # the cleanup after the last case failed
                 self._clean_up(channel)
             self._check_no_other_writers(channel)
-        self._in_use = True  # set first, because emptying the store also writes and can be interrupted
+        self._needs_cleanup = True  # set first, because emptying the store also writes and can be interrupted
         empty_store(channel)
         self._begun = True
-        return probe(channel).numbers
+        return probe(channel).mapping
 
     def _check_no_other_writers(self, channel: grpc.Channel) -> None:
         """Raise ServerInUse if the store has any keys or leases.
@@ -83,18 +83,18 @@ class ExternalServer:
         if now.contents:
             self._baseline = replace(self._baseline, keys=now.keys, leases=now.leases)
             raise ServerInUse(
-                f"another client is writing to {self.survey.address}. That client's data ({now.contents}) was not "
+                f"another client is writing to {self.preflight.address}. That client's data ({now.contents}) was not "
                 "deleted. Stop that client, or test another server"
             )
 
-    def sent(self, step: Step) -> str:
+    def track_step(self, step: Step) -> str:
         """Remember the request in ``step`` for the cleanup. The caller must do this before sending the request.
 
         Some requests block other clients, for example by enabling authentication. For such a request, return a warning
         with the etcdctl command that unblocks the clients. Return "" if the request blocks nobody, or if the warning
         would repeat the last warning for this RPC.
         """
-        self._created.note(step)
+        self._created.record(step)
         if "authenticate" not in step.method.lower():
             self._passwords += ROOT_PASSWORD.findall(step.request)
         command = self._undo_command(step)
@@ -118,9 +118,9 @@ class ExternalServer:
             return self._etcdctl("alarm", "disarm")
         return ""
 
-    def _etcdctl(self, *words: str) -> str:
-        ca = self.survey.credentials.ca
-        return shlex.join(["etcdctl", f"--endpoints={self.survey.url}", *([f"--cacert={ca}"] if ca else []), *words])
+    def _etcdctl(self, *argv: str) -> str:
+        ca = self.preflight.credentials.ca
+        return shlex.join(["etcdctl", f"--endpoints={self.preflight.url}", *([f"--cacert={ca}"] if ca else []), *argv])
 
     def clean_up(self) -> None:
         """Delete everything that a case has left behind.
@@ -133,16 +133,16 @@ class ExternalServer:
     def _clean_up(self, channel: grpc.Channel) -> None:
         if not self._baseline.authentication:
             disable_auth(channel, self._passwords)
-        if self.survey.unused:  # cases raise alarms only on an unused server
+        if self.preflight.unused:  # cases raise alarms only on an unused server
             disarm(channel)
         delete_users(channel, self._created.users & list_users(channel), self._created.roles & list_roles(channel))
-        other_keys = empty_store(channel, spared=lambda key: not self._created.has(key))
-        self._in_use = False
+        other_keys = empty_store(channel, keep=lambda key: not self._created.has(key))
+        self._needs_cleanup = False
         if other_keys:
             self._baseline = replace(self._baseline, keys=len(other_keys), leases=read_store(channel).leases)
             raise ServerInUse(
-                f"another client is writing to {self.survey.address}. Its keys ({_format_keys(other_keys)}) were kept. "
-                "Stop that client, or test another server"
+                f"another client is writing to {self.preflight.address}. Its keys ({_format_keys(other_keys)}) were "
+                "kept. Stop that client, or test another server"
             )
 
     def verify_restored(self) -> str:
@@ -150,16 +150,16 @@ class ExternalServer:
 
         Raises CannotTest if the state differs.
         """
-        if not (self._begun or self._in_use):
-            return f"{self.survey.address}: nothing was written"
-        if self._in_use:
+        if not (self._begun or self._needs_cleanup):
+            return f"{self.preflight.address}: nothing was written"
+        if self._needs_cleanup:
             self.clean_up()
-        if wrong := list(changes(self._baseline, self._with_retries(read_baseline))):
+        if wrong := list(describe_changes(self._baseline, self._with_retries(read_baseline))):
             raise CannotTest(
-                f"the state of the server at {self.survey.address} changed during the test: {'; '.join(wrong)}"
+                f"the state of the server at {self.preflight.address} changed during the test: {'; '.join(wrong)}"
             )
         store = f"the store contains {self._baseline.contents}" if self._baseline.contents else "the store is empty"
-        return f"{self.survey.address}: members, users, roles and alarms are unchanged, and {store}"
+        return f"{self.preflight.address}: members, users, roles and alarms are unchanged, and {store}"
 
     def _with_retries(self, work: Callable[[grpc.Channel], Result]) -> Result:
         """Call the function ``work`` with a new gRPC channel, and return its result. Retry while the server restarts.
@@ -170,7 +170,7 @@ class ExternalServer:
         end = time.monotonic() + (0 if self._unreachable else RESTART_SECONDS)
         while True:
             try:
-                with connect(self.survey.address, self.survey.credentials) as channel:
+                with connect(self.preflight.address, self.preflight.credentials) as channel:
                     result = work(channel)
                 self._unreachable = False
                 return result
@@ -178,15 +178,15 @@ class ExternalServer:
                 self._unreachable = time.monotonic() > end
                 if self._unreachable or error.code() not in TRANSIENT_CODES:
                     raise CannotTest(self._describe_cleanup_failure(error)) from None
-            if self.survey.credentials.login is not None:
-                self.survey.credentials.login.forget()
+            if self.preflight.credentials.login is not None:
+                self.preflight.credentials.login.discard_token()
             time.sleep(POLL_SECONDS)
 
     def _describe_cleanup_failure(self, error: grpc.RpcError) -> str:
         problem = to_status(error)
         reason = f"{problem.code} {problem.text or ''}".rstrip()
         return (
-            f"cannot clean up or check {self.survey.address}, so test data may remain on the server: {reason}. "
+            f"cannot clean up or check {self.preflight.address}, so test data may remain on the server: {reason}. "
             "Check the server for leftover keys, leases, users and roles"
         )
 

@@ -6,8 +6,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from ...case_format.case import RECORDED_KINDS, Case, Step, StepKind
-from ...skip_reasons import ENTRIES
-from .preflight import Survey
+from ...skip_reasons import RAFT_INDEX
+from .preflight import Preflight
 from .safe_requests import skip_reason
 
 WITHOUT_EFFECT = frozenset(
@@ -21,39 +21,41 @@ WITHOUT_EFFECT = frozenset(
     }
 )
 """Requests that can be skipped without affecting the later steps of a case."""
-COUNTS_ENTRIES = "Maintenance.Status"
+REPORTS_RAFT_INDEX = "Maintenance.Status"
 
 
 @dataclass
 class StepSelection:
-    """The steps of a test case that can run on the server. ``left_out`` counts the skipped steps by reason."""
+    """The steps of a test case that can run on the server. ``skip_counts`` counts the skipped steps by reason."""
 
     steps: list[Step]
-    left_out: Counter[str] = field(default_factory=Counter)
-    skipped: str = ""
+    skip_counts: Counter[str] = field(default_factory=Counter)
+    skip_reason: str = ""
 
 
-def filter_steps(case: Case, survey: Survey) -> StepSelection:
-    """Return the steps of a test case that are safe to send to the already running server that ``survey`` describes.
+def filter_steps(case: Case, preflight: Preflight) -> StepSelection:
+    """Return the steps of a test case that are safe to send to the already running server that ``preflight`` describes.
 
     An unsafe step is left out. If later steps depend on the unsafe step, the entire case is skipped instead. The
     returned StepSelection also says why each step, or the entire case, was skipped.
     """
     selection = StepSelection([])
     for step in case.steps:
-        reason = skip_reason(survey, step) or (ENTRIES if selection.left_out and step.method == COUNTS_ENTRIES else "")
+        reason = skip_reason(preflight, step) or (
+            RAFT_INDEX if selection.skip_counts and step.method == REPORTS_RAFT_INDEX else ""
+        )
         if not reason:
             selection.steps.append(step)
-        elif not _without_effect(step):
-            return StepSelection([], skipped=reason)
+        elif not _is_skippable(step):
+            return StepSelection([], skip_reason=reason)
         else:
-            selection.left_out[reason] += 1
-    if not any(step.verb in RECORDED_KINDS for step in selection.steps):
-        return StepSelection([], skipped=next(iter(selection.left_out)))
+            selection.skip_counts[reason] += 1
+    if not any(step.kind in RECORDED_KINDS for step in selection.steps):
+        return StepSelection([], skip_reason=next(iter(selection.skip_counts)))
     return selection
 
 
-def _without_effect(step: Step) -> bool:
+def _is_skippable(step: Step) -> bool:
     """Return whether ``step`` can be skipped without changing the results of later steps.
 
     The result is true for two kinds of steps:
@@ -62,10 +64,10 @@ def _without_effect(step: Step) -> bool:
     - A gRPC request that is expected to fail or whose RPC has no effect on later steps. The step must also not save any
       part of its response in a variable.
     """
-    if step.verb is StepKind.HTTP:
-        responses = step.outcome.answers if step.outcome is not None else ()
+    if step.kind is StepKind.HTTP:
+        responses = step.outcome.responses if step.outcome is not None else ()
         return bool(responses) and not any((response.body or b"").startswith(b"200") for response in responses)
-    if step.verb is not StepKind.CALL or step.captures or step.outcome is None:
+    if step.kind is not StepKind.CALL or step.captures or step.outcome is None:
         return False
     refused = step.outcome.status is not None and step.outcome.status.code != "OK"
     return refused or step.method in WITHOUT_EFFECT

@@ -18,7 +18,7 @@ END = EndWatcher(1, 1, False, 0, 0)
 
 def differences(name: str, recorded, actual, show_values: bool = False) -> list[tuple[str, str, str]]:
     normalize(name, recorded, actual, 12)
-    return [(each.where, each.recorded, each.actual) for each in message_differences(recorded, actual, show_values)]
+    return [(each.path, each.recorded, each.actual) for each in message_differences(recorded, actual, show_values)]
 
 
 def watcher(recorded, actual, state: ReplayState | None = None, **request) -> WatchComparison:
@@ -29,7 +29,7 @@ def watcher(recorded, actual, state: ReplayState | None = None, **request) -> Wa
 
 
 def fields(verdict) -> list[str]:
-    return [each.where for each in verdict]
+    return [each.path for each in verdict]
 
 
 def test_status_comparison_ignores_the_member_identity_but_compares_the_other_fields() -> None:

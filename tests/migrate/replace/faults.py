@@ -161,8 +161,8 @@ class Scenario:
             each.drop_packets_to(alone)
         time.sleep(self.random.uniform(0.2, 5.0))
         for each in others:
-            alone.reach(each)
-            each.reach(alone)
+            alone.restore_link_to(each)
+            each.restore_link_to(alone)
 
     # -- processes ----------------------------------------------------------------------------------------------------
 

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from pyetcd.conformance.fault_injection.sandbox.namespaces import possible
+from pyetcd.conformance.fault_injection.sandbox.namespaces import can_unshare
 
 from tests.clusters.conftest import programs
 from tests.migrate.replace.faults import MODULE
@@ -19,7 +19,7 @@ __all__ = ["programs"]
 @pytest.mark.all  # test_replace.py covers the same path with killed commands
 @pytest.mark.parametrize("seed", [2, 3])
 def test_replacement_and_rollback_survive_injected_faults(seed: int, tmp_path: Path) -> None:
-    if not possible(network=True):
+    if not can_unshare(network=True):
         pytest.skip("cannot create network namespaces on this machine")
     command = [sys.executable, "-m", MODULE, f"--first={seed}", f"--folder={tmp_path}"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=1500)
