@@ -5,10 +5,10 @@ MIRROR_STARTUP = "starting the mirror"
 REPEATED_COPY = "copying the source again"
 SOURCE_IDENTITY = "recording the identity of the source"
 HEALTH_CHECK = "checking the health of both clusters"
-JOURNAL = "saving the state file"
+SAVE_STATE = "saving the state file"
 VERIFICATION_FILE = "saving the verification result"
-FENCE = "unblocking writes to the source"
-SWITCH = "finishing the last cutover or rollback"
+UNFENCE = "unblocking writes to the source"
+FINISH_OPERATION = "finishing the last cutover or rollback"
 REVERSE_REPLICATION = "replicating to the old cluster"
 REVERSE_LEASES = "replicating leases to the other cluster"
 PRIMARY_LEASE = "renewing this member's heartbeat lease in the old cluster"
@@ -20,10 +20,10 @@ IDENTIFIERS = {
     REPEATED_COPY: "the new copy of the source",
     SOURCE_IDENTITY: "what is known of the source",
     HEALTH_CHECK: "the look at how both clusters are",
-    JOURNAL: "the journal",
+    SAVE_STATE: "the journal",
     VERIFICATION_FILE: "the notes of the verification",
-    FENCE: "the fence of the source",
-    SWITCH: "the end of the last switch",
+    UNFENCE: "the fence of the source",
+    FINISH_OPERATION: "the end of the last switch",
     REVERSE_REPLICATION: "the reverse mirror",
     REVERSE_LEASES: "leases of the other cluster",
     PRIMARY_LEASE: "the sign of life at the old cluster",

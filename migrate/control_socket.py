@@ -22,7 +22,7 @@ from .errors import MigrateError
 from .journal import STATE_DIR
 
 CommandHandler = Callable[[dict[str, Any]], dict[str, Any]]
-NAME = "control"
+SOCKET_NAME = "control"
 DRAIN_SECONDS = 2.0
 REQUEST_SECONDS = 0.5  # how long ``handle_request`` waits for a connection
 RESPONSE_TIMEOUT_SECONDS = 30
@@ -37,11 +37,11 @@ class ControlSocket:
     until ``close`` is called. Only the owner of the data directory can connect.
     """
 
-    def __init__(self, data_dir: Path, handlers: dict[str, CommandHandler], troubles: ErrorTracker) -> None:
+    def __init__(self, data_dir: Path, handlers: dict[str, CommandHandler], errors: ErrorTracker) -> None:
         directory = data_dir / STATE_DIR
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._in_flight = answering = _InFlightCounter()
-        self._path = directory / NAME
+        self._path = directory / SOCKET_NAME
         self._path.unlink(missing_ok=True)
 
         class Handler(socketserver.StreamRequestHandler):
@@ -52,11 +52,11 @@ class ControlSocket:
                     self.wfile.write(json.dumps(response).encode() + b"\n")
 
         with _ShortPath(directory) as short_path:
-            self._server = _Server(f"{short_path}/{NAME}", Handler)
-        self._server.troubles = troubles
+            self._server = _Server(f"{short_path}/{SOCKET_NAME}", Handler)
+        self._server.errors = errors
         os.chmod(self._path, 0o600)
         self._file = self._path.lstat()
-        Supervised("the control socket", self._server.handle_request, troubles).start()
+        Supervised("the control socket", self._server.handle_request, errors).start()
 
     def close(self) -> None:
         """Stop accepting requests, and wait up to DRAIN_SECONDS for the requests in flight to finish.
@@ -100,13 +100,13 @@ class _InFlightCounter:
 class _Server(socketserver.ThreadingUnixStreamServer):
     daemon_threads = True
     timeout = REQUEST_SECONDS
-    troubles: ErrorTracker
+    errors: ErrorTracker
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Report an error in a request handler, unless the error only means that the client has disconnected."""
         problem = sys.exception()
         if not isinstance(problem, OSError):
-            self.troubles.record("failed to handle a command", problem)
+            self.errors.record("failed to handle a command", problem)
 
 
 class _ShortPath:
@@ -138,7 +138,7 @@ def handle_line(handlers: dict[str, CommandHandler], line: bytes) -> dict[str, A
         return {"ok": False, "error": describe_error(error)}
 
 
-def ask(data_dir: Path, verb: str, timeout: float | None = None, **arguments: Any) -> dict[str, Any]:
+def send_command(data_dir: Path, verb: str, timeout: float | None = None, **arguments: Any) -> dict[str, Any]:
     """Send a command to the migration process that uses ``data_dir``, and return the response.
 
     Raises MigrateError if no such process is running or if the command fails.
@@ -184,7 +184,7 @@ def _connect(data_dir: Path, timeout: float | None) -> Iterator[socket.socket]:
     try:
         with _ShortPath(data_dir / STATE_DIR) as short_path, socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(timeout)
-            connection.connect(f"{short_path}/{NAME}")
+            connection.connect(f"{short_path}/{SOCKET_NAME}")
             yield connection
     except OSError as error:
         raise NotRunning(f"no migration is running on {data_dir}: {error.strerror or error}") from None

@@ -20,7 +20,7 @@ from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 
 from .compare.diff import format_key
 from .source_metrics import Counters, MemberMetrics
-from .ui.formatting import count, listing
+from .ui.formatting import format_count, format_list
 
 MIN_SECONDS, MAX_SECONDS = 2.0, 6.0  # The length of an observation.
 POLL_SECONDS = 1.0
@@ -75,7 +75,7 @@ class Lease:
     keys: list[str]
 
     def __str__(self) -> str:
-        return f"{listing(self.keys, 3) or 'no keys'} (lease {self.id}, TTL {self.ttl} s)"
+        return f"{format_list(self.keys, 3) or 'no keys'} (lease {self.id}, TTL {self.ttl} s)"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -141,15 +141,18 @@ class SourceUsage:
         return [*warnings, fence_effect(fence, auth_enabled), advice]
 
     def _activity(self) -> str:
-        parts = [count(number, f"open {STREAMS[method]}") for method, number in self.direct_streams.items()]
+        parts = [format_count(number, f"open {STREAMS[method]}") for method, number in self.direct_streams.items()]
         if self.direct_requests:
-            requests, versions = count(sum(self.direct_requests.values()), "request"), listing(self.direct_requests)
+            requests, versions = (
+                format_count(sum(self.direct_requests.values()), "request"),
+                format_list(self.direct_requests),
+            )
             parts.append(f"clients with API version {versions} sent {requests} in {self.seconds:.0f} s")
         return ", ".join(parts)
 
     def _leases(self) -> str:
         groups = ("being renewed", self.renewed_leases), ("possibly being renewed", self.possibly_renewed_leases)
-        return "; ".join(f"{len(leases)} {how}: {listing(map(str, leases))}" for how, leases in groups if leases)
+        return "; ".join(f"{len(leases)} {how}: {format_list(map(str, leases))}" for how, leases in groups if leases)
 
     def _blind_spot(self) -> str:
         if not self.observed_members:

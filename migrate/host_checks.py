@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from .preflight_results import BLOCKER, OK, Finding
-from .ui.formatting import size
+from .ui.formatting import format_size
 
 COPIES = 3  # disk space as a multiple of the source's size: the snapshot, the new data directory and the old one
 DEFAULT_QUOTA = 2 << 30
@@ -28,7 +28,7 @@ def check_disk(data_dir: Path, source_bytes: int) -> Finding:
     existing, free = free_space(data_dir.absolute())
     if not (existing.is_dir() and os.access(existing, os.W_OK | os.X_OK)):
         return Finding("disk", BLOCKER, f"{existing} is not a writable directory; choose another --data-dir")
-    text = f"{size(free)} free in {existing}, {size(COPIES * source_bytes)} required"
+    text = f"{format_size(free)} free in {existing}, {format_size(COPIES * source_bytes)} required"
     if free > COPIES * source_bytes:
         return Finding("disk", OK, text)
     return Finding("disk", BLOCKER, f"{text}; free some space, or choose another --data-dir")
@@ -42,7 +42,7 @@ def check_quota(quota_bytes: int, source_bytes: int) -> Finding:
     """
     quota = quota_bytes or DEFAULT_QUOTA
     if 0 < quota <= source_bytes:
-        text = f"the source has {size(source_bytes)} of data, but the new member's quota is {size(quota)}"
+        text = f"the source has {format_size(source_bytes)} of data, but the new member's quota is {format_size(quota)}"
         return Finding("quota", BLOCKER, f"{text}; raise --quota-backend-bytes")
     return Finding("quota", OK, "large enough" if quota > 0 else "unlimited")
 
@@ -50,22 +50,22 @@ def check_quota(quota_bytes: int, source_bytes: int) -> Finding:
 def check_ports(listen_urls: Sequence[str]) -> Iterator[Finding]:
     """Check that the new member can listen on all of its TCP addresses at the same time."""
     urls = [each for each in listen_urls if urlsplit(each).scheme in ("http", "https")]
-    with ExitStack() as bound:
-        problems = [f"cannot listen on {url}: {problem}" for url in urls if (problem := _try_listen(url, bound))]
+    with ExitStack() as sockets:
+        problems = [f"cannot listen on {url}: {problem}" for url in urls if (problem := _try_listen(url, sockets))]
     yield from (Finding("ports", BLOCKER, each) for each in problems)
     if urls and not problems:
         yield Finding("ports", OK, f"the new member can listen on {', '.join(urls)}")
 
 
-def _try_listen(url: str, bound: ExitStack) -> str:
+def _try_listen(url: str, sockets: ExitStack) -> str:
     """Try to listen on the address of ``url``.
 
-    Return the reason for a failure, or "" on success. The socket stays open until the ExitStack ``bound`` is closed.
+    Return the reason for a failure, or "" on success. The socket stays open until the ExitStack ``sockets`` is closed.
     """
     parts = urlsplit(url)
     family = socket.AF_INET6 if ":" in (parts.hostname or "") else socket.AF_INET
     try:
-        bound.enter_context(socket.create_server((parts.hostname or "", parts.port or 0), family=family))
+        sockets.enter_context(socket.create_server((parts.hostname or "", parts.port or 0), family=family))
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             return "the port is already in use; choose another port, or stop the process that uses it"

@@ -29,14 +29,14 @@ from .errors import MigrateError
 from .states import PRIMARY_STATES, State, check_transition
 
 STATE_DIR = "migrate"
-FENCED = "fenced"
-VERIFIED = "verify.json"
+FENCED_MARKER = "fenced"
+VERIFY_JSON = "verify.json"
 
 
-class Journal:
+class StateFile:
     """A migration's state file, which stores named values.
 
-    The ``note`` method saves values, and returns only after they are on disk. The values in memory change only after
+    The ``save`` method saves values, and returns only after they are on disk. The values in memory change only after
     the file has been replaced. Even after a failed write, this object therefore holds the same values that a restarted
     process would read.
 
@@ -45,8 +45,8 @@ class Journal:
 
     def __init__(self, data_dir: Path) -> None:
         self.data_dir = data_dir
-        self.folder = data_dir / STATE_DIR
-        self.path = self.folder / "state.json"
+        self.state_dir = data_dir / STATE_DIR
+        self.path = self.state_dir / "state.json"
         self._directory_fd: int | None = None
         self._lock = RLock()  # for writers only, so that readers never wait for the disk
         self._record = read_record(self.path) if self.path.exists() else {"state": State.PLANNED.value}
@@ -58,33 +58,33 @@ class Journal:
     def get(self, name: str, default: Any = None) -> Any:
         return self._record.get(name, default)
 
-    def enter(self, state: State, **values: Any) -> None:
+    def enter_state(self, state: State, **values: Any) -> None:
         """Save the migration's new ``state`` and any keyword arguments in the state file.
 
         Raises MigrateError for an invalid state transition, and OSError if the write fails.
         """
         with self._lock:
             check_transition(self.state, state)
-            self.note(state=state.value, **values)
+            self.save(state=state.value, **values)
 
-    def decide(self, state: State, **values: Any) -> None:
+    def commit_state(self, state: State, **values: Any) -> None:
         """Commit a cutover or rollback by saving the new ``state`` and any keyword arguments in the state file.
 
         Raises:
             OSError: If the state file could not be replaced. Nothing was committed, so the caller can safely undo the
-                cutover or rollback. (The ``enter`` method does not guarantee this.)
+                cutover or rollback. (The ``enter_state`` method does not guarantee this.)
             MigrateError: If the state transition is invalid.
         """
         try:
-            self.enter(state, **values)
+            self.enter_state(state, **values)
         except OSError:
             # The commit takes effect once the state file is replaced, because a restarted process would read the new
-            # file. ``note`` can still fail afterward, when it syncs the directory or deletes the file that marks the
-            # data directory as a mirror. Such an error is ignored, because the next call to ``note`` repeats both.
+            # file. ``save`` can still fail afterward, when it syncs the directory or deletes the file that marks the
+            # data directory as a mirror. Such an error is ignored, because the next call to ``save`` repeats both.
             if self.state is not state:
                 raise
 
-    def note(self, **values: Any) -> None:
+    def save(self, **values: Any) -> None:
         """Save the keyword arguments in the state file. An argument whose value is None deletes that entry.
 
         Raises OSError if the write fails. The caller can safely retry the call to finish a partial write.
@@ -92,13 +92,13 @@ class Journal:
         with self._lock:
             self._check_same_directory()
             record = {name: value for name, value in {**self._record, **values}.items() if value is not None}
-            fenced, takes_writes = self.folder / FENCED, State(record["state"]) in PRIMARY_STATES
+            fenced, takes_writes = self.state_dir / FENCED_MARKER, State(record["state"]) in PRIMARY_STATES
             if not takes_writes and not fenced.exists():  # create the marker before the state that needs it
                 write_atomically(fenced, "")
             with naming(self.path):
                 replace(self.path, json.dumps(record, indent=1, sort_keys=True))
                 self._record = record
-                sync_directory(self.folder)
+                sync_directory(self.state_dir)
             if takes_writes:
                 fenced.unlink(missing_ok=True)
 
@@ -109,19 +109,19 @@ class Journal:
         server could refuse to start, because its directory would appear to belong to a migration.
         """
         if self._directory_fd is None:
-            self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self.state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._directory_fd = os.open(
-                self.folder, os.O_RDONLY
+                self.state_dir, os.O_RDONLY
             )  # kept open, so that the inode number cannot be reused
             finalize(self, os.close, self._directory_fd)
-        elif not self.folder.exists() or not os.path.samestat(self.folder.stat(), os.fstat(self._directory_fd)):
+        elif not self.state_dir.exists() or not os.path.samestat(self.state_dir.stat(), os.fstat(self._directory_fd)):
             raise OSError(
                 ESTALE,
                 "the migration's state directory was moved, deleted or replaced during the migration",
-                str(self.folder),
+                str(self.state_dir),
             )
 
-    def all(self) -> dict[str, Any]:
+    def as_dict(self) -> dict[str, Any]:
         return dict(self._record)
 
 

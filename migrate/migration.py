@@ -24,11 +24,11 @@ from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, Log
 from pyetcd.remote_cluster.supervised_thread import Supervised, until_done
 
-from .background_task_names import FENCE, HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY
+from .background_task_names import HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY, UNFENCE
 from .compare.verify import Verification
 from .copy.auth import AuthReader
-from .copy.full_resync import Recopy
-from .copy.prepare_data_dir import Preparation
+from .copy.full_resync import FullResync
+from .copy.prepare_data_dir import DataDirPreparer
 from .cutover.coordinator import MAX_LAG, CutoverCoordinator
 from .cutover.copied_data_dir_check import RENEW_SECONDS
 from .cutover.fence_removal import ActiveFence
@@ -36,14 +36,14 @@ from .cutover.in_process_lock import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.options import CutoverOptions
 from .cutover.unblock_source_after_crash import UNFENCE_TIMEOUT_SECONDS, leftover_fence_message
 from .errors import MigrateError
-from .follow.auth_sync import Users
-from .follow.compaction_sync import follow_compaction
-from .follow.leases import Leases
-from .follow.source_replicator import Follower
-from .follow.write_forwarding import Forward
-from .journal import Journal
-from .mirror_interface import Builder, FencedMember
-from .options import Options
+from .follow.auth_sync import AuthSync
+from .follow.compaction_sync import sync_compaction
+from .follow.leases import LeaseSync
+from .follow.source_replicator import SourceReplicator
+from .follow.write_forwarding import WriteForwarder
+from .journal import StateFile
+from .mirror_interface import DataDirBuilder, MirrorMember
+from .options import MigrationOptions
 from .replication_direction import Replication
 from .states import PRIMARY_STATES, State
 
@@ -51,10 +51,10 @@ LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0
 AUTH_SECONDS = 5.0
 REFRESH_SECONDS = 60.0  # interval for refreshing the source's identity
-BEGIN_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
+STARTUP_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
 FENCE_SECONDS = 1.0  # interval for lowering the fence of an aborted cutover
 SYNC_SAVE_SECONDS = 30.0  # interval for saving when the mirror was last in sync
-END_SECONDS = 14.0  # less than the shutdown timeout of the process
+SHUTDOWN_SECONDS = 14.0  # less than the shutdown timeout of the process
 WHILE_FOLLOWING = frozenset((State.FOLLOWING,))
 
 
@@ -73,8 +73,8 @@ class Migration:
     these methods in order:
 
     1. ``prepare`` builds the member's data directory, before the member starts.
-    2. ``begin`` starts replication, once the member serves clients.
-    3. ``end`` runs at shutdown.
+    2. ``start_replication`` starts replication, once the member serves clients.
+    3. ``prepare_shutdown`` runs at shutdown.
 
     Attributes:
         replication: Controls the direction of replication. None until the member serves clients.
@@ -86,37 +86,37 @@ class Migration:
             ``pyetcd migrate stop`` that arrives before the member serves clients, such as during the initial copy.
     """
 
-    def __init__(self, options: Options, journal: Journal, builder: Builder, log: Log) -> None:
+    def __init__(self, options: MigrationOptions, state_file: StateFile, builder: DataDirBuilder, log: Log) -> None:
         self.options = options
-        self.journal = journal
+        self.state_file = state_file
         self.log = log
-        self.troubles = ErrorTracker(log, identifiers=IDENTIFIERS)
+        self.errors = ErrorTracker(log, identifiers=IDENTIFIERS)
         self.source = ClusterClient(options.endpoints, options.access)
-        self.identity = ClusterIdentity(self.source, journal, "cluster", self._shares_history, self._advice)
-        self.preparation = Preparation(options, journal, builder, self.identity, self.troubles)
-        self.progress = self.preparation.progress
+        self.identity = ClusterIdentity(self.source, state_file, "cluster", self._shares_history, self._advice)
+        self.preparer = DataDirPreparer(options, state_file, builder, self.identity, self.errors)
+        self.progress = self.preparer.progress
         self.restart_needed = self.shutdown_requested = False
         self.abort_copy: Callable[[], object] = lambda: None
-        self._auth = AuthReader(self.source, journal, builder, options.max_rate)
-        self._lock = OperationLock(self.troubles)
-        self.fence = ActiveFence(options, self.source, journal, self.troubles, self._lock.ending)
-        self.switches = CutoverCoordinator(journal, self.fence, self._lock, self.troubles)
+        self._auth = AuthReader(self.source, state_file, builder, options.max_rate)
+        self._lock = OperationLock(self.errors)
+        self.fence = ActiveFence(options, self.source, state_file, self.errors, self._lock.shutdown)
+        self.coordinator = CutoverCoordinator(state_file, self.fence, self._lock, self.errors)
         self._tasks: list[Supervised] = []
         self._has_begun = threading.Event()
 
     @property
     def replication(self) -> Replication | None:
-        return self.switches.replication
+        return self.coordinator.replication
 
     @property
     def verification(self) -> Verification | None:
-        return self.switches.verification
+        return self.coordinator.verification
 
     def _shares_history(self, cluster: ClusterClient) -> bool | None:
         return None if self.replication is None else self.replication.shares_history(cluster)
 
     def _advice(self) -> str:
-        if self.journal.state in PRIMARY_STATES:
+        if self.state_file.state in PRIMARY_STATES:
             return (
                 "Check that --from has the URLs of the old cluster. If you have replaced the old cluster on "
                 "purpose, pass --overwrite. That option overwrites all keys in the cluster at --from with the "
@@ -139,9 +139,9 @@ class Migration:
         - An endpoint belongs to a cluster other than the source.
         - The initial copy fails.
         """
-        self.fence.presence.begin()
+        self.fence.primary_lease.check_no_other_primary()
         self._remove_leftover_fence()
-        self.preparation.run()
+        self.preparer.run()
 
     def _remove_leftover_fence(self) -> None:
         """Unblock writes to the source if the previous migration process left them blocked.
@@ -149,64 +149,67 @@ class Migration:
         This step runs before the copy, because writes would otherwise stay blocked during a copy that may take hours.
         If the step fails, a periodic task keeps retrying it after the member has begun to serve clients.
         """
-        if closed := leftover_fence_message(self.journal):
-            self.troubles.record("unfencing the source", closed)
+        if closed := leftover_fence_message(self.state_file):
+            self.errors.record("unfencing the source", closed)
             self.source.patience = UNFENCE_TIMEOUT_SECONDS
-            self.fence.try_lower()
+            self.fence.try_remove()
             self.source.patience = RETRY_SECONDS
 
-    def begin(self, member: FencedMember) -> None:
+    def start_replication(self, member: MirrorMember) -> None:
         """Start replicating to the member, which is now serving. This method runs on the member's event loop thread."""
-        work = MIRROR_STARTUP, partial(self._run, member), self.troubles
+        work = MIRROR_STARTUP, partial(self._run, member), self.errors
         threading.Thread(target=until_done, args=work, name="migration", daemon=True).start()
 
-    def end(self) -> None:
-        """Prepare for shutdown. Any running cutover or rollback is aborted first, which can take up to END_SECONDS."""
-        self._lock.end(self.source, END_SECONDS)
-        self.troubles.log = _DiscardedLog()  # work that is still in progress fails only because the member stops
+    def prepare_shutdown(self) -> None:
+        """Prepare for shutdown.
+
+        Any running cutover or rollback is aborted first, which can take up to SHUTDOWN_SECONDS.
+        """
+        self._lock.shut_down(self.source, SHUTDOWN_SECONDS)
+        self.errors.log = _DiscardedLog()  # work that is still in progress fails only because the member stops
         for task in self._tasks:
             task.stop()
         if self.verification is not None:
             self.verification.stop()
         if self.replication is not None:
-            self.replication.follower.end()
-        self.fence.presence.end(SHUTDOWN_TIMEOUT_SECONDS)
+            self.replication.replicator.request_stop()
+        self.fence.primary_lease.revoke(SHUTDOWN_TIMEOUT_SECONDS)
 
-    def _run(self, member: FencedMember) -> None:
-        self.source.has_comparable_history = self.journal.get("base") != "range"
-        replication = self.switches.replication = self._replicate(member)
+    def _run(self, member: MirrorMember) -> None:
+        self.source.has_comparable_history = self.state_file.get("base") != "range"
+        replication = self.coordinator.replication = self._build_replication(member)
         self.identity.doubt()  # verify again, now that there is a history to compare
-        member.forward_to(Forward(self.source))
-        if self.journal.state not in PRIMARY_STATES:
+        member.forward_to(WriteForwarder(self.source))
+        if self.state_file.state not in PRIMARY_STATES:
             replication.fence_member()
             try:
                 member.clear_alarms()
             except EXPECTED_ERRORS as error:
-                self.troubles.record("failed to clear the alarms that were copied from the source", error)
-        if self.journal.state is State.CUTTING_OVER:
-            self.troubles.record("undoing an interrupted cutover", "the previous process exited during the cutover")
+                self.errors.record("failed to clear the alarms that were copied from the source", error)
+        if self.state_file.state is State.CUTTING_OVER:
+            self.errors.record("undoing an interrupted cutover", "the previous process exited during the cutover")
             replication.undo_cutover()
-        if self.journal.state is State.FOLLOWING and (self.source.has_quorum or not self.options.once):
-            replication.follower.start()
-        elif self.journal.state is State.REVERSING:
+        if self.state_file.state is State.FOLLOWING and (self.source.has_quorum or not self.options.once):
+            replication.replicator.start()
+        elif self.state_file.state is State.REVERSING:
             replication.start_reverse()
         if not self.options.once:  # the verification of a one-time copy replicates leases, users and compactions
             self._start_tasks(replication)
         self._has_begun.set()
 
-    def _replicate(self, member: FencedMember) -> Replication:
-        leases, users = Leases(self.source, member), Users(self.source, member, self._auth.read)
-        self.switches.verification = Verification(self.journal, leases, users, self.troubles)
-        renewal = Recopy(self._copy_again, partial(self._request_restart, member), self.troubles)
-        follower = Follower(leases, users, self.journal, renewal, self.troubles)
-        return Replication(follower, self.fence, self._lock, forwards=self.options.forward_writes)
+    def _build_replication(self, member: MirrorMember) -> Replication:
+        leases, users = LeaseSync(self.source, member), AuthSync(self.source, member, self._auth.read)
+        self.coordinator.verification = Verification(self.state_file, leases, users, self.errors)
+        resync = FullResync(self._copy_again, partial(self._request_restart, member), self.errors)
+        replicator = SourceReplicator(leases, users, self.state_file, resync, self.errors)
+        return Replication(replicator, self.fence, self._lock, forwards=self.options.forward_writes)
 
     def _copy_again(self) -> None:
-        if self.journal.state is not State.DONE:  # a forced cutover can overtake a new copy
-            self.preparation.copy()
+        if self.state_file.state is not State.DONE:  # a forced cutover can overtake a new copy
+            self.preparer.copy()
 
-    def _request_restart(self, member: FencedMember) -> None:
-        if self.journal.state is not State.DONE:
+    def _request_restart(self, member: MirrorMember) -> None:
+        if self.state_file.state is not State.DONE:
             self.restart_needed = True
             member.stop()
 
@@ -214,47 +217,47 @@ class Migration:
 
     def _start_tasks(self, replication: Replication) -> None:
         """Start the periodic tasks that replicate what the watch does not report: leases, compactions and users."""
-        follower = replication.follower
-        compactions = partial(follow_compaction, self.source, replication.member)
+        replicator = replication.replicator
+        compactions = partial(sync_compaction, self.source, replication.member)
         tasks: list[tuple[str, float, Callable[[], object], Container[State]]] = [
-            ("leases of the source", LEASE_SECONDS, follower.leases.refresh, WHILE_FOLLOWING),
+            ("leases of the source", LEASE_SECONDS, replicator.leases.refresh, WHILE_FOLLOWING),
             ("compactions of the source", COMPACTION_SECONDS, compactions, WHILE_FOLLOWING),
             (
                 "users and roles of the source",
                 AUTH_SECONDS,
-                partial(self._refresh_users, follower.users),
+                partial(self._refresh_users, replicator.users),
                 WHILE_FOLLOWING,
             ),
             (SOURCE_IDENTITY, REFRESH_SECONDS, self.identity.refresh, WHILE_FOLLOWING),
-            (FENCE, FENCE_SECONDS, self.fence.lower_unless_needed, frozenset(State)),
+            (UNFENCE, FENCE_SECONDS, self.fence.remove_unless_needed, frozenset(State)),
         ]
         for name, period, task, states in tasks:
-            self._tasks.append(Supervised(name, partial(self._run_task, task, states), self.troubles, every=period))
+            self._tasks.append(Supervised(name, partial(self._run_task, task, states), self.errors, every=period))
         # These tasks also run during a cutover or rollback. They change no data, and they can be slow if a cluster is
         # down.
-        for name, work in ((HEALTH_CHECK, self._poll_health), (PRIMARY_LEASE, self.fence.presence.renew)):
-            self._tasks.append(Supervised(name, work, self.troubles, every=RENEW_SECONDS))
+        for name, work in ((HEALTH_CHECK, self._poll_health), (PRIMARY_LEASE, self.fence.primary_lease.renew)):
+            self._tasks.append(Supervised(name, work, self.errors, every=RENEW_SECONDS))
         for each in self._tasks:
             each.start()
 
     def _poll_health(self) -> None:
-        if self.replication is not None and self.journal.state in (State.FOLLOWING, State.REVERSING):
+        if self.replication is not None and self.state_file.state in (State.FOLLOWING, State.REVERSING):
             health = self.replication.health
             health.poll()
-            is_due = health.synced_at > self.journal.get("synced_at", 0.0) + SYNC_SAVE_SECONDS
-            if is_due and self.journal.state is State.FOLLOWING:
+            is_due = health.synced_at > self.state_file.get("synced_at", 0.0) + SYNC_SAVE_SECONDS
+            if is_due and self.state_file.state is State.FOLLOWING:
                 with suppress(OSError):  # an earlier time only makes a forced cutover overstate the possible loss
-                    self.journal.note(synced_at=health.synced_at)
+                    self.state_file.save(synced_at=health.synced_at)
 
     def _run_task(self, task: Callable[[], object], states: Container[State]) -> None:
         """Run ``task`` if the migration is in one of ``states``. Wait first for any cutover or rollback to finish."""
         with self._lock.mutex:
-            if self.journal.state in states:
+            if self.state_file.state in states:
                 if states is WHILE_FOLLOWING:  # these tasks copy data from the source
                     self.identity.check_still_same()
                 task()
 
-    def _refresh_users(self, users: Users) -> None:
+    def _refresh_users(self, users: AuthSync) -> None:
         if users.refresh():
             self.log.info("mirror: replicated the changed users and roles")
 
@@ -266,11 +269,11 @@ class Migration:
         The method waits only in the migration states "following", "cutting over" and "reversing", which can begin
         before the member is ready. In any other state, the method returns immediately.
 
-        Raises MigrateError if the member is not ready within BEGIN_SECONDS.
+        Raises MigrateError if the member is not ready within STARTUP_SECONDS.
         """
-        serves_soon = self.journal.state in (State.FOLLOWING, State.CUTTING_OVER, State.REVERSING)
-        if serves_soon and not self._has_begun.wait(BEGIN_SECONDS):
-            why = self.troubles.why(MIRROR_STARTUP) or "it is still starting"
+        serves_soon = self.state_file.state in (State.FOLLOWING, State.CUTTING_OVER, State.REVERSING)
+        if serves_soon and not self._has_begun.wait(STARTUP_SECONDS):
+            why = self.errors.why(MIRROR_STARTUP) or "it is still starting"
             raise MigrateError(f"this member is not ready yet: {why}")
 
     def verify(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -283,10 +286,10 @@ class Migration:
         - The verification is stopped, or a request to the source fails.
         """
         self.wait_until_serving()
-        if self.verification is None or self.journal.state is not State.FOLLOWING:
+        if self.verification is None or self.state_file.state is not State.FOLLOWING:
             raise MigrateError(
-                f"cannot verify the mirror in the state '{self.journal.state.value}'. The mirror must be replicating "
-                "from the source (state 'following')"
+                f"cannot verify the mirror in the state '{self.state_file.state.value}'. The mirror must be "
+                "replicating from the source (state 'following')"
             )
         try:
             return self.verification.run(bool(request.get("restart")))
@@ -303,20 +306,20 @@ class Migration:
         )
         self.wait_until_serving()
         if request.get("force"):
-            return self.switches.plan_forced_cutover() if request.get("dry_run") else self._force_cutover()
+            return self.coordinator.plan_forced_cutover() if request.get("dry_run") else self._force_cutover()
         if request.get("dry_run"):
-            return {**self.switches.plan_cutover(options, poll=True), **self.switches.find_clients(options.fence)}
-        return self.switches.cutover(options)
+            return {**self.coordinator.plan_cutover(options, poll=True), **self.coordinator.find_clients(options.fence)}
+        return self.coordinator.cutover(options)
 
     def _force_cutover(self) -> dict[str, Any]:
         """Make the mirror the primary after the source has been lost, and return the report."""
         # Silence the error tracker. The cutover ends the errors of the background tasks that need the source, and the
         # tracker would log that as a recovery although the source is still lost.
-        log, self.troubles.log = self.troubles.log, _DiscardedLog()
+        log, self.errors.log = self.errors.log, _DiscardedLog()
         try:
-            return self.switches.forced_cutover()
+            return self.coordinator.forced_cutover()
         except Exception:
-            self.troubles.log = log
+            self.errors.log = log
             raise
 
     def rollback(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -328,8 +331,8 @@ class Migration:
         limits = {name: request[name] for name in ("max_lag", "max_pause") if name in request}
         self.wait_until_serving()
         if request.get("dry_run"):
-            return self.switches.plan_rollback(limits.get("max_lag", MAX_LAG), poll=True)
-        return self.switches.rollback(**limits)
+            return self.coordinator.plan_rollback(limits.get("max_lag", MAX_LAG), poll=True)
+        return self.coordinator.rollback(**limits)
 
     def stop(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle ``pyetcd migrate stop``: stop this process and its member, so that the migration can be resumed later.
@@ -339,13 +342,16 @@ class Migration:
         """
         if request.get("complete"):
             self.wait_until_serving()
-            return {**self.switches.complete(bool(request.get("unfence"))), "start_command": self.options.afterwards}
+            return {
+                **self.coordinator.complete(bool(request.get("unfence"))),
+                "start_command": self.options.start_command,
+            }
         self.request_shutdown()
         if self.replication is None:
             self.abort_copy()
         else:
             self.replication.member.stop()
-        return {"state": self.journal.state.value}
+        return {"state": self.state_file.state.value}
 
     def request_shutdown(self) -> None:
         """Mark the process as shutting down, without stopping the member.

@@ -16,7 +16,7 @@ from typing import Protocol
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .follow.write_forwarding import Forward
+from .follow.write_forwarding import WriteForwarder
 
 
 class Replica(Protocol):
@@ -30,7 +30,7 @@ class Replica(Protocol):
     def compact_revision(self) -> int:
         """The compact revision, or -1 if there has been no compaction."""
 
-    def mirror(self, requests: Sequence[bytes]) -> list[str]:
+    def apply_changes(self, requests: Sequence[bytes]) -> list[str]:
         """Apply serialized MirrorRequest messages in order. Each message holds changes from the source.
 
         After applying each change, the replica compares the changed key with the source's version of that key. Return
@@ -66,7 +66,7 @@ class ReplicationSource(Protocol):
         """Return the granted TTL of each lease, by ID."""
 
 
-class FencedMember(Replica, ReplicationSource, Protocol):
+class MirrorMember(Replica, ReplicationSource, Protocol):
     """The interface through which a migration controls a running pyetcd member and blocks client writes to it.
 
     All methods are synchronous and thread-safe. They raise EtcdError if the member reports an error, and TimeoutError
@@ -80,7 +80,7 @@ class FencedMember(Replica, ReplicationSource, Protocol):
     def clear_alarms(self) -> None:
         """Clear the alarms that came with a snapshot, because they belong to members of the source cluster."""
 
-    def set_remaining(self, seconds: dict[int, float]) -> None:
+    def set_remaining_ttls(self, seconds: dict[int, float]) -> None:
         """Set the remaining TTL of leases, by ID."""
 
     def auth(self) -> mirror.MirroredAuth:
@@ -94,35 +94,35 @@ class FencedMember(Replica, ReplicationSource, Protocol):
         Raises Compacted if revision ``after + 1`` is older than the compact revision.
         """
 
-    def fence(self, state: str) -> None:
+    def set_write_policy(self, policy: str) -> None:
         """Set how the member handles client writes.
 
-        ``state`` is "refuse" to reject the writes, "hold" to make them wait, or "forward" to send them to the source.
+        ``policy`` is "refuse" to reject the writes, "hold" to make them wait, or "forward" to send them to the source.
         """
 
-    def slow(self, per_second: float) -> None:
-        """Limit client writes to ``per_second`` writes per second, until ``open`` or ``close`` is called."""
+    def throttle_writes(self, per_second: float) -> None:
+        """Allow ``per_second`` client writes per second, until ``accept_writes`` or ``stop_writes`` is called."""
 
-    def forward_to(self, outbound: Forward) -> None:
-        """Make the member use ``outbound`` whenever it forwards a client write to the source."""
+    def forward_to(self, forwarder: WriteForwarder) -> None:
+        """Make the member use ``forwarder`` whenever it forwards a client write to the source."""
 
-    def forwarded(self) -> int:
+    def poll_forwarded_requests(self) -> int:
         """Return the number of requests that the member has forwarded to the source and that are still in flight.
 
         As a side effect, the method first aborts forwarded requests that wait for another client, such as Lock
         requests. They cannot finish while writes are blocked, so they would keep the number above 0.
         """
 
-    def open(self, remaining: dict[int, float]) -> int:
+    def accept_writes(self, remaining: dict[int, float]) -> int:
         """Start accepting client writes, and return the member's revision at that moment.
 
         ``remaining`` maps lease IDs to seconds. The member sets the remaining TTL of each listed lease to that value.
         """
 
-    def close(self, state: str = "refuse") -> int:
+    def stop_writes(self, policy: str = "refuse") -> int:
         """Stop accepting client writes, wait until the pending writes are applied, and return the member's revision.
 
-        ``state`` selects what the member does with client writes from now on:
+        ``policy`` selects what the member does with client writes from now on:
 
         - "refuse": Reject the writes.
         - "hold": Make the writes wait.
@@ -135,7 +135,7 @@ class FencedMember(Replica, ReplicationSource, Protocol):
     def delete(self, key: bytes) -> None:
         """Delete a key with a normal write. The member must be accepting writes."""
 
-    def admit_others(self) -> None:
+    def allow_member_add(self) -> None:
         """Allow other members to be added to this member's cluster.
 
         A mirror must be a single-node cluster, so call this method only when the member will never be a mirror again.
@@ -145,7 +145,7 @@ class FencedMember(Replica, ReplicationSource, Protocol):
         """Stop the server without exiting the process."""
 
 
-class Builder(Protocol):
+class DataDirBuilder(Protocol):
     """The interface for building a member's data directory before the member starts."""
 
     def has_member(self, data_dir: Path) -> bool:

@@ -12,7 +12,7 @@ from typing import Any
 from pyetcd.remote_cluster.endpoint_selection import connect
 
 from .errors import MigrateError
-from .journal import Journal
+from .journal import StateFile
 from .migration import Migration
 from .replication_direction import Replication
 from .states import State
@@ -36,18 +36,18 @@ def verify_and_detach(migration: Migration) -> dict[str, Any]:
     if replication is None:
         raise MigrateError(
             "cannot verify the copy, because replication has not started (the state of the migration is "
-            f"'{migration.journal.state.value}')"
+            f"'{migration.state_file.state.value}')"
         )
     if not migration.progress.carried:  # An earlier run made the copy, so the state of the source is unknown.
         connect(migration.source, migration.options.first_contact_seconds or NO_PROGRESS_SECONDS, without_quorum=True)
     if migration.source.has_quorum:
         _catch_up(replication)
     outcome = migration.verify({"restart": True})
-    with replication.lock.switching():
-        replication.follower.stop()
+    with replication.lock.operation():
+        replication.replicator.stop()
         summary = {**summarize_data(replication.member), "has_quorum": migration.source.has_quorum, "verify": outcome}
         if outcome["passed"]:
-            migration.journal.decide(State.DONE)
+            migration.state_file.commit_state(State.DONE)
     return summary
 
 
@@ -56,34 +56,34 @@ def _catch_up(replication: Replication) -> None:
     member, wanted = replication.member, replication.source.revision()
     reached, deadline = -1, 0.0
     while member.revision < wanted:
-        replication.lock.go_on()
+        replication.lock.raise_if_shutting_down()
         # If the source has compacted the next revision, a new copy is in progress, and the process then restarts.
-        if member.revision > reached or replication.journal.state is State.COPYING:
+        if member.revision > reached or replication.state_file.state is State.COPYING:
             reached, deadline = member.revision, time.monotonic() + NO_PROGRESS_SECONDS
         elif time.monotonic() > deadline:
-            why = replication.troubles.last or "the source is not sending the remaining changes"
+            why = replication.errors.last or "the source is not sending the remaining changes"
             raise MigrateError(f"the copy is stalled at revision {reached}, but it must reach revision {wanted}: {why}")
         time.sleep(POLL_SECONDS)
 
 
-def check_can_copy_once(journal: Journal) -> None:
+def check_can_copy_once(state_file: StateFile) -> None:
     """Raise MigrateError if the migration has already begun a cutover.
 
     A cutover modifies the source. ``--once`` never modifies the source, so it can neither continue nor undo a cutover.
     """
-    if journal.state in (State.CUTTING_OVER, State.REVERSING) or journal.get("fence") or journal.get("claim"):
+    if state_file.state in (State.CUTTING_OVER, State.REVERSING) or state_file.get("fence") or state_file.get("claim"):
         raise MigrateError(
-            f"cannot use --once, because the migration in {journal.data_dir} has begun a cutover. Resume that "
+            f"cannot use --once, because the migration in {state_file.data_dir} has begun a cutover. Resume that "
             "migration without --once, or choose another --data-dir"
         )
 
 
-def remove_migration_state(journal: Journal) -> None:
+def remove_migration_state(state_file: StateFile) -> None:
     """Delete the migration's state files, so that only an ordinary data directory remains.
 
     If the migration has had a cutover, the function deletes nothing.
     """
     # After a cutover, replaced.jsonl may hold the only copy of some user data. That file saves the values that clients
     # wrote directly to the old cluster and that replication then overwrote.
-    if journal.get("cutover") is None:
-        shutil.rmtree(journal.folder, ignore_errors=True)
+    if state_file.get("cutover") is None:
+        shutil.rmtree(state_file.state_dir, ignore_errors=True)

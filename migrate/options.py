@@ -9,16 +9,16 @@ from pyetcd.remote_cluster.client import Access
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Options:
+class MigrationOptions:
     """The options of a migration. Durations are in seconds."""
 
     endpoints: tuple[str, ...]
     name: str = ""  # name of the new member
-    serves: tuple[str, ...] = ()  # URLs at which clients reach the new member
+    client_urls: tuple[str, ...] = ()  # URLs at which clients reach the new member
     data_dir: Path
     access: Access = field(default_factory=Access)
     max_rate: float = 0.0  # bytes per second for the initial copy, or 0 for no limit
-    patience: float = 3600.0  # how long the initial copy is retried while no endpoint responds
+    copy_retry_timeout: float = 3600.0  # how long the initial copy is retried while no endpoint responds
     first_contact_seconds: float | None = None  # a shorter limit that applies if the source has never responded
     once: bool = False  # whether the migration ends as soon as the copy is verified
     accept_v2_loss: bool = False  # whether to migrate a source that has v2 keys or v2 clients
@@ -26,4 +26,4 @@ class Options:
     overwrite: bool = False  # whether to accept a different cluster as the source
     forward_writes: bool = False  # whether the mirror forwards client writes to the source
     ui: str = ""  # [HOST]:PORT of the web UI
-    afterwards: str = ""  # the command that starts the member once the migration is complete
+    start_command: str = ""  # the command that starts the member once the migration is complete

@@ -122,7 +122,7 @@ class Plan(PlanResult):
 
     def as_dict(self) -> dict[str, Any]:
         return {
-            **self.verdict(),
+            **self.result_fields(),
             "kept": self.preserved,
             "not_kept": self.not_preserved,
             "cutover": self.steps,
@@ -156,7 +156,7 @@ def make_plan(
     data_dir: Path,
     quota_bytes: int,
     fence: str,
-    obstacle: str = "",
+    data_dir_problem: str = "",
     *,
     listen_urls: Sequence[str] = (),
     copy: str = "auto",
@@ -170,7 +170,7 @@ def make_plan(
         data_dir: The new member's data directory.
         quota_bytes: The new member's storage quota.
         fence: How the cutover will block writes to the source (``--fence``).
-        obstacle: The reason why ``data_dir`` cannot be used, or "" if the directory is usable.
+        data_dir_problem: The reason why ``data_dir`` cannot be used, or "" if the directory is usable.
         listen_urls: The URLs on which the new member will listen.
         copy: How the initial copy will be made: "snapshot", "range" or "auto".
         once: Whether the migration is a one-time copy without a cutover (``--once``).
@@ -178,15 +178,15 @@ def make_plan(
     """
     fence = "" if once else fence
     source.patience = TIMEOUT_SECONDS
-    findings = [Finding("directory", BLOCKER, obstacle)] if obstacle else []
+    findings = [Finding("directory", BLOCKER, data_dir_problem)] if data_dir_problem else []
     members, responding = _contact(source)
     findings += members
     if not responding:
         return Plan([*findings, *check_ports(listen_urls)], fence, copy)
     if len(responding) > 1:
-        findings += _run("endpoints", partial(checks.check_one_cluster, source))
+        findings += _run_check("endpoints", partial(checks.check_one_cluster, source))
     findings += checks.check_quorum(source, once=once, copy=copy)
-    findings += _run("base copy", partial(checks.check_copy, source, copy))
+    findings += _run_check("base copy", partial(checks.check_copy, source, copy))
     usage = None
     if not source.is_kine:
         findings += _check_etcd(source, fence)
@@ -195,7 +195,7 @@ def make_plan(
         findings += observed
     elif fence:
         findings.append(Finding("fence", WARNING, KINE_WARNING))
-    findings += _run("disk", partial(_check_size, source, data_dir, quota_bytes))
+    findings += _run_check("disk", partial(_check_size, source, data_dir, quota_bytes))
     return Plan([*findings, *check_ports(listen_urls), CLOCK], fence, copy, source.is_kine, usage)
 
 
@@ -219,20 +219,20 @@ def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:
     return findings, [name for name, each in probes.items() if isinstance(each, rpc.StatusResponse)]
 
 
-def _run(what: str, check: Callable[[], Iterable[Finding]]) -> list[Finding]:
+def _run_check(name: str, check: Callable[[], Iterable[Finding]]) -> list[Finding]:
     """Run ``check`` and return its findings. If it raises RpcError or MigrateError, return the error as a blocker."""
     try:
         return list(check())
     except (grpc.RpcError, MigrateError) as error:
-        return [Finding(what, BLOCKER, describe_error(error))]
+        return [Finding(name, BLOCKER, describe_error(error))]
 
 
 def _check_etcd(source: ClusterClient, fence: str) -> list[Finding]:
-    findings = _run("alarms", partial(checks.check_alarms, source, once=not fence))
-    findings += _run("auth", partial(checks.check_auth, source, fence))
-    findings += _run("leases", partial(checks.check_leases, source))
+    findings = _run_check("alarms", partial(checks.check_alarms, source, once=not fence))
+    findings += _run_check("auth", partial(checks.check_auth, source, fence))
+    findings += _run_check("leases", partial(checks.check_leases, source))
     if fence and source.has_quorum:
-        findings += _run("migration lock", partial(checks.check_migration_lock, source))
+        findings += _run_check("migration lock", partial(checks.check_migration_lock, source))
     return findings
 
 

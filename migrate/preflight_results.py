@@ -16,7 +16,7 @@ OK, WARNING, BLOCKER = "ok", "warning", "blocker"
 class Finding:
     """The result of one check before a migration. ``level`` is ok, warning or blocker."""
 
-    what: str
+    subject: str
     level: str
     text: str
 
@@ -31,13 +31,13 @@ class PlanResult:
     def possible(self) -> bool:
         return all(each.level != BLOCKER for each in self.findings)
 
-    def verdict(self) -> dict[str, Any]:
+    def result_fields(self) -> dict[str, Any]:
         """Return the JSON fields ``possible`` (whether the migration can run) and ``findings`` (the check results)."""
-        result = [{"what": each.what, "level": each.level, "text": each.text} for each in self.findings]
+        result = [{"what": each.subject, "level": each.level, "text": each.text} for each in self.findings]
         return {"possible": self.possible, "findings": result}
 
     def format_with_findings(self, lines: Iterable[str]) -> str:
         """Return a text report with the result of each check, the additional ``lines``, and the overall result."""
-        found = [f"{each.level:8} {each.what}: {each.text}" for each in self.findings]
+        found = [f"{each.level:8} {each.subject}: {each.text}" for each in self.findings]
         end = "possible" if self.possible else "not possible: fix the blockers listed above"
         return "\n".join([*found, "", *lines, "", end])  # Scripts may compare the last line.

@@ -8,12 +8,12 @@ from typing import Any
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.supervised_thread import until_done
 
-from .background_task_names import JOURNAL
+from .background_task_names import SAVE_STATE
 from .compare.hashes import same_history
 from .cutover.fence_removal import ActiveFence
-from .cutover.health import Health
+from .cutover.health import HealthMonitor
 from .cutover.in_process_lock import OperationLock
-from .follow.source_replicator import Follower
+from .follow.source_replicator import SourceReplicator
 from .reverse.reverse_replication import ReverseReplicator
 from .states import State
 
@@ -29,17 +29,19 @@ class Replication:
         reverse: Replicates the new member's writes back to the source. None before the cutover.
     """
 
-    def __init__(self, follower: Follower, fence: ActiveFence, lock: OperationLock, *, forwards: bool) -> None:
-        self.follower = follower
+    def __init__(
+        self, replicator: SourceReplicator, fence: ActiveFence, lock: OperationLock, *, forwards: bool
+    ) -> None:
+        self.replicator = replicator
         self.fence = fence
         self.lock = lock
         self.forwards = forwards
-        self.source = follower.source
-        self.member = follower.member
-        self.journal = follower.journal
-        self.troubles = follower.troubles
-        self.log = follower.troubles.log
-        self.health = Health(self.source, self.member, fence.claim)
+        self.source = replicator.source
+        self.member = replicator.member
+        self.state_file = replicator.state_file
+        self.errors = replicator.errors
+        self.log = replicator.errors.log
+        self.health = HealthMonitor(self.source, self.member, fence.migration_lock)
         self.reverse: ReverseReplicator | None = None
 
     def fence_member(self) -> None:
@@ -47,38 +49,38 @@ class Replication:
 
         The member forwards the writes to the source if write forwarding is enabled, and rejects them otherwise.
         """
-        self.member.fence("forward" if self.forwards else "refuse")
+        self.member.set_write_policy("forward" if self.forwards else "refuse")
 
     def undo_cutover(self) -> None:
         """Abort the cutover and resume replication from the source."""
-        self.lock.finish(self._undo_cutover)
+        self.lock.run_final_step(self._undo_cutover)
 
     def _undo_cutover(self) -> None:
-        self.fence.try_lower()
+        self.fence.try_remove()
         self.fence_member()
-        self.follower.start()
-        if self.journal.state is not State.FOLLOWING:
-            self.journal.enter(State.FOLLOWING)
+        self.replicator.start()
+        if self.state_file.state is not State.FOLLOWING:
+            self.state_file.enter_state(State.FOLLOWING)
 
     def start_reverse(self) -> None:
         """Start replicating to the old cluster, now that this member accepts writes."""
-        self.reverse = ReverseReplicator(self.source, self.member, self.journal, self.troubles)
-        self.fence.try_lower()
+        self.reverse = ReverseReplicator(self.source, self.member, self.state_file, self.errors)
+        self.fence.try_remove()
         self.reverse.start()
 
-    def keep(self, **values: Any) -> None:
+    def save_best_effort(self, **values: Any) -> None:
         """Save the keyword arguments in the state file.
 
         If the write fails, the method returns normally and retries in the background. The values may therefore never
         reach the disk, so use this method only for values that are safe to lose.
         """
-        until_done(JOURNAL, partial(self.journal.note, **values), self.troubles)
+        until_done(SAVE_STATE, partial(self.state_file.save, **values), self.errors)
 
     def shares_history(self, cluster: ClusterClient) -> bool | None:
         """Return whether ``cluster`` has the same revision history as this member, or None if that is unknown."""
-        state, member = self.journal.state, self.member
+        state, member = self.state_file.state, self.member
         if state is State.REVERSING:
             return self.reverse.shares_history(cluster) if self.reverse is not None else None
-        if self.follower.diverged or state not in (State.FOLLOWING, State.CUTTING_OVER):
+        if self.replicator.diverged or state not in (State.FOLLOWING, State.CUTTING_OVER):
             return None
         return member.revision <= 1 or same_history(cluster, member, member.revision, compact=True)

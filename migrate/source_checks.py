@@ -20,9 +20,9 @@ from pyetcd.remote_cluster.versions import parse_version
 
 from .copy.range_copy import require_complete_listing
 from .cutover.fences import ROOT
-from .cutover.migration_lock import PREFIX, lock_held_message
+from .cutover.migration_lock import LOCK_PREFIX, lock_held_message
 from .preflight_results import BLOCKER, OK, WARNING, Finding
-from .ui.formatting import size
+from .ui.formatting import format_size
 
 RELIABLE_PROGRESS = (3, 5, 13)
 OLDEST = (3, 4, 0)
@@ -45,9 +45,9 @@ def check_members(source: ClusterClient, probes: dict[str, Probe]) -> Iterator[F
 
 def _member(status: rpc.StatusResponse) -> tuple[str, str]:
     version = parse_version(status.version)
-    text = f"etcd {status.version}, {size(status.dbSize)}, revision {status.header.revision}"
+    text = f"etcd {status.version}, {format_size(status.dbSize)}, revision {status.header.revision}"
     if is_kine(status):
-        return OK, f"kine, {size(status.dbSize)}"
+        return OK, f"kine, {format_size(status.dbSize)}"
     if version is None:
         return WARNING, f"version {status.version!r} is not a known etcd version and has not been tested"
     if version < OLDEST:
@@ -67,7 +67,7 @@ class _NoStateFile:
     def get(self, name: str, default: Any = None) -> Any:
         return default
 
-    def note(self, **values: Any) -> None: ...
+    def save(self, **values: Any) -> None: ...
 
 
 def check_one_cluster(source: ClusterClient) -> Iterator[Finding]:
@@ -134,7 +134,7 @@ def check_copy(source: ClusterClient, copy: str) -> Iterator[Finding]:
         yield Finding(
             "base copy",
             OK,
-            f"the initial copy uses a snapshot of about {size(len(first.blob) + first.remaining_bytes)}",
+            f"the initial copy uses a snapshot of about {format_size(len(first.blob) + first.remaining_bytes)}",
         )
 
 
@@ -217,7 +217,7 @@ def _auth_fence_problem(source: ClusterClient, enabled: bool | None, auth_revisi
 
 
 def check_migration_lock(source: ClusterClient) -> Iterator[Finding]:
-    key = PREFIX + b"%x" % source.status().header.cluster_id
+    key = LOCK_PREFIX + b"%x" % source.status().header.cluster_id
     for claim in source.range(rpc.RangeRequest(key=key)).kvs:
         yield Finding("migration lock", BLOCKER, lock_held_message(claim))
 

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .errors import MigrateError
-from .journal import Journal
+from .journal import StateFile
 from .states import PRIMARY_STATES, State
 
 if TYPE_CHECKING:
     from .migration import Migration
-    from .mirror_interface import FencedMember
+    from .mirror_interface import MirrorMember
     from .replication_direction import Replication
 
 SAVED_FIELDS = ("cutover", "rollback", "failure")
@@ -26,36 +26,36 @@ def build_status(migration: Migration) -> dict[str, Any]:
 
 
 def _fields(m: Migration) -> Iterator[tuple[str, Any]]:
-    state = m.journal.state
+    state = m.state_file.state
     yield "state", state.value
     yield "source", m.source.endpoints
     yield "endpoint", m.source.endpoint
-    yield "serves", list(m.options.serves)
+    yield "serves", list(m.options.client_urls)
     yield "copy", m.progress.as_dict() if state is State.COPYING else None
     if m.replication is not None:
         yield from _replication_fields(m.replication, state)
     yield "verify", None if m.verification is None else m.verification.status()
     yield "old_cluster", m.fence.describe_access() if state in PRIMARY_STATES else None
-    yield "stands_still", m.troubles.standing() or None
-    yield "last_error", m.troubles.last or None
-    yield "last_error_at", m.troubles.last_at
-    yield from ((name, m.journal.get(name)) for name in SAVED_FIELDS)
+    yield "stands_still", m.errors.standing() or None
+    yield "last_error", m.errors.last or None
+    yield "last_error_at", m.errors.last_at
+    yield from ((name, m.state_file.get(name)) for name in SAVED_FIELDS)
 
 
 def _replication_fields(replication: Replication, state: State) -> Iterator[tuple[str, Any]]:
-    lag, reverse = replication.follower.lag, replication.reverse
+    lag, reverse = replication.replicator.lag, replication.reverse
     if lag is not None and state not in PRIMARY_STATES:
-        yield "revision", lag.mirrored
-        yield "source_revision", lag.source
+        yield "revision", lag.mirror_revision
+        yield "source_revision", lag.source_revision
         yield "lag_revisions", lag.revisions
         yield "lag_seconds", round(lag.seconds, 3)
         yield "transactions", lag.transactions
-        yield "synced_at", max(replication.health.synced_at, replication.journal.get("synced_at", 0.0)) or None
+        yield "synced_at", max(replication.health.synced_at, replication.state_file.get("synced_at", 0.0)) or None
     yield "leases", replication.member.lease_count
     yield "reverse", reverse.status() if reverse is not None and state is State.REVERSING else None
 
 
-def summarize_data(member: FencedMember) -> dict[str, Any]:
+def summarize_data(member: MirrorMember) -> dict[str, Any]:
     """Return the amount of data that the member has."""
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
     auth = member.auth()
@@ -71,10 +71,10 @@ def summarize_data(member: FencedMember) -> dict[str, Any]:
 
 def recorded_status(data_dir: Path) -> dict[str, Any]:
     """Return the contents of the state file of a migration that is not running, with passwords redacted."""
-    journal = Journal(data_dir)
-    if not journal.path.exists():
+    state_file = StateFile(data_dir)
+    if not state_file.path.exists():
         raise MigrateError(f"no migration found in {data_dir}")
-    return {"running": False, **without_passwords(journal.all())}
+    return {"running": False, **without_passwords(state_file.as_dict())}
 
 
 def without_passwords(record: dict[str, Any]) -> dict[str, Any]:

@@ -39,7 +39,7 @@ def check_v2(source: ClusterClient, endpoints: Iterable[str], *, accept_loss: bo
         )
 
 
-def refuse_v2_loss(source: ClusterClient) -> None:
+def require_no_v2_usage(source: ClusterClient) -> None:
     """Raise MigrateError if the source has v2 keys, or has clients that use the v2 API."""
     for finding in check_v2(source, source.endpoints, accept_loss=False):
         if finding.level == BLOCKER:

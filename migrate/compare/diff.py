@@ -12,9 +12,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, is_compacted
 
-from ..mirror_interface import FencedMember
+from ..mirror_interface import MirrorMember
 
-PAGE = 2000  # maximum number of keys per page
+PAGE_KEYS = 2000  # maximum number of keys per page
 PAGE_BYTES = 4 << 20  # approximate size of a page
 MAX_SAMPLES = 10  # number of samples kept for each kind of difference
 
@@ -45,16 +45,16 @@ class Diff:
         return asdict(self)
 
 
-def run_diff(diff: Diff, source: ClusterClient, member: FencedMember, keep: Callable[[Diff], object]) -> None:
+def run_diff(diff: Diff, source: ClusterClient, member: MirrorMember, on_page: Callable[[Diff], object]) -> None:
     """Compare the keys of the source and the mirror, starting at ``diff.next_key``. Record the results in ``diff``.
 
-    After each page of keys, the function calls ``keep(diff)``, so that the caller can save the progress. The callback
-    can raise an exception to stop the comparison.
+    After each page of keys, the function calls ``on_page(diff)``, so that the caller can save the progress. The
+    callback can raise an exception to stop the comparison.
 
     Raises SourceLost or grpc.RpcError if a read from the source fails, and EtcdError if a read from the mirror fails.
     """
-    page = PAGE
-    revision = _pin(diff, member)
+    page = PAGE_KEYS
+    revision = _pin_revision(diff, member)
     while not diff.done:
         request = rpc.RangeRequest(key=bytes.fromhex(diff.next_key), range_end=b"\0", limit=page, revision=revision)
         try:
@@ -63,39 +63,39 @@ def run_diff(diff: Diff, source: ClusterClient, member: FencedMember, keep: Call
         except (grpc.RpcError, Compacted) as error:
             if isinstance(error, grpc.RpcError) and not is_compacted(error):
                 raise
-            revision = _pin(diff, member)
+            revision = _pin_revision(diff, member)
             continue
         compare_pages(diff, source_page, mirror_page)
-        page = next_size(page, len(source_page))
-        keep(diff)
+        page = next_page_limit(page, len(source_page))
+        on_page(diff)
 
 
-def _pin(diff: Diff, member: FencedMember) -> int:
+def _pin_revision(diff: Diff, member: MirrorMember) -> int:
     revision = member.revision
     diff.revisions.append(revision)
     return revision
 
 
-def next_size(page: int, size: int) -> int:
+def next_page_limit(limit: int, size: int) -> int:
     """Return how many keys to request next, so that the next page of results has about PAGE_BYTES bytes.
 
-    The previous request asked for ``page`` keys and received ``size`` bytes.
+    The previous request asked for ``limit`` keys and received ``size`` bytes.
     """
-    return min(PAGE, max(1, page * PAGE_BYTES // max(size, 1)))
+    return min(PAGE_KEYS, max(1, limit * PAGE_BYTES // max(size, 1)))
 
 
-def compare_pages(diff: Diff, theirs: bytes, ours: bytes) -> None:
-    """Compare a page of the source's keys (``theirs``) with a page of the mirror's keys (``ours``).
+def compare_pages(diff: Diff, source_page: bytes, mirror_page: bytes) -> None:
+    """Compare a page of the source's keys (``source_page``) with a page of the mirror's keys (``mirror_page``).
 
     Both pages start at the same key. The differences and the key at which to resume are recorded in ``diff``.
     """
-    remote = rpc.RangeResponse.FromString(theirs)
+    remote = rpc.RangeResponse.FromString(source_page)
     diff.total = diff.compared + remote.count
-    if theirs == ours:
+    if source_page == mirror_page:
         diff.compared += len(remote.kvs)
         _advance(diff, remote.kvs[-1].key if remote.more else None)
         return
-    local = rpc.RangeResponse.FromString(ours)
+    local = rpc.RangeResponse.FromString(mirror_page)
     ends = [page.kvs[-1].key for page in (remote, local) if page.more]
     bound = min(ends) if ends else None
     left, right = ({kv.key: kv for kv in page.kvs if bound is None or kv.key <= bound} for page in (remote, local))
@@ -104,21 +104,24 @@ def compare_pages(diff: Diff, theirs: bytes, ours: bytes) -> None:
     _advance(diff, bound)
 
 
-def _compare(diff: Diff, key: bytes, there: Any, here: Any) -> None:
+def _compare(diff: Diff, key: bytes, source_kv: Any, mirror_kv: Any) -> None:
     diff.compared += 1
-    if there is not None and here is not None and not there.version:  # an implementation without versions
-        there.version, there.create_revision = here.version, there.create_revision or here.create_revision
-    if there == here:
+    if source_kv is not None and mirror_kv is not None and not source_kv.version:  # an implementation without versions
+        source_kv.version, source_kv.create_revision = (
+            mirror_kv.version,
+            source_kv.create_revision or mirror_kv.create_revision,
+        )
+    if source_kv == mirror_kv:
         return
-    kind = "missing" if here is None else "extra" if there is None else "different"
+    kind = "missing" if mirror_kv is None else "extra" if source_kv is None else "different"
     setattr(diff, kind, getattr(diff, kind) + 1)
     if sum(sample["kind"] == kind for sample in diff.samples) < MAX_SAMPLES:
         diff.samples.append(
             {
                 "kind": kind,
                 "key": format_key(key),
-                "source": describe_key_value(there),
-                "mirror": describe_key_value(here),
+                "source": describe_key_value(source_kv),
+                "mirror": describe_key_value(mirror_kv),
             }
         )
 

@@ -16,16 +16,16 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, details, is_compacted, is_unimplemented
 
-from ..follow.compaction_sync import follow_compaction
-from ..mirror_interface import FencedMember, Replica
-from .diff import PAGE, Diff, compare_pages
+from ..follow.compaction_sync import sync_compaction
+from ..mirror_interface import MirrorMember, Replica
+from .diff import PAGE_KEYS, Diff, compare_pages
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"
 MAX_ATTEMPTS = 8
 SAMPLE_KEYS = 100  # number of keys that are compared individually
 
 
-def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *, compact: bool) -> bool | None:
+def same_history(cluster: ClusterClient, member: MirrorMember, revision: int, *, compact: bool) -> bool | None:
     """Return whether a remote cluster and the local pyetcd member have the same history at ``revision``.
 
     Return None if that cannot be determined. The function compares a sample of keys, and then the hashes.
@@ -44,7 +44,7 @@ def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *,
     return first if equal is None else equal
 
 
-def _same_page(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
+def _same_page(cluster: ClusterClient, member: MirrorMember, revision: int) -> bool | None:
     """Return whether a remote cluster and the local member have the same first SAMPLE_KEYS keys at ``revision``.
 
     Return None if either side has compacted ``revision``, or if there are no keys.
@@ -63,7 +63,7 @@ def _same_page(cluster: ClusterClient, member: FencedMember, revision: int) -> b
     return not (diff.missing or diff.extra or diff.different) if diff.compared else None
 
 
-def _same_unmodified_keys(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
+def _same_unmodified_keys(cluster: ClusterClient, member: MirrorMember, revision: int) -> bool | None:
     """Return whether a sample of a remote cluster's keys has the same values and mod revisions in the local member.
 
     The sample has only keys that have not changed in the cluster since ``revision``. Return None if there are no such
@@ -72,7 +72,7 @@ def _same_unmodified_keys(cluster: ClusterClient, member: FencedMember, revision
     # Read the current keys, because the cluster may have compacted ``revision``.
     start: bytes | None = b"\0"
     while start is not None:
-        page = cluster.range(rpc.RangeRequest(key=start, range_end=b"\0", limit=PAGE))
+        page = cluster.range(rpc.RangeRequest(key=start, range_end=b"\0", limit=PAGE_KEYS))
         old = [kv for kv in page.kvs if kv.mod_revision <= revision]
         if old:
             return _member_has_keys(member, old[:SAMPLE_KEYS], revision)
@@ -80,7 +80,7 @@ def _same_unmodified_keys(cluster: ClusterClient, member: FencedMember, revision
     return None
 
 
-def _member_has_keys(member: FencedMember, kvs: Iterable[Any], revision: int) -> bool | None:
+def _member_has_keys(member: MirrorMember, kvs: Iterable[Any], revision: int) -> bool | None:
     for kv in kvs:
         try:
             body = member.range(rpc.RangeRequest(key=kv.key, revision=revision))
@@ -140,7 +140,7 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
             return result
         time.sleep(0.05)
         if compact:
-            follow_compaction(source, replica)
+            sync_compaction(source, replica)
     return result
 
 

@@ -18,9 +18,9 @@ from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supe
 
 from ..background_task_names import VERIFICATION_FILE
 from ..errors import MigrateError
-from ..follow.auth_sync import Users, comparable
-from ..follow.leases import Leases
-from ..journal import VERIFIED, Journal
+from ..follow.auth_sync import AuthSync, normalize_auth
+from ..follow.leases import LeaseSync
+from ..journal import VERIFY_JSON, StateFile
 from .diff import Diff, run_diff
 from .hashes import compare_hashes
 
@@ -37,10 +37,10 @@ class Verification:
     One verification runs at a time. An interrupted verification resumes where it stopped.
     """
 
-    def __init__(self, journal: Journal, leases: Leases, users: Users, troubles: ErrorTracker) -> None:
-        self.path = journal.folder / VERIFIED
-        self.troubles = troubles
-        self._has_snapshots = journal.get("is_etcd", True)
+    def __init__(self, state_file: StateFile, leases: LeaseSync, users: AuthSync, errors: ErrorTracker) -> None:
+        self.path = state_file.state_dir / VERIFY_JSON
+        self.errors = errors
+        self._has_snapshots = state_file.get("is_etcd", True)
         self.source = leases.source
         self.member = leases.member
         self.leases = leases
@@ -61,7 +61,7 @@ class Verification:
         except FileNotFoundError:
             return {}
         except (OSError, ValueError, KeyError, TypeError) as error:
-            self.troubles.record("ignoring the last verification", f"{self.path} is corrupt ({error!r})")
+            self.errors.record("ignoring the last verification", f"{self.path} is corrupt ({error!r})")
             return {}
         return dict(found)
 
@@ -122,7 +122,7 @@ class Verification:
                 self._work.stop()
             return RETRY_INTERVAL_SECONDS
 
-        self._work = Supervised("the verification", step, self.troubles, on_failure=on_failure)
+        self._work = Supervised("the verification", step, self.errors, on_failure=on_failure)
         self._work.run()
         if fatal_errors:
             raise fatal_errors[0]
@@ -131,8 +131,8 @@ class Verification:
     def _compare(self, diff: Diff, started: float) -> dict[str, Any]:
         hashes = compare_hashes(self.source, self.member, self.member.revision)
         run_diff(diff, self.source, self.member, self._on_page)
-        leases = self._leases()
-        users = self._users()
+        leases = self._compare_leases()
+        users = self._compare_auth()
         return {
             "passed": diff.equal and hashes["equal"] is not False and leases["equal"] and users["equal"],
             "started": started,
@@ -151,16 +151,16 @@ class Verification:
         if time.monotonic() - self._saved_at > SAVE_INTERVAL_SECONDS:
             self._saved_at = time.monotonic()
             progress = json.dumps({"progress": diff.as_dict()})
-            self.troubles.attempt(VERIFICATION_FILE, partial(write_atomically, self.path, progress))
+            self.errors.attempt(VERIFICATION_FILE, partial(write_atomically, self.path, progress))
 
-    def _save(self, found: dict[str, Any]) -> None:
+    def _save(self, result: dict[str, Any]) -> None:
         """Save a verification's result or progress in verify.json. If the write fails, retry it in the background."""
-        self._last = found
+        self._last = result
         until_done(
-            VERIFICATION_FILE, lambda: write_atomically(self.path, json.dumps(self._last, indent=1)), self.troubles
+            VERIFICATION_FILE, lambda: write_atomically(self.path, json.dumps(self._last, indent=1)), self.errors
         )
 
-    def _leases(self) -> dict[str, Any]:
+    def _compare_leases(self) -> dict[str, Any]:
         """Compare the leases of the source and the mirror several times, and report only differences that persist.
 
         Clients grant and revoke leases constantly, so a single comparison can show a temporary difference.
@@ -179,7 +179,7 @@ class Verification:
         mismatches = {"missing": sorted(missing or ())[:10], "extra": sorted(extra or ())[:10]}
         return {"equal": not (missing or extra), "compared": len(self.member.leases()), **mismatches}
 
-    def _users(self) -> dict[str, Any]:
+    def _compare_auth(self) -> dict[str, Any]:
         """Compare the users and roles of the source and the mirror.
 
         The method reads the source's users and roles from a new snapshot instead of through etcd's Auth API, for two
@@ -194,7 +194,7 @@ class Verification:
         equal = remote == local == NO_USERS and not (mirrored.users or mirrored.roles)
         if not equal:
             try:
-                fresh = self.users.reread()
+                fresh = self.users.read_source_auth()
             except OSError as error:
                 if remote != local:
                     raise
@@ -208,7 +208,7 @@ class Verification:
             if remote != local:  # the users have changed since they were last replicated
                 self.users.replace(fresh)
                 mirrored, local = self.member.auth(), remote
-            equal = comparable(fresh) == comparable(mirrored)
+            equal = normalize_auth(fresh) == normalize_auth(mirrored)
         return _users_result(equal, remote or local, local, len(mirrored.users))
 
 

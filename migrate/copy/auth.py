@@ -10,16 +10,16 @@ from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.snapshot import download
 
 from ..follow.auth_sync import auth_by_api
-from ..journal import Journal
-from ..mirror_interface import Builder
+from ..journal import StateFile
+from ..mirror_interface import DataDirBuilder
 
 
 class AuthReader:
     """Reads the users and roles of the source cluster. The class is thread-safe."""
 
-    def __init__(self, source: ClusterClient, journal: Journal, builder: Builder, max_rate: float) -> None:
+    def __init__(self, source: ClusterClient, state_file: StateFile, builder: DataDirBuilder, max_rate: float) -> None:
         self._source = source
-        self._journal = journal
+        self._state_file = state_file
         self._builder = builder
         self._max_rate = max_rate
         self._lock = Lock()
@@ -29,8 +29,8 @@ class AuthReader:
 
         If the source is etcd, the method downloads a snapshot, and passes on any error from that download.
         """
-        snapshot = self._journal.folder / "auth.db"
-        if not self._journal.get("is_etcd", True):
+        snapshot = self._state_file.state_dir / "auth.db"
+        if not self._state_file.get("is_etcd", True):
             return auth_by_api(self._source)
         # All threads download to the same file.
         with self._lock:

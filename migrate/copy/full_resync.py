@@ -16,29 +16,29 @@ from ..errors import MigrateError
 RETRY_INTERVAL_SECONDS = 10.0  # retry delay, which is long because a copy puts load on the source
 
 
-class Recopy:
+class FullResync:
     """A background task that replaces the data of a running member with a new copy of the source cluster.
 
     The task calls two functions that are passed to the constructor. First, ``copy()`` copies the source cluster. Then
-    ``start_again()`` must make the process restart with the new data.
+    ``restart()`` must make the process restart with the new data.
     """
 
-    def __init__(self, copy: Callable[[], object], start_again: Callable[[], object], troubles: ErrorTracker) -> None:
-        self.start_again = start_again
+    def __init__(self, copy: Callable[[], object], restart: Callable[[], object], errors: ErrorTracker) -> None:
+        self.restart = restart
         self._copy = copy
-        self._errors = troubles
+        self._errors = errors
         self._work: Supervised | None = None
 
     def begin(self, reason: MigrateError) -> None:
         """Start copying the source again, unless a copy is already in progress."""
         self._errors.record("copying the source again", reason)
         if self._work is None or self._work.has_ended():
-            work = REPEATED_COPY, self._renew, self._errors
+            work = REPEATED_COPY, self._copy_and_restart, self._errors
             self._work = Supervised(*work, on_failure=lambda _: RETRY_INTERVAL_SECONDS)
             self._work.start()
 
-    def _renew(self) -> None:
+    def _copy_and_restart(self) -> None:
         assert self._work is not None
         self._copy()
         self._work.stop()
-        self.start_again()
+        self.restart()

@@ -21,15 +21,17 @@ from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.snapshot import NoSnapshot, download
 
 from ..errors import MigrateError
-from ..journal import VERIFIED, Journal
-from ..mirror_interface import Builder
+from ..journal import VERIFY_JSON, StateFile
+from ..mirror_interface import DataDirBuilder
 from ..states import PRIMARY_STATES
-from .range_copy import Pages, require_complete_listing
+from .range_copy import RangeCopy, require_complete_listing
 
-PAGES = "pages.sqlite"
+PAGES_FILE = "pages.sqlite"
 
 
-def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Progress, method: str) -> None:
+def copy_to_staging(
+    state_file: StateFile, source: ClusterClient, builder: DataDirBuilder, progress: Progress, method: str
+) -> None:
     """Copy the source cluster's data into a staging directory. Call ``install_copy`` afterward to use that data.
 
     ``method`` is ``snapshot``, ``range`` or ``auto``. The ``auto`` method uses a snapshot, or Range requests if the
@@ -40,38 +42,38 @@ def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Pr
         NoSnapshot: If ``method`` is ``snapshot`` and the source has no Snapshot RPC.
         MigrateError: If the source rejects a request, or if the snapshot is corrupt.
     """
-    journal.note(next_ready=None)
-    shutil.rmtree(journal.folder / "next", ignore_errors=True)
+    state_file.save(next_ready=None)
+    shutil.rmtree(state_file.state_dir / "next", ignore_errors=True)
     if method == "range":
-        _copy_pages(journal, source, builder, progress)
+        _copy_pages(state_file, source, builder, progress)
     else:
         try:
-            _copy_snapshot(journal, source, builder, progress)
+            _copy_snapshot(state_file, source, builder, progress)
         except NoSnapshot:
             if method != "auto":
                 raise
-            _copy_pages(journal, source, builder, progress)
-            journal.note(is_etcd=False)
+            _copy_pages(state_file, source, builder, progress)
+            state_file.save(is_etcd=False)
     if source.is_kine:
-        journal.note(is_etcd=False, is_kine=True)
+        state_file.save(is_etcd=False, is_kine=True)
     source.identity.check_still_same()  # check that all of the data came from the source
-    journal.note(next_ready=True, endpoint=source.endpoint, **source.identity.record())
-    for leftover in (journal.folder / "base.db", journal.folder / PAGES):
+    state_file.save(next_ready=True, endpoint=source.endpoint, **source.identity.record())
+    for leftover in (state_file.state_dir / "base.db", state_file.state_dir / PAGES_FILE):
         leftover.unlink(missing_ok=True)
 
 
-def _copy_snapshot(journal: Journal, source: ClusterClient, builder: Builder, progress: Progress) -> None:
-    snapshot = journal.folder / "base.db"
+def _copy_snapshot(state_file: StateFile, source: ClusterClient, builder: DataDirBuilder, progress: Progress) -> None:
+    snapshot = state_file.state_dir / "base.db"
     if not snapshot.exists():
         progress.begin("downloading")
         download(source, snapshot, progress)
     progress.begin("loading")
-    source.identity.learn(builder.from_snapshot(snapshot, journal.folder / "next"))
-    journal.note(base="snapshot")
+    source.identity.learn(builder.from_snapshot(snapshot, state_file.state_dir / "next"))
+    state_file.save(base="snapshot")
 
 
-def _copy_pages(journal: Journal, source: ClusterClient, builder: Builder, progress: Progress) -> None:
-    pages = Pages(journal.folder / PAGES)
+def _copy_pages(state_file: StateFile, source: ClusterClient, builder: DataDirBuilder, progress: Progress) -> None:
+    pages = RangeCopy(state_file.state_dir / PAGES_FILE)
     try:
         progress.begin("reading")
         require_complete_listing(source)
@@ -81,47 +83,47 @@ def _copy_pages(journal: Journal, source: ClusterClient, builder: Builder, progr
             leases = {each.ID: each.grantedTTL for each in describe_leases(source, pages.lease_ids())}
         else:
             leases = granted_seconds(source)
-        source.identity.learn(builder.from_keys(pages.rows, pages.revision, leases, journal.folder / "next"))
+        source.identity.learn(builder.from_keys(pages.rows, pages.revision, leases, state_file.state_dir / "next"))
     except grpc.RpcError as error:
         if is_retryable(error):
             raise SourceLost(details(error)) from None
         raise MigrateError(f"cannot read the keys of the source: {details(error)}") from None
     finally:
         pages.close()
-    journal.note(base="range")
+    state_file.save(base="range")
 
 
-def install_copy(journal: Journal) -> None:
+def install_copy(state_file: StateFile) -> None:
     """Replace the member's data with the new copy. If a call is interrupted, the next call finishes the replacement."""
-    if not journal.get("next_ready") or journal.state in PRIMARY_STATES:  # no copy has this member's own writes
+    if not state_file.get("next_ready") or state_file.state in PRIMARY_STATES:  # no copy has this member's own writes
         return
-    fresh, old = journal.folder / "next" / "member", journal.folder / "old"
-    member = journal.data_dir / "member"
+    fresh, old = state_file.state_dir / "next" / "member", state_file.state_dir / "old"
+    member = state_file.data_dir / "member"
     if fresh.exists():
         if member.exists():
             shutil.rmtree(old, ignore_errors=True)
             os.replace(member, old)
-        (journal.folder / VERIFIED).unlink(missing_ok=True)  # that verification was for the old data
+        (state_file.state_dir / VERIFY_JSON).unlink(missing_ok=True)  # that verification was for the old data
         os.replace(fresh, member)
-        sync_directory(journal.data_dir)
-    journal.note(next_ready=None, moved_in=True)
+        sync_directory(state_file.data_dir)
+    state_file.save(next_ready=None, moved_in=True)
     shutil.rmtree(old, ignore_errors=True)
-    shutil.rmtree(journal.folder / "next", ignore_errors=True)
+    shutil.rmtree(state_file.state_dir / "next", ignore_errors=True)
 
 
-def discard_copy(journal: Journal) -> None:
+def discard_copy(state_file: StateFile) -> None:
     """Delete all copied data that has not yet been installed as the member's data."""
-    for file in (journal.folder / "base.db", journal.folder / PAGES):
+    for file in (state_file.state_dir / "base.db", state_file.state_dir / PAGES_FILE):
         file.unlink(missing_ok=True)
-    shutil.rmtree(journal.folder / "next", ignore_errors=True)
+    shutil.rmtree(state_file.state_dir / "next", ignore_errors=True)
 
 
-def retry_while_unreachable(attempt: Callable[[], None], patience: float, report: Callable[[str], object]) -> None:
+def retry_while_unreachable(attempt: Callable[[], None], timeout: float, report: Callable[[str], object]) -> None:
     """Call the function ``attempt``, and retry once per second while it raises SourceLost.
 
-    Before each retry, pass the error message to ``report``. After ``patience`` seconds, let SourceLost propagate.
+    Before each retry, pass the error message to ``report``. After ``timeout`` seconds, let SourceLost propagate.
     """
-    deadline = time.monotonic() + patience
+    deadline = time.monotonic() + timeout
     while True:
         try:
             attempt()

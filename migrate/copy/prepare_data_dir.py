@@ -13,31 +13,36 @@ from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 
-from ..background_task_names import JOURNAL
+from ..background_task_names import SAVE_STATE
 from ..errors import MigrateError
-from ..journal import Journal
-from ..mirror_interface import Builder
-from ..options import Options
+from ..journal import StateFile
+from ..mirror_interface import DataDirBuilder
+from ..options import MigrationOptions
 from ..states import PRIMARY_STATES, State
-from ..v2_usage import refuse_v2_loss
-from .initial_copy import copy, discard_copy, install_copy, retry_while_unreachable
+from ..v2_usage import require_no_v2_usage
+from .initial_copy import copy_to_staging, discard_copy, install_copy, retry_while_unreachable
 
 CONNECT_SECONDS = 5.0  # how long the source may be unreachable before the log gives the likely cause
 
 
-class Preparation:
+class DataDirPreparer:
     """Builds the member's data directory. ``progress`` tracks how much of the source's data has been copied."""
 
     def __init__(
-        self, options: Options, journal: Journal, builder: Builder, identity: ClusterIdentity, troubles: ErrorTracker
+        self,
+        options: MigrationOptions,
+        state_file: StateFile,
+        builder: DataDirBuilder,
+        identity: ClusterIdentity,
+        errors: ErrorTracker,
     ) -> None:
         self.options = options
-        self.journal = journal
+        self.state_file = state_file
         self.builder = builder
         self.identity = identity
         self.source = identity.source
-        self.source.is_kine = bool(journal.get("is_kine"))
-        self.troubles = troubles
+        self.source.is_kine = bool(state_file.get("is_kine"))
+        self.errors = errors
         self.progress = Progress(options.max_rate)
 
     def run(self) -> None:
@@ -48,24 +53,24 @@ class Preparation:
             MigrateError: If the migration is already complete, the directory has the data of a regular member, or the
                 initial copy fails.
         """
-        if self.journal.state is State.DONE:
-            self.journal.note()  # finish an interrupted update of the state file
+        if self.state_file.state is State.DONE:
+            self.state_file.save()  # finish an interrupted update of the state file
             raise MigrateError(
                 "this migration is complete; start the member as an ordinary server with 'pyetcd --data-dir "
                 f"{self.options.data_dir}'"
             )
-        if self.journal.get("cluster") is not None or self.journal.get("moved_in"):
+        if self.state_file.get("cluster") is not None or self.state_file.get("moved_in"):
             self._verify_source()
-        state = self.journal.state
-        install_copy(self.journal)
-        has_copy = self.journal.get("moved_in") and self._has_member()
+        state = self.state_file.state
+        install_copy(self.state_file)
+        has_copy = self.state_file.get("moved_in") and self._has_member()
         if state not in PRIMARY_STATES and not has_copy:
             if state is State.CUTTING_OVER:
-                self.journal.enter(State.FOLLOWING)  # the fence is lowered once replication resumes
+                self.state_file.enter_state(State.FOLLOWING)  # the fence is lowered once replication resumes
             self._copy_once()
-            install_copy(self.journal)
-        if self.journal.state in (State.COPYING, State.FAILED):
-            self.journal.enter(State.FOLLOWING, moved_in=True, failure=None)
+            install_copy(self.state_file)
+        if self.state_file.state in (State.COPYING, State.FAILED):
+            self.state_file.enter_state(State.FOLLOWING, moved_in=True, failure=None)
 
     def _has_member(self) -> bool:
         return self.builder.has_member(self.options.data_dir)
@@ -78,9 +83,9 @@ class Preparation:
         except WrongCluster:  # nothing was copied
             raise
         except Exception as error:  # after any other error, a user must check before it is retried
-            if self.journal.state is not State.COPYING:
+            if self.state_file.state is not State.COPYING:
                 raise
-            self.troubles.attempt(JOURNAL, partial(self.journal.enter, State.FAILED, failure=str(error)))
+            self.errors.attempt(SAVE_STATE, partial(self.state_file.enter_state, State.FAILED, failure=str(error)))
             raise MigrateError(f"the initial copy failed: {describe_error(error)}") from error
 
     def copy(self) -> None:
@@ -88,18 +93,18 @@ class Preparation:
 
         If the source is unreachable, the method waits for the source.
         """
-        if self.journal.state is State.PLANNED and self._has_member():
+        if self.state_file.state is State.PLANNED and self._has_member():
             raise MigrateError(
                 f"{self.options.data_dir} already contains the data of a regular member, not of a migration; choose "
                 "an empty directory"
             )
-        self.journal.enter(State.COPYING, moved_in=None, source=list(self.options.endpoints))
+        self.state_file.enter_state(State.COPYING, moved_in=None, source=list(self.options.endpoints))
         if self.options.first_contact_seconds is not None and not self.source.has_answered:
             self._connect(self.options.first_contact_seconds)
         retry_while_unreachable(
             self._copy_from_the_source,
-            self.options.patience,
-            lambda problem: self.troubles.record("waiting for the source", problem),
+            self.options.copy_retry_timeout,
+            lambda problem: self.errors.record("waiting for the source", problem),
         )
 
     def _connect(self, seconds: float) -> None:
@@ -115,11 +120,11 @@ class Preparation:
                 "mirror: the source has no quorum; copying the data of a surviving member, which may lack the latest "
                 "writes"
             )
-            self.troubles.log.warn(text, member=self.source.endpoint)
+            self.errors.log.warn(text, member=self.source.endpoint)
         if not (self.options.accept_v2_loss or self.source.is_kine or self._has_member()):
-            refuse_v2_loss(self.source)
+            require_no_v2_usage(self.source)
         self.identity.settle()
-        copy(self.journal, self.source, self.builder, self.progress, self.options.copy)
+        copy_to_staging(self.state_file, self.source, self.builder, self.progress, self.options.copy)
 
     # -- cluster identity --------------------------------------------------------------------------------------------
 
@@ -138,7 +143,7 @@ class Preparation:
         except WrongCluster as problem:
             if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
                 raise
-            self.troubles.log.warn(
+            self.errors.log.warn(
                 "mirror: the cluster at the source endpoints is not the original source or cannot be identified; "
                 "restarting the migration with that cluster as the source",
                 problem=str(problem),
@@ -151,12 +156,12 @@ class Preparation:
         self.source.log_in_as(self.options.access.user, self.options.access.password)
         # Writes to the previous source may still be blocked. "left_fence" keeps the information that the user needs to
         # unblock them manually.
-        replaced = {"fence": None, "left_fence": self.journal.get("fence"), "claim": None, "closed": None}
-        if self.journal.state is State.REVERSING:
+        replaced = {"fence": None, "left_fence": self.state_file.get("fence"), "claim": None, "closed": None}
+        if self.state_file.state is State.REVERSING:
             self.identity.settle()
-            self.journal.note(lockstep=False, unmended=True, **replaced)
+            self.state_file.save(lockstep=False, unmended=True, **replaced)
             return
-        if self.journal.state is State.CUTTING_OVER:
-            self.journal.enter(State.FOLLOWING)
-        self.journal.enter(State.COPYING, moved_in=None, next_ready=None, **replaced)
-        discard_copy(self.journal)
+        if self.state_file.state is State.CUTTING_OVER:
+            self.state_file.enter_state(State.FOLLOWING)
+        self.state_file.enter_state(State.COPYING, moved_in=None, next_ready=None, **replaced)
+        discard_copy(self.state_file)

@@ -20,7 +20,7 @@ from pyetcd.remote_cluster.client import RANGE, ClusterClient, is_compacted
 from pyetcd.remote_cluster.kine import HEALTH_KEY
 from pyetcd.remote_cluster.progress_meter import Progress
 
-from ..compare.diff import PAGE, next_size
+from ..compare.diff import PAGE_KEYS, next_page_limit
 from ..errors import MigrateError
 
 SCHEMA = """
@@ -29,7 +29,7 @@ CREATE TABLE IF NOT EXISTS place (name TEXT PRIMARY KEY, value BLOB);
 """
 
 
-class Pages:
+class RangeCopy:
     """An SQLite file with the keys that have been copied from the source cluster so far.
 
     The file also stores the position of the copy, so that ``read`` can resume after an interruption.
@@ -51,7 +51,7 @@ class Pages:
         All pages are read at one revision. If the source compacts that revision, the copy starts over. Raises
         SourceLost or grpc.RpcError if a read fails for another reason.
         """
-        page = PAGE
+        page = PAGE_KEYS
         while (next_key := self._next_key()) is not None:
             request = rpc.RangeRequest(key=next_key, range_end=b"\0", limit=page, revision=self.revision)
             try:
@@ -59,13 +59,13 @@ class Pages:
             except grpc.RpcError as error:
                 if not is_compacted(error):
                     raise
-                self.forget()
+                self.clear()
                 continue
             size = response.ByteSize()
             self._save_page(response)
             remaining = response.count - len(response.kvs)
             progress.add(size, size + remaining * size // max(len(response.kvs), 1))
-            page = next_size(page, size)
+            page = next_page_limit(page, size)
 
     def rows(self) -> Iterator[tuple[int, int, bytes]]:
         """Yield each copied key as (main revision, sub revision, KeyValue), in order.
@@ -82,7 +82,7 @@ class Pages:
         """Return the IDs of the leases to which the copied keys are attached."""
         return {kv.KeyValue.FromString(body).lease for (body,) in self._db.execute("SELECT body FROM kv")} - {0}
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Delete all saved keys and the resume position, so that the copy starts over."""
         with self._db:
             self._db.execute("DELETE FROM kv")
@@ -100,12 +100,16 @@ class Pages:
         found = self._db.execute("SELECT value FROM place WHERE name = ?", (name,)).fetchone()
         return None if found is None else found[0]
 
-    def _save_page(self, answer: rpc.RangeResponse) -> None:
+    def _save_page(self, response: rpc.RangeResponse) -> None:
         """Save the keys of one Range response and the key at which to resume, in a single SQLite transaction."""
         number = int(self._read_position("count") or 0)
-        rows = [(each.mod_revision, number + n, serialize_with_defaults(each)) for n, each in enumerate(answer.kvs)]
-        next_key = answer.kvs[-1].key + b"\0" if answer.more else b""
-        position = {"revision": self.revision or answer.header.revision, "next": next_key, "count": number + len(rows)}
+        rows = [(each.mod_revision, number + n, serialize_with_defaults(each)) for n, each in enumerate(response.kvs)]
+        next_key = response.kvs[-1].key + b"\0" if response.more else b""
+        position = {
+            "revision": self.revision or response.header.revision,
+            "next": next_key,
+            "count": number + len(rows),
+        }
         with self._db:
             self._db.executemany("INSERT INTO kv VALUES (?, ?, ?)", rows)
             self._db.executemany("INSERT OR REPLACE INTO place VALUES (?, ?)", position.items())
@@ -122,12 +126,12 @@ def require_complete_listing(source: ClusterClient) -> None:
             )
 
 
-def serialize_with_defaults(each: kv.KeyValue) -> bytes:
+def serialize_with_defaults(key_value: kv.KeyValue) -> bytes:
     """Serialize a KeyValue, and fill in the two fields that some etcd-compatible servers omit.
 
     A missing create revision is set to the key's mod revision. A missing version is set to 1.
     """
-    if not (each.create_revision and each.version):
-        each.create_revision = each.create_revision or each.mod_revision
-        each.version = each.version or 1
-    return each.SerializeToString()
+    if not (key_value.create_revision and key_value.version):
+        key_value.create_revision = key_value.create_revision or key_value.mod_revision
+        key_value.version = key_value.version or 1
+    return key_value.SerializeToString()

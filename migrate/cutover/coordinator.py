@@ -10,24 +10,24 @@ from typing import Any
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import until_done
 
-from ..background_task_names import JOURNAL
+from ..background_task_names import SAVE_STATE
 from ..compare.verify import Verification
 from ..detect_source_clients import observe_usage
 from ..errors import MigrateError
-from ..journal import Journal
+from ..journal import StateFile
 from ..plan import KINE_STEPS, KINE_WARNING, cutover_steps
 from ..replication_direction import Replication
 from ..states import State
 from .cutover import Cutover
 from .fence_removal import ActiveFence
 from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, make_fence
-from .forced_cutover import STEPS, current_loss, force, source_condition, state_condition
+from .forced_cutover import STEPS, current_loss, force_cutover, source_condition, state_condition
 from .health import is_unavailable
 from .in_process_lock import OperationLock
 from .kine_cutover import can_fence_kine, cut_over_from_kine
 from .options import CutoverOptions
 from .preconditions import (
-    Condition,
+    Precondition,
     all_blockers_transient,
     conditions_as_json,
     cutover_preconditions,
@@ -48,13 +48,13 @@ class CutoverCoordinator:
     Both attributes are None until the new member serves clients.
     """
 
-    def __init__(self, journal: Journal, fence: ActiveFence, lock: OperationLock, troubles: ErrorTracker) -> None:
+    def __init__(self, state_file: StateFile, fence: ActiveFence, lock: OperationLock, errors: ErrorTracker) -> None:
         self.replication: Replication | None = None
         self.verification: Verification | None = None
-        self._journal = journal
+        self._state_file = state_file
         self._fence = fence
         self._lock = lock
-        self._errors = troubles
+        self._errors = errors
 
     # -- preconditions ------------------------------------------------------------------------------------------------
 
@@ -65,9 +65,9 @@ class CutoverCoordinator:
         """
         self._make_fence(options)
         if poll:
-            self._wait_for_conditions(partial(self._before_cutover, options))
+            self._wait_for_conditions(partial(self._cutover_conditions, options))
         steps = list(KINE_STEPS) if self._fence.source.is_kine else cutover_steps(options.fence)
-        return {"steps": steps, **conditions_as_json(self._before_cutover(options))}
+        return {"steps": steps, **conditions_as_json(self._cutover_conditions(options))}
 
     def find_clients(self, fence: str) -> dict[str, Any]:
         """Observe the source for a few seconds to find the clients that still use the source.
@@ -78,9 +78,9 @@ class CutoverCoordinator:
         - ``usage``: The clients' activity (see SourceUsage). This field is present only if the observation succeeded.
         """
         replication = self.replication
-        if replication is None or self._journal.state is not State.FOLLOWING:
+        if replication is None or self._state_file.state is not State.FOLLOWING:
             return {"warnings": []}
-        if is_unavailable(replication.health.there):  # A precondition says so.
+        if is_unavailable(replication.health.source_problems):  # A precondition says so.
             return {"warnings": []}
         if replication.source.is_kine:
             return {"warnings": [KINE_WARNING]}
@@ -97,7 +97,7 @@ class CutoverCoordinator:
 
         If all preconditions are met, the result also says which writes the mirror may lack.
         """
-        plan = {"steps": list(STEPS), **conditions_as_json(self._before_forced_cutover()), "warnings": []}
+        plan = {"steps": list(STEPS), **conditions_as_json(self._forced_conditions()), "warnings": []}
         return plan if plan["obstacles"] or self.replication is None else {**plan, **current_loss(self.replication)}
 
     def plan_rollback(self, max_lag: int = MAX_LAG, *, poll: bool = False) -> dict[str, Any]:
@@ -106,20 +106,20 @@ class CutoverCoordinator:
         If ``poll`` is true, the method first queries the health of both clusters.
         """
         if poll:
-            self._wait_for_conditions(partial(self._before_rollback, max_lag))
-        return conditions_as_json(self._before_rollback(max_lag))
+            self._wait_for_conditions(partial(self._rollback_conditions, max_lag))
+        return conditions_as_json(self._rollback_conditions(max_lag))
 
-    def _before_cutover(self, options: CutoverOptions) -> list[Condition]:
-        return cutover_preconditions(self._journal.state, self.replication, self.verification, options)
+    def _cutover_conditions(self, options: CutoverOptions) -> list[Precondition]:
+        return cutover_preconditions(self._state_file.state, self.replication, self.verification, options)
 
-    def _before_forced_cutover(self) -> list[Condition]:
-        ready = state_condition(self._journal.state, has_copy=self.replication is not None)
-        return [ready, source_condition(self._fence.source, self._journal)] if ready.met else [ready]
+    def _forced_conditions(self) -> list[Precondition]:
+        ready = state_condition(self._state_file.state, has_copy=self.replication is not None)
+        return [ready, source_condition(self._fence.source, self._state_file)] if ready.met else [ready]
 
-    def _before_rollback(self, max_lag: int) -> list[Condition]:
-        return rollback_preconditions(self._journal.state, self.replication, max_lag)
+    def _rollback_conditions(self, max_lag: int) -> list[Precondition]:
+        return rollback_preconditions(self._state_file.state, self.replication, max_lag)
 
-    def _wait_for_conditions(self, conditions: Callable[[], list[Condition]]) -> None:
+    def _wait_for_conditions(self, conditions: Callable[[], list[Precondition]]) -> None:
         """Wait up to SETTLE_SECONDS for the preconditions of an operation, such as a cutover, to be met.
 
         ``conditions`` is a function that checks the preconditions. The wait ends at once if an unmet precondition is
@@ -128,7 +128,7 @@ class CutoverCoordinator:
         if self.replication is None:
             return
         # Write the state file now, so that a disk error shows up as an unmet precondition.
-        until_done(JOURNAL, self._journal.note, self._errors)
+        until_done(SAVE_STATE, self._state_file.save, self._errors)
         self.replication.health.poll()
         deadline = time.monotonic() + SETTLE_SECONDS
         while all_blockers_transient(conditions()) and time.monotonic() < deadline:
@@ -147,11 +147,11 @@ class CutoverCoordinator:
         - The previous cutover or rollback has not finished, or the process is shutting down.
         - A step of the cutover fails. The cutover is then undone.
         """
-        fence, conditions = self._make_fence(options), partial(self._before_cutover, options)
+        fence, conditions = self._make_fence(options), partial(self._cutover_conditions, options)
         self._wait_for_conditions(conditions)
-        if self.replication is not None and is_unavailable(self.replication.health.there):
+        if self.replication is not None and is_unavailable(self.replication.health.source_problems):
             require_all(conditions())  # the periodic tasks hold the lock while they wait for the source
-        with self._lock.switching():
+        with self._lock.operation():
             require_all(conditions())
             assert self.replication is not None  # otherwise a precondition would have failed
             if fence is None or self._fence.source.is_kine:
@@ -169,9 +169,9 @@ class CutoverCoordinator:
         - The previous cutover or rollback has not finished, or the process is shutting down.
         - Replication from the source does not stop in time.
         """
-        require_all(self._before_forced_cutover())
+        require_all(self._forced_conditions())
         assert self.replication is not None  # otherwise a precondition would have failed
-        return force(self.replication)
+        return force_cutover(self.replication)
 
     def _make_fence(self, options: CutoverOptions) -> Fence | None:
         """Return the Fence that blocks writes to the source with the method in ``options.fence``.
@@ -186,7 +186,7 @@ class CutoverCoordinator:
         if self._fence.source.is_kine and not can_fence_kine(options, forwards=forwarder is not None):
             return None
         wanted = options.fence, options.command, options.undo
-        return make_fence(self._fence.source, self._journal, *wanted, forwarder, self._lock.ending)
+        return make_fence(self._fence.source, self._state_file, *wanted, forwarder, self._lock.shutdown)
 
     def rollback(self, max_lag: int = MAX_LAG, max_pause: float = 10.0) -> dict[str, Any]:
         """Make the old cluster the primary again, and return the report.
@@ -197,9 +197,9 @@ class CutoverCoordinator:
         - The previous cutover or rollback has not finished, or the process is shutting down.
         - A step of the rollback fails. This member then remains the primary.
         """
-        conditions = partial(self._before_rollback, max_lag)
+        conditions = partial(self._rollback_conditions, max_lag)
         self._wait_for_conditions(conditions)
-        with self._lock.switching():
+        with self._lock.operation():
             require_all(conditions())
             assert self.replication is not None and self.replication.reverse is not None
             return Rollback(self.replication, self.replication.reverse, max_lag, max_pause).run()
@@ -217,23 +217,23 @@ class CutoverCoordinator:
         - No cutover has finished, or an earlier call to this method has completed the migration.
         - The previous cutover or rollback has not finished, or the process is shutting down.
         """
-        with self._lock.switching():
-            if self._journal.state is State.DONE and "old_cluster" in self._journal.get("cutover", {}):
+        with self._lock.operation():
+            if self._state_file.state is State.DONE and "old_cluster" in self._state_file.get("cutover", {}):
                 return self._completion_report()  # a promotion has already completed the migration
-            if self._journal.state is not State.REVERSING:
-                is_done = self._journal.state is State.DONE
+            if self._state_file.state is not State.REVERSING:
+                is_done = self._state_file.state is State.DONE
                 reason = "The migration is already complete" if is_done else "A cutover must finish first"
                 raise MigrateError(
-                    f"cannot complete the migration in the state '{self._journal.state.value}'. {reason}"
+                    f"cannot complete the migration in the state '{self._state_file.state.value}'. {reason}"
                 )
-            self._journal.decide(State.DONE, next_ready=None)
+            self._state_file.commit_state(State.DONE, next_ready=None)
             if self.replication is not None:
-                self.replication.member.admit_others()
-            self._lock.finish(partial(self._end_reverse, unfence))
+                self.replication.member.allow_member_add()
+            self._lock.run_final_step(partial(self._end_reverse, unfence))
             return self._completion_report()
 
     def _completion_report(self) -> dict[str, Any]:
-        fenced = self._journal.get("fence") is not None
+        fenced = self._state_file.get("fence") is not None
         return {"state": State.DONE.value, "source_fenced": fenced, "old_cluster": self._fence.describe_access()}
 
     def _end_reverse(self, unfence: bool) -> None:
@@ -241,9 +241,9 @@ class CutoverCoordinator:
             if self.replication.reverse is not None:
                 self.replication.reverse.stop()
             self.replication.member.delete(
-                self._fence.claim.key
+                self._fence.migration_lock.key
             )  # the old cluster keeps its own copy of the migration lock
-        self._fence.presence.end(RESPONSE_TIMEOUT_SECONDS)
+        self._fence.primary_lease.revoke(RESPONSE_TIMEOUT_SECONDS)
         if unfence:
-            self._fence.lower()
-        until_done(JOURNAL, self._journal.note, self._errors)
+            self._fence.remove()
+        until_done(SAVE_STATE, self._state_file.save, self._errors)

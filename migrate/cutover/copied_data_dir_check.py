@@ -26,8 +26,8 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.leases import GRANT, REVOKE, TIME_TO_LIVE
 
 from ..errors import MigrateError
-from ..journal import Journal
-from ..reverse.leases import primary_lease_id, renew
+from ..journal import StateFile
+from ..reverse.leases import primary_lease_id, renew_leases
 from ..states import State
 
 TTL = 30
@@ -45,68 +45,68 @@ class PrimaryLease:
     on a copy of the primary's data directory computes the same lease ID, sees the renewals, and refuses to start.
     """
 
-    def __init__(self, source: ClusterClient, journal: Journal) -> None:
+    def __init__(self, source: ClusterClient, state_file: StateFile) -> None:
         self.source = source
-        self.journal = journal
+        self.state_file = state_file
         self._lock = threading.Lock()
         self._ended = 0  # a lease that was given up and must not be granted again
 
     @property
-    def lease(self) -> int:
+    def lease_id(self) -> int:
         """The ID of the lease that the primary renews, or 0 if the state file does not record a migration lock.
 
         The migration lock is a key in the source cluster that keeps other migrations from cutting over. The ID is
         computed from that key's value, but the key is not attached to the lease.
         """
-        return primary_lease_id(self.journal.get("claim"))
+        return primary_lease_id(self.state_file.get("claim"))
 
-    def begin(self) -> None:
+    def check_no_other_primary(self) -> None:
         """Check at startup that no other process is accepting writes with a copy of this data directory.
 
         Such a process would be renewing the primary's lease in the source cluster. Raises MigrateError if that lease is
         being renewed and this member is about to accept writes too. If the source cluster is unreachable, the check
         passes.
         """
-        home = self._home()
-        takes_writes = self.journal.state is State.REVERSING
-        if takes_writes and self.lease and self.journal.get("home") != home and self._is_renewed():
+        home = self._directory_identity()
+        takes_writes = self.state_file.state is State.REVERSING
+        if takes_writes and self.lease_id and self.state_file.get("home") != home and self._is_renewed():
             raise MigrateError(
-                f"the member {self.journal.get('claim')['name']} is already running and accepting writes, using "
+                f"the member {self.state_file.get('claim')['name']} is already running and accepting writes, using "
                 "another copy of this data directory. To use this directory, stop that member first"
             )
-        if self.journal.path.exists():
+        if self.state_file.path.exists():
             with suppress(OSError):  # without this record, the next start observes the lease for a few seconds
-                self.journal.note(home=home)
+                self.state_file.save(home=home)
 
     def renew(self) -> None:
         """Renew the lease, and ignore a failed request. Call this method every RENEW_SECONDS seconds."""
         # If the old cluster has a problem, replication to that cluster also fails and reports the problem.
         with self._lock, suppress(grpc.RpcError, MigrateError):
-            if self.lease not in (0, self._ended) and self.journal.state is State.REVERSING:
+            if self.lease_id not in (0, self._ended) and self.state_file.state is State.REVERSING:
                 self._grant_or_renew()
 
     def _grant_or_renew(self) -> None:
         cluster = self._short_timeout_client()
-        if _seconds_left(cluster, self.lease) is None:
-            cluster.call(GRANT, rpc.LeaseGrantRequest(ID=self.lease, TTL=TTL), rpc.LeaseGrantResponse.FromString)
+        if _seconds_left(cluster, self.lease_id) is None:
+            cluster.call(GRANT, rpc.LeaseGrantRequest(ID=self.lease_id, TTL=TTL), rpc.LeaseGrantResponse.FromString)
         else:
-            renew(cluster, [self.lease], TIMEOUT_SECONDS)
+            renew_leases(cluster, [self.lease_id], TIMEOUT_SECONDS)
 
-    def end(self, seconds: float) -> None:
+    def revoke(self, seconds: float) -> None:
         """Revoke the lease. If the old cluster does not respond within ``seconds``, the lease expires instead."""
-        if self.lease:
-            work = threading.Thread(target=self._end, name="revoking the primary lease", daemon=True)
+        if self.lease_id:
+            work = threading.Thread(target=self._revoke, name="revoking the primary lease", daemon=True)
             work.start()
             work.join(seconds)
 
-    def _end(self) -> None:
+    def _revoke(self) -> None:
         with self._lock, suppress(grpc.RpcError, MigrateError):
-            if self.lease in (0, self._ended):
+            if self.lease_id in (0, self._ended):
                 return
-            self._ended = self.lease
+            self._ended = self.lease_id
             cluster = self._short_timeout_client()
-            if _seconds_left(cluster, self.lease) is not None:
-                cluster.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.lease), rpc.LeaseRevokeResponse.FromString)
+            if _seconds_left(cluster, self.lease_id) is not None:
+                cluster.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.lease_id), rpc.LeaseRevokeResponse.FromString)
 
     def _short_timeout_client(self) -> ClusterClient:
         """Return a client for the migration's source cluster, with a request timeout of TIMEOUT_SECONDS.
@@ -117,13 +117,13 @@ class PrimaryLease:
         self.source.identity.check_still_same()
         return self.source.only(self.source.endpoint, TIMEOUT_SECONDS)
 
-    def _home(self) -> list[str | int]:
+    def _directory_identity(self) -> list[str | int]:
         """Return the identity of the migration's state directory: the machine's boot ID, the device and the inode.
 
         A copy of the directory has a different identity.
         """
-        self.journal.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        found = os.stat(self.journal.folder)
+        self.state_file.state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        found = os.stat(self.state_file.state_dir)
         return [BOOT.read_text().strip() if BOOT.exists() else "", found.st_dev, found.st_ino]
 
     def _is_renewed(self) -> bool:
@@ -135,7 +135,7 @@ class PrimaryLease:
         deadline, lowest = time.monotonic() + WATCH_SECONDS, TTL + 1
         with suppress(grpc.RpcError, MigrateError):
             cluster = self._short_timeout_client()
-            while time.monotonic() < deadline and (remaining := _seconds_left(cluster, self.lease)) is not None:
+            while time.monotonic() < deadline and (remaining := _seconds_left(cluster, self.lease_id)) is not None:
                 if remaining > lowest:
                     return True
                 lowest = remaining

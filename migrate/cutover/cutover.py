@@ -22,12 +22,12 @@ from pyetcd.errors import EtcdError
 from pyetcd.remote_cluster.client import RETRY_SECONDS, details
 from pyetcd.remote_cluster.recent_errors import describe_error
 
-from ..background_task_names import FENCE, MIRROR
+from ..background_task_names import MIRROR, UNFENCE
 from ..compare.hashes import compare_hashes
 from ..errors import MigrateError
-from ..follow.compaction_sync import follow_compaction
+from ..follow.compaction_sync import sync_compaction
 from ..replication_direction import Replication
-from ..reverse.leases import renew
+from ..reverse.leases import renew_leases
 from ..states import State
 from .fences import Fence, HoldFence
 from .options import CutoverOptions
@@ -75,13 +75,13 @@ class Cutover:
 
     def __init__(self, replication: Replication, options: CutoverOptions, fence: Fence) -> None:
         self.replication = replication
-        self.terms = options
+        self.options = options
         self.fence = fence
         self.source = replication.source
         self.member = replication.member
-        self.leases = replication.follower.leases
-        self.users = replication.follower.users
-        self.journal = replication.journal
+        self.leases = replication.replicator.leases
+        self.users = replication.replicator.users
+        self.state_file = replication.state_file
         self.log = replication.log
 
     def run(self) -> dict[str, Any]:
@@ -89,25 +89,25 @@ class Cutover:
 
         If a step fails, the method undoes the cutover and raises MigrateError.
         """
-        self._lower_previous_fence()
+        self._remove_previous_fence()
         self.users.refresh()
         self._began = 0.0
         active_fence = self.replication.fence
         try:
-            self.journal.enter(
-                State.CUTTING_OVER, claim=active_fence.claim.generate(), **active_fence.recovery_record()
+            self.state_file.enter_state(
+                State.CUTTING_OVER, claim=active_fence.migration_lock.new_value(), **active_fence.recovery_record()
             )
-            active_fence.claim.take()
-            self.early = self._hash_early()
+            active_fence.migration_lock.acquire()
+            self.early_hashes = self._hash_early()
             self._check_users()
             self._wait_for_expiring_leases()
             self.fence.prepare()
             self._began = time.monotonic()
-            self._set_timeout(self.terms.max_pause / 4)  # one lost response must not use up the entire pause
+            self._set_timeout(self.options.max_pause / 4)  # one lost response must not use up the entire pause
             if self.replication.forwards:  # forwarded writes use the migration's credentials, so they can pass a fence
-                HoldFence(self.member).raise_()
-            self.fence.raise_()
-            report, remaining = self._switch()
+                HoldFence(self.member).block_writes()
+            self.fence.block_writes()
+            report, remaining = self._catch_up_and_commit()
         except Exception as error:  # undo after any error, because clients are waiting
             self._set_timeout(RETRY_SECONDS)
             spent = f" after {self._pause_ms()} ms" if self._began else ""
@@ -115,28 +115,28 @@ class Cutover:
             raise MigrateError(f"the cutover failed and was undone{spent}: {describe_error(error)}") from error
         finally:
             self._set_timeout(RETRY_SECONDS)
-        finish = self.replication.lock.finish
-        finish(partial(self.member.open, remaining))
+        finish = self.replication.lock.run_final_step
+        finish(partial(self.member.accept_writes, remaining))
         report["pause_ms"] = self._pause_ms()
         self.log.info("mirror: cutover finished; this member is now the primary", **report)
         finish(self.replication.start_reverse)
-        return {**self._confirm(report), "old_cluster": self.replication.fence.describe_access()}
+        return {**self._finish_report(report), "old_cluster": self.replication.fence.describe_access()}
 
     def _set_timeout(self, seconds: float) -> None:
         """Set the timeout of requests to the source to ``seconds``, or less if the process is shutting down."""
         self.source.patience = seconds
         self.replication.lock.shorten_timeout(self.source)
 
-    def _lower_previous_fence(self) -> None:
+    def _remove_previous_fence(self) -> None:
         """Unblock writes to the source if a previous cutover attempt left them blocked.
 
         Raises MigrateError if the cleanup after that attempt fails.
         """
-        self.replication.fence.try_lower()
+        self.replication.fence.try_remove()
         # The state file has room to record only one way of unblocking writes. A new attempt would overwrite the record
         # that is needed to undo the previous attempt.
-        if self.journal.get("fence") is not None or self.journal.get("claim") is not None:
-            why = self.replication.troubles.why(FENCE)
+        if self.state_file.get("fence") is not None or self.state_file.get("claim") is not None:
+            why = self.replication.errors.why(UNFENCE)
             raise MigrateError(
                 "cannot cut over yet, because the previous cutover attempt may still block writes to the source or "
                 f"hold the migration lock. Cleaning up after that attempt failed: {why}. Fix the cause of this error, "
@@ -157,27 +157,27 @@ class Cutover:
             )
         return {**hashes, "seconds": round(time.monotonic() - began, 3)}
 
-    def _switch(self) -> tuple[dict[str, Any], dict[int, float]]:
+    def _catch_up_and_commit(self) -> tuple[dict[str, Any], dict[int, float]]:
         """Let the mirror catch up, compare it with the source, and record in the state file that the cutover is final.
 
         Return ``(report, ttls)``. The report includes the last revision and the result of the hash comparison. ``ttls``
         maps the ID of each source lease to its remaining TTL in seconds.
         """
-        self._drain()
-        remaining = self._leases()
+        self._catch_up()
+        remaining = self._sync_and_renew_leases()
         last, hashes = self._final_comparison()
-        self.replication.follower.stop()
+        self.replication.replicator.stop()
         if (now := self.source.revision()) != last or self.member.revision != last:
             raise MigrateError(
                 f"the source advanced from revision {last} to {now} while writes should have been blocked. Stop the "
                 "clients that write to the source, or choose a --fence value that blocks their writes"
             )
-        self.replication.fence.claim.check(self.member)
+        self.replication.fence.migration_lock.check_held(self.member)
         self._check_deadline()
         spent = time.monotonic() - self._began
-        report = {"revision": last, "hash": hashes, "leases": len(remaining), "fence": self.terms.fence}
+        report = {"revision": last, "hash": hashes, "leases": len(remaining), "fence": self.options.fence}
         values = {"cutover": {**report, "at": time.time()}, "reverse_at": last, "lockstep": True}
-        self.journal.decide(State.REVERSING, **values, closed=None)
+        self.state_file.commit_state(State.REVERSING, **values, closed=None)
         return report, {each: max(seconds - spent, 1.0) for each, seconds in remaining.items()}
 
     def _final_comparison(self) -> tuple[int, dict[str, Any]]:
@@ -186,9 +186,9 @@ class Cutover:
         If the source's revision changes during the comparison, for example because a lease expires, compare again.
         """
         while True:
-            last = self._drain()
-            follow_compaction(self.source, self.member)
-            hashes = self._hash(last)
+            last = self._catch_up()
+            sync_compaction(self.source, self.member)
+            hashes = self._compare_hashes(last)
             if self.source.revision() == last:
                 return last, hashes
             self._check_deadline()
@@ -199,12 +199,13 @@ class Cutover:
         # revoke the lease now. A revocation during the cutover would delete keys while writes should be blocked.
         deadline = time.monotonic() + EXPIRY_WAIT_SECONDS
         while (
-            any(seconds <= EXPIRED_TTL_SECONDS for seconds in self._leases().values()) and time.monotonic() < deadline
+            any(seconds <= EXPIRED_TTL_SECONDS for seconds in self._sync_and_renew_leases().values())
+            and time.monotonic() < deadline
         ):
-            self.replication.lock.go_on()
+            self.replication.lock.raise_if_shutting_down()
             time.sleep(0.1)
 
-    def _leases(self) -> dict[int, float]:
+    def _sync_and_renew_leases(self) -> dict[int, float]:
         """Read the remaining TTL of each lease at the source, and then renew the leases that would expire soon.
 
         Return the TTLs from before the renewal, by lease ID.
@@ -212,7 +213,7 @@ class Cutover:
         remaining = self.leases.refresh()
         soon = [each for each, seconds in remaining.items() if EXPIRED_TTL_SECONDS < seconds < RENEW_BELOW_SECONDS]
         try:
-            renew(self.source, soon, timeout=1.0)
+            renew_leases(self.source, soon, timeout=1.0)
         except grpc.RpcError as error:  # a lease has just expired, and some fences block its revocation
             self.log.warn(
                 "mirror: failed to renew some leases at the source; the cutover continues, and no action is needed",
@@ -220,7 +221,7 @@ class Cutover:
             )
         return remaining
 
-    def _hash(self, last: int) -> dict[str, Any]:
+    def _compare_hashes(self, last: int) -> dict[str, Any]:
         """Compare the hashes of both clusters at revision ``last`` while writes are paused, and return the result.
 
         ``_hash_early`` has already compared the hashes once, before the pause. If that took more than HASH_SECONDS,
@@ -228,10 +229,10 @@ class Cutover:
 
         Raises MigrateError if the hashes differ.
         """
-        if self.early["seconds"] > HASH_SECONDS:
+        if self.early_hashes["seconds"] > HASH_SECONDS:
             # Reusing the earlier result is safe. Since that comparison, the mirror has checked that each replicated
             # transaction produced the same revision and the same result as at the source.
-            return {**self.early, "taken": "before the fence"}
+            return {**self.early_hashes, "taken": "before the fence"}
         hashes = compare_hashes(self.source, self.member, last)
         if hashes["equal"] is False:
             raise MigrateError(
@@ -240,7 +241,7 @@ class Cutover:
             )
         return {**hashes, "taken": "inside the pause"}
 
-    def _confirm(self, report: dict[str, Any]) -> dict[str, Any]:
+    def _finish_report(self, report: dict[str, Any]) -> dict[str, Any]:
         """Save the cutover report in the state file, and return the report.
 
         If the cutover skipped the hash comparison while writes were paused, first compare the hashes, and add the
@@ -261,7 +262,7 @@ class Cutover:
                     "is only an additional check, so you do not need to repeat the cutover",
                     problem=str(error),
                 )
-        self.replication.keep(cutover={**report, "at": time.time()})
+        self.replication.save_best_effort(cutover={**report, "at": time.time()})
         return report
 
     def _check_users(self) -> None:
@@ -270,12 +271,12 @@ class Cutover:
         This check must run before writes are blocked, because ``--fence auth`` blocks writes by changing the source's
         users and roles.
         """
-        if not self.users.are_current():
+        if not self.users.is_up_to_date():
             raise MigrateError(
                 "the users or roles of the source changed after they were last copied to the mirror; retry the cutover"
             )
 
-    def _drain(self) -> int:
+    def _catch_up(self) -> int:
         """Wait until the mirror has the source's latest revision, and return that revision."""
         last = self.source.revision()
         while True:
@@ -289,9 +290,9 @@ class Cutover:
             last = again
 
     def _check_deadline(self) -> None:
-        self.replication.lock.go_on()
-        if time.monotonic() - self._began > self.terms.max_pause:
-            raise pause_exceeded(self.terms.max_pause, self.replication.follower.troubles.why(MIRROR))
+        self.replication.lock.raise_if_shutting_down()
+        if time.monotonic() - self._began > self.options.max_pause:
+            raise pause_exceeded(self.options.max_pause, self.replication.replicator.errors.why(MIRROR))
 
     def _pause_ms(self) -> int:
         return round((time.monotonic() - self._began) * 1000)

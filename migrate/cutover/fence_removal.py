@@ -3,7 +3,7 @@
 A cutover makes two changes to the source:
 
 - The fence blocks client writes.
-- The migration lock (``Claim``) is a key that prevents other migrations from cutting over.
+- The migration lock (``MigrationLock``) is a key that prevents other migrations from cutting over.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from pyetcd.command_line.redact_args import program_only
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
-from ..background_task_names import FENCE
-from ..journal import Journal
-from ..options import Options
+from ..background_task_names import UNFENCE
+from ..journal import StateFile
+from ..options import MigrationOptions
 from ..states import PRIMARY_STATES, State
 from .copied_data_dir_check import PrimaryLease
-from .fences import PASSWORD, RESPONSE_TIMEOUT_SECONDS, ROOT, CommandFence, Fence, make_fence
-from .migration_lock import Claim
+from .fences import PASSWORD_FILE, RESPONSE_TIMEOUT_SECONDS, ROOT, CommandFence, Fence, make_fence
+from .migration_lock import MigrationLock
 
 
 class ActiveFence:
@@ -39,21 +39,21 @@ class ActiveFence:
 
     def __init__(
         self,
-        options: Options,
+        options: MigrationOptions,
         source: ClusterClient,
-        journal: Journal,
-        troubles: ErrorTracker,
+        state_file: StateFile,
+        errors: ErrorTracker,
         shutdown: Event | None = None,
     ) -> None:
         self.source = source
-        self.journal = journal
-        self.claim = Claim(source, journal, options.name, options.serves)
-        self.presence = PrimaryLease(source, journal)
-        self.troubles = troubles
+        self.state_file = state_file
+        self.migration_lock = MigrationLock(source, state_file, options.name, options.client_urls)
+        self.primary_lease = PrimaryLease(source, state_file)
+        self.errors = errors
         self._options = options
         self._shutdown = shutdown
-        self._lowered: dict[str, Any] | None = None  # a fence that is lowered but still in the state file
-        if password := (journal.get("fence") or {}).get("password"):
+        self._removed: dict[str, Any] | None = None  # a fence that is lowered but still in the state file
+        if password := (state_file.get("fence") or {}).get("password"):
             source.log_in_as(ROOT, password)
 
     def recovery_record(self) -> dict[str, Any]:
@@ -67,56 +67,57 @@ class ActiveFence:
             access[file] = access[file] and os.path.abspath(access[file])
         return {"closed": {"since": time.time(), "endpoints": list(self._options.endpoints), "access": access}}
 
-    def try_lower(self) -> None:
+    def try_remove(self) -> None:
         """Unblock writes to the source, unless the migration's state requires them to stay blocked.
 
         The method records an error instead of raising it. The migration retries periodically.
         """
         try:
-            self.lower_unless_needed()
+            self.remove_unless_needed()
         except Exception as error:
-            self.troubles.stands_still(FENCE, error)
+            self.errors.stands_still(UNFENCE, error)
 
-    def lower_unless_needed(self) -> None:
+    def remove_unless_needed(self) -> None:
         """Unblock writes to the source, unless the current state of the migration requires the fence."""
-        state, fence = self.journal.state, self._recorded_fence()
+        state, fence = self.state_file.state, self._recorded_fence()
         if state not in PRIMARY_STATES:
-            self.lower()
-        elif state is State.REVERSING and fence is not None and not fence.lasts:
-            self._lower_fence()
-            self.journal.note(fence=None)
+            self.remove()
+        elif state is State.REVERSING and fence is not None and not fence.stays_after_cutover:
+            self._unblock_writes()
+            self.state_file.save(fence=None)
 
-    def lower(self) -> None:
+    def remove(self) -> None:
         """Unblock writes to the source and release the migration lock, regardless of the migration's state.
 
         The lock is released last, so that no other migration can start a cutover while writes are still blocked.
         """
-        if any(self.journal.get(name) is not None for name in ("fence", "claim", "closed")):
-            self._lower_fence()
-            self.presence.end(RESPONSE_TIMEOUT_SECONDS)
-            self.claim.release()
-            self.journal.note(fence=None, claim=None, closed=None)
+        if any(self.state_file.get(name) is not None for name in ("fence", "claim", "closed")):
+            self._unblock_writes()
+            self.primary_lease.revoke(RESPONSE_TIMEOUT_SECONDS)
+            self.migration_lock.release()
+            self.state_file.save(fence=None, claim=None, closed=None)
 
-    def _lower_fence(self) -> None:
-        record, fence = self.journal.get("fence"), self._recorded_fence()
-        if fence is not None and record is not self._lowered:
-            fence.lower()
-            self._lowered = record
+    def _unblock_writes(self) -> None:
+        record, fence = self.state_file.get("fence"), self._recorded_fence()
+        if fence is not None and record is not self._removed:
+            fence.unblock_writes()
+            self._removed = record
 
     def _recorded_fence(self) -> Fence | None:
-        record = self.journal.get("fence")
+        record = self.state_file.get("fence")
         if record is None:
             return None
         kind = record["kind"]
         if kind == "command":
-            return CommandFence(self.source, self.journal, record["command"], record["undo"], self._shutdown)
-        return make_fence(self.source, self.journal, kind)
+            return CommandFence(self.source, self.state_file, record["command"], record["undo"], self._shutdown)
+        return make_fence(self.source, self.state_file, kind)
 
     def describe_access(self) -> str:
         """Return a message that says whether writes to the old cluster are blocked, and how to unblock them."""
-        if self.journal.state is State.DONE and "old_cluster" in self.journal.get("cutover", {}):  # after a promotion
-            return str(self.journal.get("cutover")["old_cluster"])
-        record = self.journal.get("fence") or {}
+        # after a promotion
+        if self.state_file.state is State.DONE and "old_cluster" in self.state_file.get("cutover", {}):
+            return str(self.state_file.get("cutover")["old_cluster"])
+        record = self.state_file.get("fence") or {}
         if record.get("kind") == "command":
             return (
                 f"fenced: the command {program_only(record['command'])} blocked writes, and only your "
@@ -130,7 +131,7 @@ class ActiveFence:
         )
         if "password" not in record:
             return f"fenced: writes are blocked for all users except root and {self.source.access.user}. {undone}"
-        path, endpoints = self.journal.folder / PASSWORD, ",".join(self.source.endpoints)
+        path, endpoints = self.state_file.state_dir / PASSWORD_FILE, ",".join(self.source.endpoints)
         return (
             f"fenced: the cutover enabled authentication to block client writes. The root password is in {path}. "
             f"{undone}. To remove the fence manually, "

@@ -21,8 +21,8 @@ from pyetcd.remote_cluster.client import ALARM, ClusterClient
 from pyetcd.remote_cluster.errors import SourceLost
 
 from ..errors import MigrateError
-from ..journal import Journal
-from ..mirror_interface import FencedMember
+from ..journal import StateFile
+from ..mirror_interface import MirrorMember
 from .run_fence_command import run_command
 
 GET, ACTIVATE, DEACTIVATE = 0, 1, 2
@@ -34,7 +34,7 @@ UNDO_SECONDS = 60.0
 SHUTDOWN_FENCE_SECONDS, SHUTDOWN_UNDO_SECONDS = 3.0, 6.0
 """The timeouts of the user's fence and unfence commands once the process is shutting down."""
 ROOT = "root"
-PASSWORD = "old-cluster-root-password"
+PASSWORD_FILE = "old-cluster-root-password"
 """The file with the password of the ``root`` user that the fence created, for manual access to the old cluster."""
 
 
@@ -42,11 +42,11 @@ class Fence(Protocol):
     """The interface of a fence, which blocks writes to the source cluster in a way that can be undone.
 
     Attributes:
-        lasts: Whether the fence stays in place after the cutover. This must be false if the fence would also stop the
-            new member from replicating its writes back to the source.
+        stays_after_cutover: Whether the fence stays in place after the cutover. This must be false if the fence would
+            also stop the new member from replicating its writes back to the source.
     """
 
-    lasts: bool
+    stays_after_cutover: bool
 
     def prepare(self) -> None:
         """Prepare to block writes, without affecting clients yet. Preparing early keeps the write pause short.
@@ -55,7 +55,7 @@ class Fence(Protocol):
         example, AuthFence cannot be used if the source does not report its authentication status.
         """
 
-    def raise_(self) -> None:
+    def block_writes(self) -> None:
         """Block writes to the source. The block is in effect when this method returns.
 
         Raises MigrateError if the block cannot be confirmed. Possible causes include:
@@ -65,7 +65,7 @@ class Fence(Protocol):
         - Someone changes a role while AuthFence is revoking write permissions.
         """
 
-    def lower(self) -> None:
+    def unblock_writes(self) -> None:
         """Unblock writes to the source. Repeated calls are harmless.
 
         The state file still records the write block afterward. The caller must delete that record.
@@ -74,11 +74,11 @@ class Fence(Protocol):
 
 def make_fence(
     source: ClusterClient,
-    journal: Journal,
+    state_file: StateFile,
     kind: str,
     command: str = "",
     undo: str = "",
-    member: FencedMember | None = None,
+    member: MirrorMember | None = None,
     shutdown: Event | None = None,
 ) -> Fence:
     """Return the Fence that blocks writes to the source. ``kind`` is the value of ``--fence``, such as "auth".
@@ -86,15 +86,15 @@ def make_fence(
     Raises MigrateError if a required option is missing.
     """
     if kind in ALARMS:
-        return AlarmFence(source, journal, kind)
+        return AlarmFence(source, state_file, kind)
     if kind == "auth":
-        return AuthFence(source, journal)
+        return AuthFence(source, state_file)
     if kind == "command":
         if not command:
             raise MigrateError(
                 "'--fence command' requires --fence-command, the shell command that blocks writes to the source"
             )
-        return CommandFence(source, journal, command, undo, shutdown)
+        return CommandFence(source, state_file, command, undo, shutdown)
     if kind == "none":
         if member is None:
             raise MigrateError(
@@ -112,24 +112,24 @@ class AlarmFence:
     The NOSPACE alarm still allows deletes and lease expiry. The CORRUPT alarm blocks every write.
     """
 
-    lasts = False  # the alarm would also block reverse replication
+    stays_after_cutover = False  # the alarm would also block reverse replication
 
-    def __init__(self, source: ClusterClient, journal: Journal, kind: str) -> None:
+    def __init__(self, source: ClusterClient, state_file: StateFile, kind: str) -> None:
         self.source = source
-        self.journal = journal
+        self.state_file = state_file
         self.kind = kind
         self.alarm = ALARMS[kind]
 
     def prepare(self) -> None:
         was_active = any(each.alarm == self.alarm for each in self._request(GET).alarms)
         member = self.source.status().header.member_id
-        self.journal.note(fence={"kind": self.kind, "member": member, "stood": was_active})
+        self.state_file.save(fence={"kind": self.kind, "member": member, "stood": was_active})
 
-    def raise_(self) -> None:
-        self._request(ACTIVATE, self.journal.get("fence")["member"])
+    def block_writes(self) -> None:
+        self._request(ACTIVATE, self.state_file.get("fence")["member"])
 
-    def lower(self) -> None:
-        record = self.journal.get("fence")
+    def unblock_writes(self) -> None:
+        record = self.state_file.get("fence")
         if record is not None and not record["stood"]:
             self._request(DEACTIVATE, record["member"])
 
@@ -145,11 +145,11 @@ class AuthFence:
     If authentication is disabled, this fence enables it with a secret root password.
     """
 
-    lasts = True
+    stays_after_cutover = True
 
-    def __init__(self, source: ClusterClient, journal: Journal) -> None:
+    def __init__(self, source: ClusterClient, state_file: StateFile) -> None:
         self.source = source
-        self.journal = journal
+        self.state_file = state_file
 
     def prepare(self) -> None:
         """Create the ``root`` user if authentication is disabled.
@@ -165,8 +165,8 @@ class AuthFence:
         if not status[0]:
             self._create_root()
 
-    def raise_(self) -> None:
-        record = self.journal.get("fence") or {}
+    def block_writes(self) -> None:
+        record = self.state_file.get("fence") or {}
         if "password" in record:
             # Switch to root first. If the response is lost, only root can retry the request or undo it.
             self.source.log_in_as(ROOT, record["password"])
@@ -193,7 +193,7 @@ class AuthFence:
         writing = {name: self._write_permissions(name) for name in roles if name != ROOT}
         roots = [name for name in users if name not in (ROOT, self.source.access.user) and self._is_root(name)]
         record = {"kind": "auth", "roles": {n: p for n, p in writing.items() if p}, "roots": roots}
-        self.journal.note(fence=record)
+        self.state_file.save(fence=record)
         changes = len(roots)
         for name, permissions in writing.items():
             for kind, key, end in permissions:
@@ -242,15 +242,15 @@ class AuthFence:
                 "user, but the source already has a root user. Choose another --fence"
             )
         password = secrets.token_urlsafe(24)
-        write_atomically(self.journal.folder / PASSWORD, password)
-        self.journal.note(fence={"kind": "auth", "password": password})
+        write_atomically(self.state_file.state_dir / PASSWORD_FILE, password)
+        self.state_file.save(fence={"kind": "auth", "password": password})
         self._request("UserAdd", rpc.AuthUserAddRequest(name=ROOT, password=password))
         self._request("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=ROOT, role=ROOT))
 
     # -- undoing the fence -------------------------------------------------------------------------------------------
 
-    def lower(self) -> None:
-        record = self.journal.get("fence")
+    def unblock_writes(self) -> None:
+        record = self.state_file.get("fence")
         if record is None:
             return
         if "password" in record:
@@ -273,7 +273,7 @@ class AuthFence:
         self.source.log_in_as("", "")
         if ROOT in self._users():
             self._request("UserDelete", rpc.AuthUserDeleteRequest(name=ROOT))
-        (self.journal.folder / PASSWORD).unlink(missing_ok=True)
+        (self.state_file.state_dir / PASSWORD_FILE).unlink(missing_ok=True)
 
     def _request(self, name: str, request: Any) -> bytes:
         return self.source.call(AUTH + name, request, bytes)
@@ -282,25 +282,25 @@ class AuthFence:
 class CommandFence:
     """Blocks writes to the source with a user-supplied command, which might change a firewall or stop a deployment."""
 
-    lasts = True
+    stays_after_cutover = True
 
     def __init__(
-        self, source: ClusterClient, journal: Journal, command: str, undo: str, shutdown: Event | None = None
+        self, source: ClusterClient, state_file: StateFile, command: str, undo: str, shutdown: Event | None = None
     ) -> None:
         self.source = source
-        self.journal = journal
+        self.state_file = state_file
         self.command = command
         self.undo = undo
-        self.ending = shutdown
+        self.shutdown = shutdown
 
     def prepare(self) -> None:
-        self.journal.note(fence={"kind": "command", "command": self.command, "undo": self.undo})
+        self.state_file.save(fence={"kind": "command", "command": self.command, "undo": self.undo})
 
-    def raise_(self) -> None:
+    def block_writes(self) -> None:
         self._run(self.command, 4 * self.source.patience, SHUTDOWN_FENCE_SECONDS)
 
-    def lower(self) -> None:
-        if self.journal.get("fence") is not None and self.undo:
+    def unblock_writes(self) -> None:
+        if self.state_file.get("fence") is not None and self.undo:
             self._run(self.undo, UNDO_SECONDS, SHUTDOWN_UNDO_SECONDS)
 
     def _run(self, command: str, seconds: float, grace: float) -> None:
@@ -310,7 +310,7 @@ class CommandFence:
         with suppress(SourceLost):
             self.source.identity.check_still_same()
         environment = {**os.environ, "PYETCD_SOURCE": ",".join(self.source.endpoints)}
-        run_command(command, environment, seconds, self.ending, grace)
+        run_command(command, environment, seconds, self.shutdown, grace)
 
 
 class HoldFence:
@@ -319,17 +319,17 @@ class HoldFence:
     All clients must send their writes through this member.
     """
 
-    lasts = True
+    stays_after_cutover = True
 
-    def __init__(self, member: FencedMember) -> None:
+    def __init__(self, member: MirrorMember) -> None:
         self.member = member
 
     def prepare(self) -> None: ...
 
-    def raise_(self) -> None:
-        self.member.fence("hold")
+    def block_writes(self) -> None:
+        self.member.set_write_policy("hold")
         deadline = time.monotonic() + RESPONSE_TIMEOUT_SECONDS
-        while self.member.forwarded():
+        while self.member.poll_forwarded_requests():
             if time.monotonic() > deadline:
                 raise MigrateError(
                     f"the source did not respond within {RESPONSE_TIMEOUT_SECONDS:g} seconds to writes that the "
@@ -337,5 +337,5 @@ class HoldFence:
                 )
             time.sleep(0.002)
 
-    def lower(self) -> None:
-        self.member.fence("forward")
+    def unblock_writes(self) -> None:
+        self.member.set_write_policy("forward")

@@ -16,13 +16,13 @@ from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient
 from pyetcd.remote_cluster.errors import SourceLost, UnverifiedCluster, WrongCluster
 
 from ..errors import MigrateError
-from ..journal import Journal
-from ..mirror_interface import FencedMember
+from ..journal import StateFile
+from ..mirror_interface import MirrorMember
 from ..replication_direction import Replication
 from ..states import PRIMARY_STATES, State
-from ..ui.formatting import count, format_past
+from ..ui.formatting import format_count, format_past
 from .in_process_lock import OperationLock
-from .preconditions import Condition
+from .preconditions import Precondition
 
 LOST_SOURCE_SECONDS = 0.2  # The request timeout once the source is known to be lost, so that periodic tasks end soon.
 STEPS = (
@@ -37,61 +37,63 @@ OLD_CLUSTER = (
 )
 
 
-def promote(member: FencedMember, journal: Journal, report: dict[str, Any], lock: OperationLock | None = None) -> None:
+def promote(
+    member: MirrorMember, state_file: StateFile, report: dict[str, Any], lock: OperationLock | None = None
+) -> None:
     """Mark the migration as complete, and make the mirror (``member``) accept writes.
 
     The caller must stop replication first. The function saves ``report`` in the state file, and from then on the
     cutover cannot be undone.
 
-    Enabling writes can fail. If ``lock`` is given, ``lock.finish`` retries that step in the background. If ``lock`` is
-    None, the function raises the error.
+    Enabling writes can fail. If ``lock`` is given, ``lock.run_final_step`` retries that step in the background. If
+    ``lock`` is None, the function raises the error.
     """
 
     def accept_writes() -> None:
-        member.admit_others()
-        member.open({})
+        member.allow_member_add()
+        member.accept_writes({})
 
-    journal.decide(State.DONE, cutover={**report, "at": time.time()}, next_ready=None)
+    state_file.commit_state(State.DONE, cutover={**report, "at": time.time()}, next_ready=None)
     if lock is None:
         accept_writes()
     else:
-        lock.finish(accept_writes)
+        lock.run_final_step(accept_writes)
 
 
-def state_condition(state: State, *, has_copy: bool) -> Condition:
+def state_condition(state: State, *, has_copy: bool) -> Precondition:
     """Check that the mirror has a complete copy of the source and is not yet the primary. Return the result."""
     if state is State.DONE:
-        return Condition(False, "the migration is already complete, and this member is the primary")
+        return Precondition(False, "the migration is already complete, and this member is the primary")
     if state in PRIMARY_STATES:
         advice = "run 'pyetcd migrate stop --complete' to stop replicating to the old cluster"
-        return Condition(False, f"this member is already the primary; {advice}")
+        return Precondition(False, f"this member is already the primary; {advice}")
     if not has_copy:
-        return Condition(
+        return Precondition(
             False, f"the mirror does not have a complete copy of the source (the state is '{state.value}')"
         )
-    return Condition(True, "the mirror has a complete copy of the source")
+    return Precondition(True, "the mirror has a complete copy of the source")
 
 
-def source_condition(source: ClusterClient, journal: Journal) -> Condition:
-    """Check the precondition of a forced cutover. The returned Condition is met if the source cluster is unavailable.
+def source_condition(source: ClusterClient, state_file: StateFile) -> Precondition:
+    """Check the precondition of a forced cutover, which is that the source cluster is unavailable.
 
     A forced cutover does not block writes to the source. If the source still worked, both clusters would accept writes.
     """
     with ThreadPoolExecutor() as pool:
-        problems = list(pool.map(partial(_endpoint_problem, source, journal), source.endpoints))
+        problems = list(pool.map(partial(_endpoint_problem, source, state_file), source.endpoints))
     if "" in problems:
-        return Condition(
+        return Precondition(
             False,
             f"the source is still available at {source.endpoints[problems.index('')]}, so the source and the new "
             "member would both accept writes; cut over without --force, or stop the members of the source first",
         )
-    return Condition(True, f"a forced cutover is allowed, because the source is unavailable: {'; '.join(problems)}")
+    return Precondition(True, f"a forced cutover is allowed, because the source is unavailable: {'; '.join(problems)}")
 
 
-def _endpoint_problem(source: ClusterClient, journal: Journal, endpoint: str) -> str:
+def _endpoint_problem(source: ClusterClient, state_file: StateFile, endpoint: str) -> str:
     """Return the reason why the source cannot accept writes at ``endpoint``, or "" if no problem is found."""
     try:
-        if not source.only(endpoint).status().leader and journal.get("is_etcd", True):
+        if not source.only(endpoint).status().leader and state_file.get("is_etcd", True):
             return f"{endpoint} has no quorum"
     except SourceLost:
         return f"{endpoint} does not respond"
@@ -106,26 +108,28 @@ def _endpoint_problem(source: ClusterClient, journal: Journal, endpoint: str) ->
     return ""
 
 
-def loss_report(journal: Journal, revision: int, source_revision: int = 0, synced_at: float = 0.0) -> dict[str, Any]:
+def loss_report(
+    state_file: StateFile, revision: int, source_revision: int = 0, synced_at: float = 0.0
+) -> dict[str, Any]:
     """Build the report of a forced cutover. The report's ``warnings`` field says which writes the mirror may lack.
 
     Args:
-        journal: The migration's state file. If the file has a newer value for ``source_revision`` or ``synced_at``, the
-            report uses that value.
+        state_file: The migration's state file. If the file has a newer value for ``source_revision`` or ``synced_at``,
+            the report uses that value.
         revision: The mirror's revision.
         source_revision: The source's last known revision.
         synced_at: The Unix time at which the mirror was last in sync with the source.
     """
-    source_revision = max(revision, source_revision, (journal.get("cluster") or {}).get("revision", 0))
-    synced_at = max(synced_at, journal.get("synced_at", 0.0))
+    source_revision = max(revision, source_revision, (state_file.get("cluster") or {}).get("revision", 0))
+    synced_at = max(synced_at, state_file.get("synced_at", 0.0))
     warnings = [f"The mirror has revision {revision}. It lacks any writes that the source accepted after that revision"]
     if source_revision > revision:
-        lost = count(source_revision - revision, "revision")
+        lost = format_count(source_revision - revision, "revision")
         warnings.append(f"The source had reached revision {source_revision}, so the mirror lacks at least {lost}")
     if synced_at:
         when = format_past(synced_at)
         warnings.append(f"The mirror was last known to be in sync at {when}. Writes after that time may be missing")
-    if journal.state in (State.COPYING, State.FAILED):
+    if state_file.state in (State.COPYING, State.FAILED):
         warnings.append(
             "The mirror was copying the source again, but the new copy did not finish. The mirror has only the data "
             "that it had before the new copy began"
@@ -141,12 +145,14 @@ def loss_report(journal: Journal, revision: int, source_revision: int = 0, synce
 
 def current_loss(replication: Replication) -> dict[str, Any]:
     """Return a report on the writes that would be at risk if a cutover were forced now."""
-    lag = replication.follower.lag
-    source_revision = max(lag.source if lag is not None else 0, replication.health.source_revision)
-    return loss_report(replication.journal, replication.member.revision, source_revision, replication.health.synced_at)
+    lag = replication.replicator.lag
+    source_revision = max(lag.source_revision if lag is not None else 0, replication.health.source_revision)
+    return loss_report(
+        replication.state_file, replication.member.revision, source_revision, replication.health.synced_at
+    )
 
 
-def force(replication: Replication) -> dict[str, Any]:
+def force_cutover(replication: Replication) -> dict[str, Any]:
     """Make a running mirror the primary after its source has been lost, and return the report.
 
     Raises MigrateError in these cases:
@@ -157,16 +163,16 @@ def force(replication: Replication) -> dict[str, Any]:
     """
     replication.source.patience = LOST_SOURCE_SECONDS
     try:
-        with replication.lock.switching():
-            if not (condition := state_condition(replication.journal.state, has_copy=True)).met:
+        with replication.lock.operation():
+            if not (condition := state_condition(replication.state_file.state, has_copy=True)).met:
                 raise MigrateError(condition.text)
             try:
-                replication.follower.stop()
+                replication.replicator.stop()
                 report = current_loss(replication)
-                promote(replication.member, replication.journal, report, replication.lock)
+                promote(replication.member, replication.state_file, report, replication.lock)
             except Exception:
-                if replication.journal.state is State.FOLLOWING:
-                    replication.lock.finish(replication.follower.start)
+                if replication.state_file.state is State.FOLLOWING:
+                    replication.lock.run_final_step(replication.replicator.start)
                 raise
     finally:
         replication.source.patience = RETRY_SECONDS

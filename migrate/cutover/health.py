@@ -10,8 +10,8 @@ from pyetcd.remote_cluster.client import ClusterClient, is_unimplemented
 from pyetcd.remote_cluster.recent_errors import describe_error
 
 from ..errors import MigrateError
-from ..mirror_interface import FencedMember
-from .migration_lock import Claim, lock_held_message
+from ..mirror_interface import MirrorMember
+from .migration_lock import MigrationLock, lock_held_message
 
 # Each problem in this module is printed after a subject, such as "the source" or "this member".
 ALARMS = {
@@ -27,45 +27,48 @@ TRANSIENT_PREFIXES = ("has no leader", "does not respond", "did not report")
 """The message prefixes of problems that may be transient."""
 
 
-class Health:
+class HealthMonitor:
     """Tracks whether the source cluster and the mirror can accept writes, and when the two were last in sync.
 
     Each call to ``poll`` updates the attributes.
 
     Attributes:
-        there: The reasons why the source cannot accept writes, such as "has no leader". Empty if the source is healthy.
-        here: The reasons why the mirror cannot accept writes. Empty if the mirror is healthy.
-        claimed: An error message if another migration holds the migration lock in the source, or "".
+        source_problems: The reasons why the source cannot accept writes, such as "has no leader". Empty if the source
+            is healthy.
+        mirror_problems: The reasons why the mirror cannot accept writes. Empty if the mirror is healthy.
+        lock_conflict: An error message if another migration holds the migration lock in the source, or "".
         synced_at: A Unix time, or 0 if unknown. The mirror has every write that the source accepted before this time.
         source_revision: The revision that the source last reported, or 0 if unknown.
     """
 
-    def __init__(self, source: ClusterClient, member: FencedMember, claim: Claim) -> None:
+    def __init__(self, source: ClusterClient, member: MirrorMember, migration_lock: MigrationLock) -> None:
         self.source = source
         self.member = member
-        self.there: list[str] = []
-        self.here: list[str] = []
-        self.claimed = ""
+        self.source_problems: list[str] = []
+        self.mirror_problems: list[str] = []
+        self.lock_conflict = ""
         self.synced_at = 0.0
         self.source_revision = 0
         self._unreached: tuple[float, int] | None = None  # a time, and the revision of the source at that time
-        self._claim = claim
+        self._migration_lock = migration_lock
 
     def poll(self) -> None:
         """Poll the source cluster and the mirror once, without waiting for an unreachable cluster."""
-        self.here = find_problems(self.member.status())
-        found = self._claim.find_other_holder(self.member)
-        self.claimed = lock_held_message(found) if found else ""
+        self.mirror_problems = find_problems(self.member.status())
+        found = self._migration_lock.find_other_holder(self.member)
+        self.lock_conflict = lock_held_message(found) if found else ""
         endpoint, asked_at = self.source.endpoint, time.time()
         try:
             status = self.source.only(endpoint).status()
-            self.there = find_problems(status)
+            self.source_problems = find_problems(status)
             if status.leader and self.source.identity.is_verified(endpoint):
                 self._track_sync(asked_at, status.header.revision)
         except grpc.RpcError as error:
-            self.there = [] if is_unimplemented(error) else [f"did not report its status: {describe_error(error)}"]
+            self.source_problems = (
+                [] if is_unimplemented(error) else [f"did not report its status: {describe_error(error)}"]
+            )
         except MigrateError as error:
-            self.there = [f"does not respond: {error}"]
+            self.source_problems = [f"does not respond: {error}"]
 
     def _track_sync(self, now: float, revision: int) -> None:
         """Record that the source was at ``revision`` at the Unix time ``now``, and update ``self.synced_at``.

@@ -10,7 +10,7 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import until_done
 
-from ..background_task_names import SWITCH
+from ..background_task_names import FINISH_OPERATION
 from ..errors import MigrateError
 
 SHUTDOWN_TIMEOUT_SECONDS = 2.0
@@ -19,49 +19,49 @@ SHUTDOWN_TIMEOUT_SECONDS = 2.0
 class OperationLock:
     """A lock that allows only one cutover or rollback at a time.
 
-    A cutover or rollback runs its last step through the ``finish`` method, which retries a failed step in the
+    A cutover or rollback runs its last step through the ``run_final_step`` method, which retries a failed step in the
     background. No new cutover or rollback can start until that step succeeds.
 
     Attributes:
         mutex: The underlying lock. Hold ``mutex`` to keep any other task from overlapping with a cutover or rollback.
-        ending: An event that is set when the process is shutting down.
+        shutdown: An event that is set when the process is shutting down.
     """
 
-    def __init__(self, troubles: ErrorTracker) -> None:
+    def __init__(self, errors: ErrorTracker) -> None:
         self.mutex = RLock()
-        self.ending = Event()
+        self.shutdown = Event()
         self._in_progress = Lock()  # separate from ``mutex``, so that shutdown does not wait for periodic tasks
-        self._errors = troubles
+        self._errors = errors
 
     @contextmanager
-    def switching(self) -> Iterator[None]:
+    def operation(self) -> Iterator[None]:
         """Hold the lock during a ``with`` block that runs a cutover or rollback.
 
         Raises MigrateError if the previous operation has not finished, or if the process is shutting down.
         """
         with self._in_progress, self.mutex:
-            self.go_on()
-            if why := self._errors.why(SWITCH):
+            self.raise_if_shutting_down()
+            if why := self._errors.why(FINISH_OPERATION):
                 raise MigrateError(
                     f"the previous cutover or rollback has not finished: {why}. The unfinished step is retried "
                     "automatically; try again later"
                 )
             yield
 
-    def go_on(self) -> None:
+    def raise_if_shutting_down(self) -> None:
         """Raise MigrateError if the process is shutting down.
 
         A cutover or rollback calls this method at each point at which the operation can still be undone.
         """
-        if self.ending.is_set():
+        if self.shutdown.is_set():
             raise MigrateError("the migration process is shutting down")
 
     def shorten_timeout(self, cluster: ClusterClient) -> None:
         """Shorten the request timeout of the client ``cluster`` if the process is shutting down."""
-        if self.ending.is_set():
+        if self.shutdown.is_set():
             cluster.patience = min(cluster.patience, SHUTDOWN_TIMEOUT_SECONDS)
 
-    def end(self, cluster: ClusterClient, seconds: float) -> bool:
+    def shut_down(self, cluster: ClusterClient, seconds: float) -> bool:
         """Prepare for shutdown: abort the running cutover or rollback, if any, and reject new ones.
 
         Wait up to ``seconds`` for the running operation to end. Return False if it is still running, and True
@@ -70,14 +70,14 @@ class OperationLock:
         ``cluster`` is the client that the operation uses. The method shortens the client's request timeout, so that the
         operation ends sooner.
         """
-        self.ending.set()
+        self.shutdown.set()
         self.shorten_timeout(cluster)
         if not self._in_progress.acquire(timeout=seconds):
             return False
         self._in_progress.release()
         return True
 
-    def finish(self, action: Callable[[], object]) -> None:
+    def run_final_step(self, action: Callable[[], object]) -> None:
         """Run the callback ``action``, and retry it in the background if it fails.
 
         ``action`` performs the last step of a cutover or rollback, or restores the previous state after a cutover or
@@ -88,4 +88,4 @@ class OperationLock:
             with self.mutex:
                 action()
 
-        until_done(SWITCH, alone, self._errors)
+        until_done(FINISH_OPERATION, alone, self._errors)

@@ -55,7 +55,7 @@ def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence:
         began = time.monotonic()
         if fence is not None:
             fence.prepare()
-            fence.raise_()
+            fence.block_writes()
         revision = _drain(replication, began + options.max_pause)
         report = {
             "revision": revision,
@@ -65,9 +65,9 @@ def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence:
             "pause_ms": round((time.monotonic() - began) * 1000),
             "old_cluster": OLD_CLUSTER,
         }
-        promote(replication.member, replication.journal, report, replication.lock)
+        promote(replication.member, replication.state_file, report, replication.lock)
     except Exception as error:  # undo after any error, because clients may be waiting
-        if replication.journal.state is State.FOLLOWING:
+        if replication.state_file.state is State.FOLLOWING:
             replication.undo_cutover()
         raise MigrateError(f"the cutover failed and was undone: {describe_error(error)}") from error
     replication.log.info("mirror: cutover finished; this member is now the primary", revision=revision)
@@ -80,12 +80,12 @@ def _wait_until_quiet(replication: Replication) -> None:
     Raises MigrateError if a client writes another key during the wait. Deletions do not count as client writes, because
     kine itself deletes expired keys.
     """
-    lag = replication.follower.lag
+    lag = replication.replicator.lag
     assert lag is not None  # otherwise a precondition would have failed
     _catch_up(replication, time.monotonic() + QUIET_SECONDS)
     written_at = lag.written_at
     while lag.written_at == written_at and time.monotonic() < written_at + QUIET_SECONDS:
-        replication.lock.go_on()
+        replication.lock.raise_if_shutting_down()
         time.sleep(POLL_SECONDS)
     if lag.written_at != written_at:
         raise MigrateError(STILL_WRITING)
@@ -94,7 +94,7 @@ def _wait_until_quiet(replication: Replication) -> None:
 def _drain(replication: Replication, deadline: float) -> int:
     """Stop replication once the mirror has kine's last revision, and return that revision."""
     last = _catch_up(replication, deadline)
-    replication.follower.stop()
+    replication.replicator.stop()
     if replication.source.revision() != last or replication.member.revision != last:
         raise MigrateError(STILL_WRITING)
     return last
@@ -104,9 +104,9 @@ def _catch_up(replication: Replication, deadline: float) -> int:
     """Wait until the mirror has the revision that kine has now, and return that revision."""
     wanted = replication.source.revision()
     while replication.member.revision < wanted:
-        replication.lock.go_on()
+        replication.lock.raise_if_shutting_down()
         if time.monotonic() > deadline:
             late = f"the mirror did not reach revision {wanted} in time"
-            raise timeout_error(late, replication.follower.troubles.why(MIRROR), "retry, or raise --max-pause")
+            raise timeout_error(late, replication.replicator.errors.why(MIRROR), "retry, or raise --max-pause")
         time.sleep(POLL_SECONDS)
     return wanted

@@ -27,44 +27,44 @@ from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, de
 from pyetcd.remote_cluster.errors import SourceLost, Unanswered
 
 from ..errors import MigrateError
-from ..journal import Journal
-from ..mirror_interface import FencedMember
+from ..journal import StateFile
+from ..mirror_interface import MirrorMember
 from ..ui.formatting import format_time
 
-PREFIX = b"pyetcd/migrate/claim/"
+LOCK_PREFIX = b"pyetcd/migrate/claim/"
 IN_DOUBT_SECONDS = 8.0  # after this time, etcd has abandoned a request that got no response
 
 
-class Claim:
+class MigrationLock:
     """The migration lock: a key that this migration writes to the source, so that no other migration can cut over.
 
     The migration records the lock in its state file before writing the key. The record stays until the deletion of the
     key is confirmed.
     """
 
-    def __init__(self, source: ClusterClient, journal: Journal, name: str, serves: Sequence[str]) -> None:
+    def __init__(self, source: ClusterClient, state_file: StateFile, name: str, client_urls: Sequence[str]) -> None:
         self.source = source
-        self.journal = journal
-        self._holder = {"name": name, "address": ",".join(serves)}
+        self.state_file = state_file
+        self._holder = {"name": name, "address": ",".join(client_urls)}
         self._in_doubt_until = 0.0  # the time until which an unacknowledged claim may still be applied
         self._own_ids: list[str] = []  # this process's claim IDs, because the mirror may still have a released claim
 
     @property
     def key(self) -> bytes:
-        known = self.journal.get("cluster") or {}
-        return PREFIX + str(known.get("id", "")).encode()
+        known = self.state_file.get("cluster") or {}
+        return LOCK_PREFIX + str(known.get("id", "")).encode()
 
-    def generate(self) -> dict[str, Any]:
+    def new_value(self) -> dict[str, Any]:
         """Return a new, unique value for the lock key. Call this method once for each cutover attempt."""
         # Never reuse an ID from the state file. A user could copy the data directory and run a second migration on the
         # copy. With the same ID, both migrations would believe that they hold the lock.
         self._own_ids.append(secrets.token_hex(8))
         return {"id": self._own_ids[-1], **self._holder, "since": round(time.time(), 3)}
 
-    def take(self) -> None:
+    def acquire(self) -> None:
         """Acquire the migration lock by creating the lock key in the source.
 
-        Before you call this method, create the key's value with ``generate()`` and save the value in the state file as
+        Before you call this method, create the key's value with ``new_value()`` and save the value in the state file as
         ``claim``.
 
         Raises:
@@ -92,26 +92,26 @@ class Claim:
                 "free; retry the cutover"
             )
 
-    def check(self, member: FencedMember) -> None:
+    def check_held(self, member: MirrorMember) -> None:
         """Raise MigrateError unless this migration still holds the migration lock."""
         # Read the mirror's copy of the lock key. The source is already fenced, and a fence can also block reads.
-        found = self._mirrored(member)
+        found = self._read_from_mirror(member)
         if found is None or found.value != self._value():
             raise MigrateError(
                 "the migration lock was deleted or replaced on the source during the cutover; check that no other "
                 "migration is running, and retry"
             )
 
-    def find_other_holder(self, member: FencedMember) -> kvpb.KeyValue | None:
+    def find_other_holder(self, member: MirrorMember) -> kvpb.KeyValue | None:
         """Return the lock key and its value if another migration holds the lock, or None otherwise.
 
         The value names the holder. The method reads the key from the mirror ``member``, which replicates the key from
         the source.
         """
-        found = self._mirrored(member)
+        found = self._read_from_mirror(member)
         return None if found is None or any(each.encode() in found.value for each in self._own_ids) else found
 
-    def _mirrored(self, member: FencedMember) -> kvpb.KeyValue | None:
+    def _read_from_mirror(self, member: MirrorMember) -> kvpb.KeyValue | None:
         return next(iter(rpc.RangeResponse.FromString(member.range(rpc.RangeRequest(key=self.key))).kvs), None)
 
     def is_held_at(self, cluster: ClusterClient) -> bool | None:
@@ -128,7 +128,7 @@ class Claim:
 
         Raises Unanswered if an earlier request to acquire the lock got no response and may still be applied.
         """
-        if self.journal.get("claim") is None:
+        if self.state_file.get("claim") is None:
             return
         found = self._read_from(self.source)
         if found is not None and found.value == self._value():
@@ -143,7 +143,7 @@ class Claim:
             )
 
     def _value(self) -> bytes:
-        return json.dumps(self.journal.get("claim"), sort_keys=True).encode()
+        return json.dumps(self.state_file.get("claim"), sort_keys=True).encode()
 
     def _read_from(self, cluster: ClusterClient) -> kvpb.KeyValue | None:
         return next(iter(cluster.range(rpc.RangeRequest(key=self.key)).kvs), None)
@@ -152,12 +152,12 @@ class Claim:
         return rpc.Compare(result=rpc.Compare.EQUAL, target=rpc.Compare.MOD, key=self.key, mod_revision=revision)
 
 
-def lock_held_message(claim: kvpb.KeyValue) -> str:
+def lock_held_message(lock_kv: kvpb.KeyValue) -> str:
     """Return an error message that names the holder of the migration lock and explains how to remove the lock."""
     return (
-        f"the migration lock on the source is held by {_holder(claim.value)}. The lock prevents two migrations of the "
-        "same cluster from both cutting over. If the migration that holds the lock was abandoned, remove its lock "
-        f"with: etcdctl del {claim.key.decode()}"
+        f"the migration lock on the source is held by {_holder(lock_kv.value)}. The lock prevents two migrations of "
+        "the same cluster from both cutting over. If the migration that holds the lock was abandoned, remove its lock "
+        f"with: etcdctl del {lock_kv.key.decode()}"
     )
 
 

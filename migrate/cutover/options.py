@@ -22,17 +22,17 @@ class CutoverOptions:
     max_pause: float = 10.0
 
     @classmethod
-    def from_json(cls, given: Mapping[str, Any]) -> Self:
+    def from_json(cls, values: Mapping[str, Any]) -> Self:
         """Parse the options, and use the defaults for any that are missing.
 
         Raises MigrateError if an option is unknown or its value has the wrong type.
         """
         kinds = {field.name: type(field.default) for field in fields(cls)}
-        for name, value in given.items():
+        for name, value in values.items():
             if name not in kinds:
                 raise MigrateError(f"unknown cutover option {name!r}: expected one of {', '.join(kinds)}")
             if type(value) is not kinds[name] and (kinds[name], type(value)) != (float, int):
                 raise MigrateError(
                     f"invalid value {value!r} for the cutover option {name}: expected {kinds[name].__name__}"
                 )
-        return cls(**given)
+        return cls(**values)

@@ -27,53 +27,66 @@ IF_LOST = "if the source is permanently lost, run 'pyetcd migrate cutover --forc
 
 
 @dataclass(frozen=True, slots=True)
-class Condition:
+class Precondition:
     """One precondition of a cutover or rollback.
 
     Attributes:
         met: Whether the precondition is met.
         text: A description with the relevant values. For an unmet precondition, the text also says what to do.
-        passing: Whether a failure of this precondition may be temporary, so that a short wait can help.
+        transient: Whether a failure of this precondition may be temporary, so that a short wait can help.
     """
 
     met: bool
     text: str
-    passing: bool = False
+    transient: bool = False
 
 
 def cutover_preconditions(
     state: State, replication: Replication | None, verification: Verification | None, options: CutoverOptions
-) -> list[Condition]:
-    """Check the preconditions of a cutover, and return one Condition for each check.
+) -> list[Precondition]:
+    """Check the preconditions of a cutover, and return one Precondition for each check.
 
     The first precondition is that the mirror is replicating from the source. If that precondition is not met, the
     function skips the other checks.
     """
-    if state is not State.FOLLOWING or replication is None or replication.follower.lag is None or verification is None:
+    if (
+        state is not State.FOLLOWING
+        or replication is None
+        or replication.replicator.lag is None
+        or verification is None
+    ):
         return [
-            Condition(
+            Precondition(
                 False,
                 f"cannot cut over in the state '{state.value}'. The mirror must be replicating from the source (state "
                 "'following')",
             )
         ]
-    lag = replication.follower.lag
-    found = [
-        Condition(True, "the mirror is replicating from the source"),
+    lag = replication.replicator.lag
+    conditions = [
+        Precondition(True, "the mirror is replicating from the source"),
         *_verification_conditions(verification, options),
     ]
-    found.append(_lag_condition("the mirror", lag.revisions, lag.seconds, options.max_lag, options.max_lag_seconds))
-    found += _health_conditions("the source", replication.health.there, f" ({IF_LOST})")
-    found += _health_conditions("this member", replication.health.here)
-    claimed = replication.health.claimed
+    conditions.append(
+        _lag_condition("the mirror", lag.revisions, lag.seconds, options.max_lag, options.max_lag_seconds)
+    )
+    conditions += _health_conditions("the source", replication.health.source_problems, f" ({IF_LOST})")
+    conditions += _health_conditions("this member", replication.health.mirror_problems)
+    claimed = replication.health.lock_conflict
     # This can be transient, because the mirror briefly has a claim that the previous process has just released at the
     # source.
-    found.append(Condition(not claimed, claimed or "no other migration holds the migration lock", passing=True))
+    conditions.append(
+        Precondition(not claimed, claimed or "no other migration holds the migration lock", transient=True)
+    )
     # Every component stalls while the source is unavailable, and listing them all would hide the cause.
-    return found if is_unavailable(replication.health.there) else [*found, *_stall_conditions(replication.troubles)]
+    return (
+        conditions
+        if is_unavailable(replication.health.source_problems)
+        else [*conditions, *_stall_conditions(replication.errors)]
+    )
 
 
-def rollback_preconditions(state: State, replication: Replication | None, max_lag: int) -> list[Condition]:
+def rollback_preconditions(state: State, replication: Replication | None, max_lag: int) -> list[Precondition]:
     """Return the preconditions of a rollback.
 
     A rollback is allowed even if the new member has exceeded its storage quota, because running out of space is a
@@ -81,7 +94,7 @@ def rollback_preconditions(state: State, replication: Replication | None, max_la
     """
     if state is not State.REVERSING or replication is None or replication.reverse is None:
         return [
-            Condition(
+            Precondition(
                 False,
                 f"cannot roll back in the state '{state.value}'. A rollback is possible only after the cutover and "
                 "before you complete the migration",
@@ -89,77 +102,84 @@ def rollback_preconditions(state: State, replication: Replication | None, max_la
         ]
     behind = replication.reverse.lag
     text = f"the old cluster is {behind} revisions behind (limit: {max_lag})"
-    found = [
-        Condition(behind <= max_lag, text, passing=True),
-        *_health_conditions("the old cluster", replication.health.there),
+    conditions = [
+        Precondition(behind <= max_lag, text, transient=True),
+        *_health_conditions("the old cluster", replication.health.source_problems),
     ]
-    return [*found, *_stall_conditions(replication.troubles)]
+    return [*conditions, *_stall_conditions(replication.errors)]
 
 
-def list_blockers(found: Iterable[Condition]) -> list[str]:
+def list_blockers(conditions: Iterable[Precondition]) -> list[str]:
     """Return the messages of the conditions that are not met."""
-    return [each.text for each in found if not each.met]
+    return [each.text for each in conditions if not each.met]
 
 
-def conditions_as_json(found: list[Condition]) -> dict[str, Any]:
+def conditions_as_json(conditions: list[Precondition]) -> dict[str, Any]:
     """Format checked preconditions for the JSON output of a dry run.
 
     Return a dictionary with two fields:
 
-    - ``conditions``: Every precondition in ``found``.
+    - ``conditions``: Every precondition in ``conditions``.
     - ``obstacles``: The messages of the unmet preconditions.
     """
-    return {"conditions": [{"met": each.met, "text": each.text} for each in found], "obstacles": list_blockers(found)}
+    return {
+        "conditions": [{"met": each.met, "text": each.text} for each in conditions],
+        "obstacles": list_blockers(conditions),
+    }
 
 
-def require_all(found: list[Condition]) -> None:
+def require_all(conditions: list[Precondition]) -> None:
     """Raise MigrateError if a condition is not met."""
-    if reasons := list_blockers(found):
+    if reasons := list_blockers(conditions):
         raise MigrateError("; ".join(reasons))
 
 
-def all_blockers_transient(found: Iterable[Condition]) -> bool:
+def all_blockers_transient(conditions: Iterable[Precondition]) -> bool:
     """Return True if at least one precondition is unmet, and waiting could resolve every unmet precondition."""
-    unmet = [each for each in found if not each.met]
-    return bool(unmet) and all(each.passing for each in unmet)
+    unmet = [each for each in conditions if not each.met]
+    return bool(unmet) and all(each.transient for each in unmet)
 
 
-def _lag_condition(who: str, revisions: int, seconds: float, most: int, max_seconds: float) -> Condition:
-    met = revisions <= most and seconds <= max_seconds
-    limits = f"limits: {most} revisions and {max_seconds:g} s"
-    return Condition(met, f"{who} is {revisions} revisions and {seconds:.1f} s behind ({limits})", passing=True)
+def _lag_condition(
+    subject: str, revisions: int, seconds: float, max_revisions: int, max_seconds: float
+) -> Precondition:
+    met = revisions <= max_revisions and seconds <= max_seconds
+    limits = f"limits: {max_revisions} revisions and {max_seconds:g} s"
+    return Precondition(
+        met, f"{subject} is {revisions} revisions and {seconds:.1f} s behind ({limits})", transient=True
+    )
 
 
-def _verification_conditions(verification: Verification, options: CutoverOptions) -> Iterator[Condition]:
+def _verification_conditions(verification: Verification, options: CutoverOptions) -> Iterator[Precondition]:
     last = verification.last()
     if not last.get("passed"):
-        yield Condition(False, f"no verification has passed: {VERIFY}")
+        yield Precondition(False, f"no verification has passed: {VERIFY}")
         return
-    yield Condition(True, "the last verification found no differences")
+    yield Precondition(True, "the last verification found no differences")
     age = time.time() - last["finished"]
     if age > options.verify_age:
-        yield Condition(False, f"the last verification is more than {options.verify_age:.0f} s old: {VERIFY}")
+        yield Precondition(False, f"the last verification is more than {options.verify_age:.0f} s old: {VERIFY}")
     else:
-        yield Condition(True, f"the last verification is at most {options.verify_age:.0f} s old")
+        yield Precondition(True, f"the last verification is at most {options.verify_age:.0f} s old")
 
 
-def _health_conditions(who: str, problems: list[str], if_unavailable: str = "") -> list[Condition]:
-    found = [
-        Condition(False, f"{who} {each}{if_unavailable}", passing=True)
+def _health_conditions(subject: str, problems: list[str], if_unavailable: str = "") -> list[Precondition]:
+    conditions = [
+        Precondition(False, f"{subject} {each}{if_unavailable}", transient=True)
         if each.startswith(TRANSIENT_PREFIXES)
-        else Condition(False, f"{who} {each}")
+        else Precondition(False, f"{subject} {each}")
         for each in problems
     ]
-    return found or [Condition(True, f"{who} can accept writes")]
+    return conditions or [Precondition(True, f"{subject} can accept writes")]
 
 
-def _stall_conditions(troubles: ErrorTracker) -> list[Condition]:
+def _stall_conditions(errors: ErrorTracker) -> list[Precondition]:
     """Check that none of the migration's background tasks, such as replication, is stalled by repeated errors.
 
-    Return one unmet Condition for each stalled task, or a single met Condition if no task is stalled. A stalled task
-    would prolong the time for which a cutover or rollback blocks client writes.
+    Return one unmet Precondition for each stalled task, or a single met Precondition if no task is stalled. A stalled
+    task would prolong the time for which a cutover or rollback blocks client writes.
     """
     stalled = [
-        Condition(False, f"stalled: {each['name']}: {each['why']}", passing=True) for each in troubles.standing()
+        Precondition(False, f"stalled: {each['name']}: {each['why']}", transient=True) for each in errors.standing()
     ]
-    return stalled or [Condition(True, "no part of the migration is stalled")]
+    return stalled or [Precondition(True, "no part of the migration is stalled")]

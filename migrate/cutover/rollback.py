@@ -38,46 +38,46 @@ class Rollback:
         self.replication = replication
         self.reverse = reverse
         self.member = replication.member
-        self.journal = replication.journal
+        self.state_file = replication.state_file
         self.max_lag = max_lag
         self.max_pause = max_pause
 
     def run(self) -> dict[str, Any]:
         """Roll back and return the report. Raises MigrateError, in which case this member still accepts writes."""
         if self.reverse.lag > self.max_lag:
-            why = self.reverse.last_error or "wait for it to catch up"
+            why = self.reverse.stall_reason or "wait for it to catch up"
             raise MigrateError(
                 f"cannot roll back, because the old cluster is {self.reverse.lag} revisions behind "
                 f"(limit: {self.max_lag}): {why}"
             )
-        early = self._hash_early()
+        early_hashes = self._hash_early()
         self._began = time.monotonic()
         try:
-            self._throttle_until_close()
+            self._throttle_to_catch_up()
             self._began = time.monotonic()
             # With forwarding, writes are held instead of rejected. They are forwarded afterward, or accepted if the
             # rollback is undone.
-            last = self.member.close("hold" if self.replication.forwards else "refuse")
-            report = self._switch(last, early)
+            last = self.member.stop_writes("hold" if self.replication.forwards else "refuse")
+            report = self._catch_up_and_commit(last, early_hashes)
         except Exception as error:  # undo after any error, because clients are waiting
-            self.replication.lock.finish(self._resume_as_primary)
+            self.replication.lock.run_final_step(self._resume_as_primary)
             raise MigrateError(
                 f"the rollback failed and was undone after {self._pause_ms()} ms, so this member is still the primary: "
                 f"{describe_error(error)}"
             ) from error
-        self.replication.fence.try_lower()
+        self.replication.fence.try_remove()
         report["pause_ms"] = self._pause_ms()
         self.replication.log.info("mirror: rollback finished; the old cluster is the primary again", **report)
-        self.replication.keep(rollback={**report, "at": time.time()})
-        self.replication.lock.finish(self._follow_again)
+        self.replication.save_best_effort(rollback={**report, "at": time.time()})
+        self.replication.lock.run_final_step(self._resume_as_mirror)
         return {**report, "old_cluster": self.replication.fence.describe_access()}
 
     def _resume_as_primary(self) -> None:
-        self.member.open({})
+        self.member.accept_writes({})
         self.reverse.stop()  # two reverse replicators would write every change twice
         self.replication.start_reverse()
 
-    def _throttle_until_close(self) -> None:
+    def _throttle_to_catch_up(self) -> None:
         """Throttle client writes until the old cluster has nearly caught up, to keep the coming write pause short.
 
         The write limit is half of the measured replication rate, but at least MIN_WRITE_RATE. The method returns after
@@ -95,13 +95,13 @@ class Rollback:
             lag=self.reverse.lag,
             per_second=round(pace),
         )
-        self.member.slow(pace)
+        self.member.throttle_writes(pace)
         while self.reverse.lag > ACCEPTABLE_LAG and time.monotonic() < began + MAX_THROTTLE_SECONDS:
             self._wait()
 
     def _wait(self) -> None:
         """Sleep for one poll interval. Raises MigrateError if the process is shutting down."""
-        self.replication.lock.go_on()
+        self.replication.lock.raise_if_shutting_down()
         time.sleep(POLL_SECONDS)
 
     def _hash_early(self) -> dict[str, Any]:
@@ -115,38 +115,38 @@ class Rollback:
         if not self.reverse.lockstep:
             return {}
         began = time.monotonic()
-        hashes = self._hash(self.reverse.position)
+        hashes = self._compare_hashes(self.reverse.position)
         return {**hashes, "seconds": round(time.monotonic() - began, 3), "taken": "before the fence"}
 
-    def _hash(self, revision: int) -> dict[str, Any]:
-        self.reverse.follow_compaction()
+    def _compare_hashes(self, revision: int) -> dict[str, Any]:
+        self.reverse.sync_compaction()
         hashes = compare_hashes(self.replication.source, self.member, revision)
         if hashes["equal"] is False:
             raise MigrateError(describe_different_hashes(revision))
         return hashes
 
-    def _switch(self, last: int, early: dict[str, Any]) -> dict[str, Any]:
+    def _catch_up_and_commit(self, last: int, early_hashes: dict[str, Any]) -> dict[str, Any]:
         while self.reverse.position < last:
             if time.monotonic() - self._began > self.max_pause:
-                raise pause_exceeded(self.max_pause, self.reverse.last_error)
+                raise pause_exceeded(self.max_pause, self.reverse.stall_reason)
             self._wait()
         self.reverse.stop()
         self.reverse.leases.ensure_all_granted()  # a lease may not have any keys yet
         report: dict[str, Any] = {"revision": last, "lockstep": self.reverse.lockstep}
         if self.reverse.lockstep:  # every transaction since the early hash got the same revision on both sides
-            slow = early.get("seconds", 0.0) > HASH_SECONDS
-            report["hash"] = early if slow else self._hash(last)
-        self.replication.lock.go_on()
+            slow = early_hashes.get("seconds", 0.0) > HASH_SECONDS
+            report["hash"] = early_hashes if slow else self._compare_hashes(last)
+        self.replication.lock.raise_if_shutting_down()
         # Clients may write to the old cluster from now on. Save the state first, so that a restart after a crash keeps
         # this member fenced.
         closed = self.replication.fence.recovery_record()  # kept until the old cluster is unfenced
         if self.reverse.lockstep:
-            self.journal.decide(State.FOLLOWING, **closed)
+            self.state_file.commit_state(State.FOLLOWING, **closed)
         else:
-            self.journal.decide(State.COPYING, moved_in=None, **closed)
+            self.state_file.commit_state(State.COPYING, moved_in=None, **closed)
         return report
 
-    def _follow_again(self) -> None:
+    def _resume_as_mirror(self) -> None:
         """Make this member a mirror of the old cluster again.
 
         If the revision numbers of the two clusters have diverged, the method starts a new copy of the old cluster's
@@ -156,9 +156,9 @@ class Rollback:
         replication.reverse = None
         replication.fence_member()
         if self.reverse.lockstep:
-            replication.follower.start()
+            replication.replicator.start()
         else:
-            replication.follower.renewal.begin(
+            replication.replicator.resync.begin(
                 MigrateError("the revision numbers of the two clusters diverged after the cutover")
             )
 

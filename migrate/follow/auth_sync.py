@@ -14,39 +14,41 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.auth import AUTH, AuthPoller, read_auth_status
 from pyetcd.remote_cluster.client import ClusterClient
 
-from ..mirror_interface import FencedMember
+from ..mirror_interface import MirrorMember
 
 
-class Users:
+class AuthSync:
     """Replicates the source's users and roles to the mirror.
 
-    The constructor argument ``reread`` is a function that returns the source's current users and roles, including the
-    password hashes.
+    The constructor argument ``read_source_auth`` is a function that returns the source's current users and roles,
+    including the password hashes.
     """
 
-    def __init__(self, source: ClusterClient, member: FencedMember, reread: Callable[[], mirror.MirroredAuth]) -> None:
+    def __init__(
+        self, source: ClusterClient, member: MirrorMember, read_source_auth: Callable[[], mirror.MirroredAuth]
+    ) -> None:
         self.source = source
         self.member = member
-        self.reread = reread
+        self.read_source_auth = read_source_auth
         self._poller = AuthPoller(source)
 
     def refresh(self) -> bool:
         """Replicate users and roles if they have changed, and return whether they had changed."""
-        if self.are_current():
+        if self.is_up_to_date():
             return False
-        self.replace(self.reread())
+        self.replace(self.read_source_auth())
         return True
 
-    def replace(self, fresh: mirror.MirroredAuth) -> None:
-        """Replace the mirror's users and roles with ``fresh``, which was just read from the source."""
+    def replace(self, auth: mirror.MirroredAuth) -> None:
+        """Replace the mirror's users and roles with ``auth``, which was just read from the source."""
         self.source.identity.check_still_same()  # check that the responses came from the source
-        self.member.mirror([mirror.MirrorRequest(auth=fresh).SerializeToString()])
+        self.member.apply_changes([mirror.MirrorRequest(auth=auth).SerializeToString()])
 
     def source_status(self) -> tuple[bool, int] | None:
         """Return the source's (authentication enabled, auth revision) pair, or None if these values are unknown."""
         return self._poller.status(fresh=True)
 
-    def are_current(self) -> bool:
+    def is_up_to_date(self) -> bool:
         """Return whether the mirror's users and roles are up to date.
 
         The method compares the auth revision and the auth enabled flag of the mirror with those of the source. If the
@@ -99,7 +101,7 @@ def permissions(perms: Any) -> list[tuple[int, str, str]]:
     return sorted((int(p.permType), p.key.hex(), p.range_end.hex()) for p in perms)
 
 
-def comparable(auth: mirror.MirroredAuth) -> dict[str, Any]:
+def normalize_auth(auth: mirror.MirroredAuth) -> dict[str, Any]:
     """Return the users and roles of ``auth`` in a form that can be compared regardless of their order."""
     return {
         "status": (auth.enabled, auth.revision),

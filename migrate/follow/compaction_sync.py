@@ -12,7 +12,7 @@ from pyetcd.remote_cluster.compaction import is_revision_compacted
 from ..mirror_interface import Replica
 
 
-def follow_compaction(source: ClusterClient, replica: Replica) -> None:
+def sync_compaction(source: ClusterClient, replica: Replica) -> None:
     """Compact the mirror to the source's compact revision.
 
     If the source has not compacted since the mirror's last compaction, the function sends only one small read to the

@@ -9,39 +9,39 @@ from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 
-from ..mirror_interface import FencedMember
+from ..mirror_interface import MirrorMember
 
 
-class Leases:
-    """Replicates the source's leases. ``known`` maps the ID of each lease in the mirror to its granted TTL."""
+class LeaseSync:
+    """Replicates the source's leases. ``granted_ttls`` maps the ID of each lease in the mirror to its granted TTL."""
 
-    def __init__(self, source: ClusterClient, member: FencedMember) -> None:
+    def __init__(self, source: ClusterClient, member: MirrorMember) -> None:
         self.source = source
         self.member = member
-        self.known = member.leases()
+        self.granted_ttls = member.leases()
         self._lock = Lock()
 
-    def unknown(self, ids: Iterable[int]) -> list[mirror.MirroredLease]:
+    def fetch_missing(self, ids: Iterable[int]) -> list[mirror.MirroredLease]:
         """Find the leases in ``ids`` that the mirror does not have, fetch them from the source, and return them.
 
-        The method also caches the fetched leases in ``self.known``. The result omits a lease that has expired or was
-        revoked at the source, because replication will soon delete that lease's keys.
+        The method also caches the fetched leases in ``self.granted_ttls``. The result omits a lease that has expired or
+        was revoked at the source, because replication will soon delete that lease's keys.
         """
         with self._lock:
-            new = sorted({each for each in ids if each and each not in self.known})
+            new = sorted({each for each in ids if each and each not in self.granted_ttls})
             if not new:
                 return []
             described = describe_leases(self.source, new)
-            self.known.update({each.ID: each.grantedTTL for each in described})
+            self.granted_ttls.update({each.ID: each.grantedTTL for each in described})
             return [mirror.MirroredLease(ID=each.ID, TTL=each.grantedTTL) for each in described]
 
-    def reread(self) -> None:
-        """Reload ``self.known``, the cache of the mirror's leases.
+    def reload_cache(self) -> None:
+        """Reload ``self.granted_ttls``, the cache of the mirror's leases.
 
         Call this method after a failed write to the mirror, because the cache may list a lease that was never stored.
         """
         with self._lock:
-            self.known = self.member.leases()
+            self.granted_ttls = self.member.leases()
 
     def source_ids(self) -> list[int]:
         """Return the IDs of the source's leases.
@@ -64,8 +64,8 @@ class Leases:
             ]
             ended = sorted(known.keys() - described.keys())
             if new or ended:
-                self.member.mirror([mirror.MirrorRequest(leases=new, ended_leases=ended).SerializeToString()])
-            self.known = self.member.leases()
+                self.member.apply_changes([mirror.MirrorRequest(leases=new, ended_leases=ended).SerializeToString()])
+            self.granted_ttls = self.member.leases()
         remaining = {each.ID: max(float(each.TTL), 0.0) + 1.0 for each in described.values()}  # the source rounds down
-        self.member.set_remaining(remaining)
+        self.member.set_remaining_ttls(remaining)
         return remaining

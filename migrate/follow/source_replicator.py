@@ -14,19 +14,19 @@ from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..background_task_names import MIRROR
-from ..copy.full_resync import Recopy
+from ..copy.full_resync import FullResync
 from ..errors import MigrateError
-from ..journal import Journal
-from .auth_sync import Users
-from .lag import Lag
-from .leases import Leases
-from .watch_session import FollowSession
+from ..journal import StateFile
+from .auth_sync import AuthSync
+from .lag import LagTracker
+from .leases import LeaseSync
+from .watch_session import ReplicationSession
 
 FREE_BYTES = 200 << 20
 """The free space that a member needs to restart after a failed WAL write: two WAL segments and one table."""
 
 
-class Follower:
+class SourceReplicator:
     """Keeps the mirror in sync with the source.
 
     Attributes:
@@ -36,18 +36,20 @@ class Follower:
             attribute is true.
     """
 
-    def __init__(self, leases: Leases, users: Users, journal: Journal, renewal: Recopy, troubles: ErrorTracker) -> None:
+    def __init__(
+        self, leases: LeaseSync, users: AuthSync, state_file: StateFile, resync: FullResync, errors: ErrorTracker
+    ) -> None:
         self.source = leases.source
         self.member = leases.member
         self.leases = leases
         self.users = users
-        self.journal = journal
-        self.renewal = renewal
-        self.troubles = troubles
-        self.lag: Lag | None = None
+        self.state_file = state_file
+        self.resync = resync
+        self.errors = errors
+        self.lag: LagTracker | None = None
         self.diverged = False
         self._work: Supervised | None = None
-        self._session: FollowSession | None = None
+        self._session: ReplicationSession | None = None
 
     def start(self) -> None:
         """Start replicating from the source, unless replication is already running."""
@@ -57,12 +59,12 @@ class Follower:
                     "cannot start replication, because the previous replication thread is still stopping"
                 )
             return
-        self.lag = Lag(self.member.revision)
-        self.troubles.log.info("mirror follows", source=",".join(self.source.endpoints), revision=self.member.revision)
-        self._work = Supervised(MIRROR, self._follow, self.troubles, on_failure=self._handle_failure)
+        self.lag = LagTracker(self.member.revision)
+        self.errors.log.info("mirror follows", source=",".join(self.source.endpoints), revision=self.member.revision)
+        self._work = Supervised(MIRROR, self._replicate, self.errors, on_failure=self._handle_failure)
         self._work.start()
 
-    def end(self) -> None:
+    def request_stop(self) -> None:
         """Ask the replication thread to stop, without waiting for it."""
         if self._work is not None:
             self._work.stop()
@@ -71,45 +73,45 @@ class Follower:
 
     def stop(self) -> None:
         """Stop the replication thread and wait for it. No changes arrive from the source after this returns."""
-        self.end()
+        self.request_stop()
         if self._work is not None and not self._work.has_ended(30):
             raise MigrateError("replication did not stop within 30 seconds")
 
-    def _follow(self) -> None:
+    def _replicate(self) -> None:
         """Watch one endpoint of the source, and apply its changes to the mirror until the watch ends."""
         assert self.lag is not None and self._work is not None
-        self.leases.reread()
-        gapless = self.journal.get("is_etcd", True)
-        session = self._session = FollowSession(self.source, self.member, self.leases, self.lag, gapless)
-        if not self._work.stopped.is_set():  # ``end`` may have run before this session existed
+        self.leases.reload_cache()
+        gapless = self.state_file.get("is_etcd", True)
+        session = self._session = ReplicationSession(self.source, self.member, self.leases, self.lag, gapless)
+        if not self._work.stopped.is_set():  # ``request_stop`` may have run before this session existed
             session.run(self._work.mark_recovered)
 
     def _handle_failure(self, problem: Exception) -> float:
         if isinstance(problem, (SourceCompacted, Diverged)):
-            self._recopy(problem)
+            self._start_resync(problem)
         elif isinstance(problem, DiskFailure) and not isinstance(problem, DamagedState):
             self._restart_if_disk_has_space(problem)
         elif self._session is not None:
             self.source.next_endpoint(self._session.endpoint)
         return RETRY_INTERVAL_SECONDS
 
-    def _recopy(self, problem: SourceCompacted | Diverged) -> None:
+    def _start_resync(self, problem: SourceCompacted | Diverged) -> None:
         assert self._work is not None
         self.diverged = isinstance(problem, Diverged)
         self.source.identity.doubt()
         self.source.identity.check_still_same()  # verify the source again before its data replaces the mirror's
         self._work.stop()
-        self.renewal.begin(problem)
+        self.resync.begin(problem)
 
     def _restart_if_disk_has_space(self, problem: DiskFailure) -> None:
         """Handle a failed WAL write: if the disk has free space again, restart the process.
 
         Only a restart makes the member accept writes again after such a failure.
         """
-        if shutil.disk_usage(self.journal.data_dir).free > FREE_BYTES:
-            self.troubles.record(
+        if shutil.disk_usage(self.state_file.data_dir).free > FREE_BYTES:
+            self.errors.record(
                 "restarting the member after a failed write to its write-ahead log (WAL), because the disk has free "
                 "space again",
                 problem,
             )
-            self.renewal.start_again()
+            self.resync.restart()

@@ -26,10 +26,10 @@ from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, SourceLost
 from pyetcd.remote_cluster.transactions import Transaction, Transactions
 
 from ..mirror_interface import Replica
-from .lag import Lag
-from .leases import Leases
+from .lag import LagTracker
+from .leases import LeaseSync
 
-STREAM = -1  # the watch ID in the response to a progress request
+PROGRESS_WATCH_ID = -1  # the watch ID in the response to a progress request
 PROGRESS_SECONDS = 0.25  # interval between progress requests
 POLL_TIMEOUT_SECONDS = 1.0  # timeout for reading the revision of a source that ignores progress requests
 SILENCE_SECONDS = 5.0  # an endpoint that is silent for this long is abandoned
@@ -37,7 +37,7 @@ BATCH = 256  # maximum number of transactions per WAL write
 MAX_PENDING = 512  # maximum number of transactions that are received but not applied
 
 
-class FollowSession:
+class ReplicationSession:
     """Replicates the source's transactions through one watch on one endpoint, until the watch is stopped or fails.
 
     The session applies the transactions to ``replica``. In a migration, the replica is the new pyetcd member. In
@@ -47,7 +47,9 @@ class FollowSession:
     Pass ``leases=None`` if the replica creates missing leases itself.
     """
 
-    def __init__(self, source: ClusterClient, replica: Replica, leases: Leases | None, lag: Lag, gapless: bool) -> None:
+    def __init__(
+        self, source: ClusterClient, replica: Replica, leases: LeaseSync | None, lag: LagTracker, gapless: bool
+    ) -> None:
         self.source = source
         self.replica = replica
         self.leases = leases
@@ -62,10 +64,10 @@ class FollowSession:
         self._is_created = self._knows_revision = False
         self._stopped = threading.Event()
 
-    def run(self, current: Callable[[], object]) -> None:
+    def run(self, on_watch_healthy: Callable[[], object]) -> None:
         """Apply the source's transactions to the mirror until ``stop`` is called.
 
-        ``current`` is a callback that signals a working watch. It runs after each batch of transactions, and
+        ``on_watch_healthy`` is a callback that signals a working watch. It runs after each batch of transactions, and
         periodically while the source is idle. The mirror may still be behind when the callback runs.
 
         Raises SourceLost if the watch fails, SourceCompacted if the source has compacted revisions that the mirror
@@ -81,7 +83,7 @@ class FollowSession:
         try:
             while not self._stopped.is_set():
                 if self._apply_batch():
-                    current()
+                    on_watch_healthy()
         finally:
             self._outbox.put(None)
             self._call.cancel()
@@ -108,7 +110,7 @@ class FollowSession:
                 if self._outbox.get(timeout=PROGRESS_SECONDS) is None:
                     return
             except queue.Empty:
-                if not self.lag.ask():
+                if not self.lag.should_request_progress():
                     continue
                 attempts += 1
                 # etcd's gRPC proxy logs an error for each progress request, so unanswered requests become rarer.
@@ -124,7 +126,7 @@ class FollowSession:
         """
         with suppress(grpc.RpcError, SourceLost):  # a source that stays silent ends the session
             revision = self.source.only(self.endpoint, POLL_TIMEOUT_SECONDS).revision()
-            self.lag.answered(revision)
+            self.lag.record_progress_response(revision)
             self._knows_revision = True
             if revision <= self.transactions.last:  # otherwise the watch must show that it is alive
                 self._last_response_at = time.monotonic()
@@ -165,11 +167,11 @@ class FollowSession:
                 event.kv.lease = 0
         for transaction in self.transactions.take(response):
             self._inbox.put(transaction)
-        if response.watch_id == STREAM:
-            self.lag.answered(response.header.revision)
+        if response.watch_id == PROGRESS_WATCH_ID:
+            self.lag.record_progress_response(response.header.revision)
             self._has_progress_response = self._knows_revision = True
         else:
-            self.lag.seen(response.header.revision)
+            self.lag.record_source_revision(response.header.revision)
 
     # -- applying to the mirror -------------------------------------------------------------------------------------
 
@@ -181,14 +183,14 @@ class FollowSession:
         try:
             first = self._inbox.get(timeout=0.1)
         except queue.Empty:
-            self.lag.reached(self.replica.revision)
+            self.lag.record_applied(self.replica.revision)
             if time.monotonic() - self._last_response_at > SILENCE_SECONDS:
                 raise SourceLost(f"{self.endpoint} has not responded for {SILENCE_SECONDS:.0f} s") from None
             return self._knows_revision
         batch, failure = self._batch(first)
         if batch:
-            different = self.replica.mirror(self._encode(batch))
-            self.lag.reached(batch[-1].revision, len(batch))
+            different = self.replica.apply_changes(self._encode(batch))
+            self.lag.record_applied(batch[-1].revision, len(batch))
             self.source.identity.saw(batch[-1].events[-1])
             if different and self.transactions.gapless:  # other implementations assign versions differently
                 keys = ", ".join(different[:5])
@@ -215,7 +217,7 @@ class FollowSession:
         requests = [mirror.MirrorRequest(revision=each.revision, events=each.events) for each in batch]
         if self.leases is not None:  # send all leases first, because granting a lease early is harmless
             ids = (event.kv.lease for each in batch for event in each.events)
-            requests[0].leases.extend(self.leases.unknown(ids))
+            requests[0].leases.extend(self.leases.fetch_missing(ids))
         return [each.SerializeToString() for each in requests]
 
 

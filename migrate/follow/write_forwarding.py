@@ -16,7 +16,7 @@ OnResponse = Callable[[bytes, int, str], object]
 OnRevision = Callable[[int, str], object]
 
 
-class Forward:
+class WriteForwarder:
     """Forwards client requests from the mirror to the source cluster.
 
     A failed request is never retried, because only the client knows whether a retry is safe.
@@ -35,42 +35,42 @@ class Forward:
             threading.Thread(target=self._renew, args=(message, on_response), daemon=True).start()
             return lambda: None
         if self.source.identity.is_verified(self.source.endpoint):
-            return self._begin(path, message, on_response)
-        threading.Thread(target=self._verify_and_begin, args=(path, message, on_response), daemon=True).start()
+            return self._forward(path, message, on_response)
+        threading.Thread(target=self._verify_and_forward, args=(path, message, on_response), daemon=True).start()
         return lambda: None
 
-    def _begin(self, path: str, message: bytes, on_response: OnResponse) -> Callable[[], None]:
+    def _forward(self, path: str, message: bytes, on_response: OnResponse) -> Callable[[], None]:
         endpoint = self.source.endpoint
         future = self.source.begin(path, message)
         future.add_done_callback(lambda done: self._done(endpoint, done, on_response))
         return lambda: _cancel(future)
 
-    def _verify_and_begin(self, path: str, message: bytes, on_response: OnResponse) -> None:
+    def _verify_and_forward(self, path: str, message: bytes, on_response: OnResponse) -> None:
         """Verify that the current endpoint still belongs to the source cluster, and then forward the request there."""
         try:
             self.source.identity.admit(self.source.endpoint, path)
-            self._begin(path, message, on_response)
+            self._forward(path, message, on_response)
         except grpc.RpcError as error:
             self._report_error(self.source.endpoint, error, on_response)
         except Exception as error:  # a client is waiting, so report every kind of error
             on_response(b"", UNAVAILABLE, describe_error(error))
 
-    def latest(self, known: OnRevision) -> None:
+    def request_revision(self, on_revision: OnRevision) -> None:
         """Query the source's current revision in the background.
 
-        The ``known`` argument is a callback that receives the result on another thread. The callback's arguments are
-        (revision, "") on success, or (0, error message) on failure.
+        The ``on_revision`` argument is a callback that receives the result on another thread. The callback's arguments
+        are (revision, "") on success, or (0, error message) on failure.
         """
-        threading.Thread(target=self._query_revision, args=(known,), daemon=True).start()
+        threading.Thread(target=self._query_revision, args=(on_revision,), daemon=True).start()
 
-    def _query_revision(self, known: OnRevision) -> None:
+    def _query_revision(self, on_revision: OnRevision) -> None:
         if not self.source.has_quorum:  # the revision of a surviving member would not make a read linearizable
-            known(0, "etcdserver: no leader")
+            on_revision(0, "etcdserver: no leader")
             return
         try:
-            known(self.source.revision(), "")
+            on_revision(self.source.revision(), "")
         except Exception as error:  # a client is waiting, so report every kind of error
-            known(0, describe_error(error))
+            on_revision(0, describe_error(error))
 
     def _done(self, endpoint: str, future: Any, on_response: OnResponse) -> None:
         try:

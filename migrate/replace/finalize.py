@@ -12,27 +12,27 @@ from ..errors import MigrateError
 from .membership_model import ClusterView, MemberPair
 
 
-def mark_for_completion(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return copies of the member pairs in ``exchanges``, marked for the final stage of the migration.
+def mark_for_completion(view: ClusterView, pairs: Sequence[MemberPair]) -> list[MemberPair]:
+    """Return copies of the member pairs in ``pairs``, marked for the final stage of the migration.
 
     In that stage, each pyetcd member restarts without ``--compat-release``. The member then reports version 3.7 instead
     of emulating an older etcd version.
 
     Raises MigrateError if the cluster still has etcd members, or if a member does not respond.
     """
-    new = {member.id for each in exchanges if (member := each.new_member(view))}
+    new = {member.id for each in pairs if (member := each.new_member(view))}
     etcd_members = [each.display_name for each in view.members if each.id not in new]
     if etcd_members:
         raise MigrateError(
             "cannot complete the migration, because these members have not been replaced with pyetcd yet: "
             f"{', '.join(etcd_members)}. Run 'pyetcd migrate replace start' and wait for it to finish"
         )
-    if unresponsive := [each.display_name for each in view.members if not each.answers]:
+    if unresponsive := [each.display_name for each in view.members if not each.is_healthy]:
         raise MigrateError(
             f"cannot complete the migration, because these members do not respond: {', '.join(unresponsive)}. Start "
             "them, and try again"
         )
-    return [replace(each, completes=True) for each in exchanges]
+    return [replace(each, completes=True) for each in pairs]
 
 
 def restart_prefix(program: Sequence[str]) -> list[str]:

@@ -25,111 +25,111 @@ MAX_LOG_LINE = 300
 class Launcher:
     """Starts members, which keep running after this process exits.
 
-    ``run`` is the optional ``--run`` template, a shell command that starts a member, for example through ssh. In the
-    template, ``{name}``, ``{host}`` and ``{command}`` stand for the member's name, host and command line. ``output``
-    prints a message for the user.
+    ``template`` is the optional ``--run`` template, a shell command that starts a member, for example through ssh. In
+    the template, ``{name}``, ``{host}`` and ``{command}`` stand for the member's name, host and command line.
+    ``output`` prints a message for the user.
     """
 
-    def __init__(self, folder: Path, run: str, output: Callable[[str], None]) -> None:
+    def __init__(self, folder: Path, template: str, output: Callable[[str], None]) -> None:
         self._directory = folder
-        self._run = run
+        self._template = template
         self._output = output
         self._started: dict[str, tuple[subprocess.Popen[bytes], float]] = {}
         self._printed: set[str] = set()
 
-    def start(self, place: MemberAddress, words: Sequence[str], before: Sequence[str] = ()) -> None:
+    def start(self, address: MemberAddress, argv: Sequence[str], wrapper: Sequence[str] = ()) -> None:
         """Start a new member.
 
         If the member belongs on another host and there is no ``--run`` template, the method only prints the command for
         the user to run.
 
         Args:
-            place: The member's name and URLs.
-            words: The member's command line.
-            before: An optional wrapper command to put in front of the command line.
+            address: The member's name and URLs.
+            argv: The member's command line.
+            wrapper: An optional wrapper command to put in front of the command line.
 
         Raises:
             MigrateError: If an earlier call started the member, and that process is still running or exited only
                 recently. The message says what is known about the process.
         """
-        process, since = self._started.get(place.name, (None, 0.0))
-        self._save_command(place, words)
-        if not self._run and not is_local_host(peer_host(place)):
-            self._print_command(place, [*before, *words])
+        process, since = self._started.get(address.name, (None, 0.0))
+        self._save_command(address, argv)
+        if not self._template and not is_local_host(peer_host(address)):
+            self._print_command(address, [*wrapper, *argv])
         elif process is None or _has_failed(process, time.monotonic() - since):
-            self._launch(place, [*before, *words])
+            self._launch(address, [*wrapper, *argv])
         elif process.returncode:
-            raise MigrateError(f"{place.name} exited with status {process.returncode}: {self._last_line(place)}")
+            raise MigrateError(f"{address.name} exited with status {process.returncode}: {self._last_line(address)}")
         else:
-            raise MigrateError(f"{place.name} was started but does not respond yet (see {self._log(place)})")
+            raise MigrateError(f"{address.name} was started but does not respond yet (see {self._log_path(address)})")
 
-    def has_started(self, place: MemberAddress, words: Sequence[str]) -> bool:
+    def has_started(self, address: MemberAddress, argv: Sequence[str]) -> bool:
         """Return whether this process or an earlier run has already started the member.
 
-        ``words`` is the member's command line. Its ``--data-dir`` flag identifies the member.
+        ``argv`` is the member's command line. Its ``--data-dir`` flag identifies the member.
         """
-        known = shlex.split(self._saved_command(place))
-        return any(arg in known for arg in words if arg.startswith("--data-dir="))
+        known = shlex.split(self._saved_command(address))
+        return any(arg in known for arg in argv if arg.startswith("--data-dir="))
 
-    def start_command_finished(self, place: MemberAddress) -> bool:
+    def start_command_finished(self, address: MemberAddress) -> bool:
         """Return whether the member's ``--run`` command has succeeded and the member should be running by now.
 
         A member has START_GRACE_SECONDS to start, counted from the launch of the command.
         """
-        process, since = self._started.get(place.name, (None, 0.0))
-        succeeded = bool(self._run) and process is not None and process.poll() == 0
+        process, since = self._started.get(address.name, (None, 0.0))
+        succeeded = bool(self._template) and process is not None and process.poll() == 0
         return succeeded and time.monotonic() - since > START_GRACE_SECONDS
 
-    def describe_members(self, places: Sequence[MemberAddress]) -> str:
+    def describe_members(self, addresses: Sequence[MemberAddress]) -> str:
         """Return a message that says where the members' command lines and logs are stored.
 
         Where it applies, the message also warns that nothing will restart the members after a crash.
         """
         lines = []
-        for place in places:
-            files = {"command line": self._directory / f"{place.name}.command", "log": self._log(place)}
+        for address in addresses:
+            files = {"command line": self._directory / f"{address.name}.command", "log": self._log_path(address)}
             found = [f"{what} in {file}" for what, file in files.items() if file.exists()]
-            lines.append(f"  {place.name}: {', '.join([*place.client_urls, *found])}")
+            lines.append(f"  {address.name}: {', '.join([*address.client_urls, *found])}")
         # A template without {command}, such as "systemctl start {name}", presumably uses a process supervisor.
-        if not self._run or "{command}" in self._run:
+        if not self._template or "{command}" in self._template:
             lines.append(
                 "No process supervisor restarts these members after a crash or a reboot. Copy their command lines "
                 "into a supervisor such as systemd."
             )
         return "\n".join(lines)
 
-    def _print_command(self, place: MemberAddress, words: Sequence[str]) -> None:
-        text = quote_command(words)
+    def _print_command(self, address: MemberAddress, argv: Sequence[str]) -> None:
+        text = quote_command(argv)
         if text not in self._printed:
             self._printed.add(text)
-            self._output(f"to continue, run this command on {peer_host(place)}:\n\n    {text}\n")
+            self._output(f"to continue, run this command on {peer_host(address)}:\n\n    {text}\n")
 
-    def _launch(self, place: MemberAddress, words: Sequence[str]) -> None:
-        command = ["/bin/sh", "-c", fill_template(self._run, place, words)] if self._run else list(words)
-        with self._log(place).open("ab") as log:
+    def _launch(self, address: MemberAddress, argv: Sequence[str]) -> None:
+        command = ["/bin/sh", "-c", fill_template(self._template, address, argv)] if self._template else list(argv)
+        with self._log_path(address).open("ab") as log:
             try:
                 process = subprocess.Popen(
                     command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
                 )
             except OSError as error:
                 raise MigrateError(f"cannot start {command[0]}: {error.strerror}") from None
-        self._started[place.name] = process, time.monotonic()
+        self._started[address.name] = process, time.monotonic()
 
-    def _save_command(self, place: MemberAddress, words: Sequence[str]) -> None:
+    def _save_command(self, address: MemberAddress, argv: Sequence[str]) -> None:
         """Write the member's command line to a file, for later use in a process supervisor."""
-        if self._saved_command(place) != quote_command(words) + "\n":
-            write_atomically(self._directory / f"{place.name}.command", quote_command(words))
+        if self._saved_command(address) != quote_command(argv) + "\n":
+            write_atomically(self._directory / f"{address.name}.command", quote_command(argv))
 
-    def _saved_command(self, place: MemberAddress) -> str:
-        file = self._directory / f"{place.name}.command"
+    def _saved_command(self, address: MemberAddress) -> str:
+        file = self._directory / f"{address.name}.command"
         return file.read_text() if file.exists() else ""
 
-    def _log(self, place: MemberAddress) -> Path:
-        return self._directory / f"{place.name}.log"
+    def _log_path(self, address: MemberAddress) -> Path:
+        return self._directory / f"{address.name}.log"
 
-    def _last_line(self, place: MemberAddress) -> str:
-        lines = self._log(place).read_text(errors="replace").strip().splitlines()
-        return f"{lines[-1][:MAX_LOG_LINE] if lines else 'no output'} (see {self._log(place)})"
+    def _last_line(self, address: MemberAddress) -> str:
+        lines = self._log_path(address).read_text(errors="replace").strip().splitlines()
+        return f"{lines[-1][:MAX_LOG_LINE] if lines else 'no output'} (see {self._log_path(address)})"
 
 
 def _has_failed(process: subprocess.Popen[bytes], seconds: float) -> bool:
@@ -137,15 +137,15 @@ def _has_failed(process: subprocess.Popen[bytes], seconds: float) -> bool:
     return status is not None and seconds > (RESTART_DELAY_SECONDS if status else START_GRACE_SECONDS)
 
 
-def fill_template(run: str, place: MemberAddress, words: Sequence[str]) -> str:
-    """Return the ``--run`` template ``run`` with its placeholders filled in and quoted for the shell.
+def fill_template(template: str, address: MemberAddress, argv: Sequence[str]) -> str:
+    """Return the ``--run`` template ``template`` with its placeholders filled in and quoted for the shell.
 
-    ``{name}`` and ``{host}`` come from the member address ``place``. ``{command}`` is the command line ``words``.
+    ``{name}`` and ``{host}`` come from the member address ``address``. ``{command}`` is the command line ``argv``.
     """
-    text = run.replace("{name}", shlex.quote(place.name)).replace("{host}", shlex.quote(peer_host(place)))
+    text = template.replace("{name}", shlex.quote(address.name)).replace("{host}", shlex.quote(peer_host(address)))
     # Quote the command line twice, because two shells parse it. The local shell passes it to a program such as ssh as
     # one argument, and the remote shell splits it into words.
-    return text.replace("{command}", shlex.quote(quote_command(words)))
+    return text.replace("{command}", shlex.quote(quote_command(argv)))
 
 
 def is_local_host(host: str) -> bool:

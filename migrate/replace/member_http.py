@@ -24,9 +24,9 @@ def clock_offset(url: str, access: Access) -> float | None:
     return parsedate_to_datetime(response.date).timestamp() + 0.5 - (before + after) / 2
 
 
-def command_of(url: str, access: Access) -> list[str]:
+def fetch_argv(url: str, access: Access) -> list[str]:
     """Return a member's command line, or an empty list if the member does not report it."""
-    found = _variables(url, access).get("cmdline")
+    found = _debug_vars(url, access).get("cmdline")
     return [str(each) for each in found] if isinstance(found, list) else []
 
 
@@ -35,12 +35,12 @@ def raft_members(url: str, access: Access) -> frozenset[int]:
 
     The result is empty if the leader does not report them.
     """
-    raft = _variables(url, access).get("raft.status")
+    raft = _debug_vars(url, access).get("raft.status")
     progress = raft.get("progress") if isinstance(raft, dict) else None
     return frozenset(int(id, 16) for id in progress) if isinstance(progress, dict) else frozenset()
 
 
-def _variables(url: str, access: Access) -> dict[str, Any]:
+def _debug_vars(url: str, access: Access) -> dict[str, Any]:
     """Return the variables from a member's /debug/vars, or an empty dictionary if they are unavailable."""
     response = _get(url, "/debug/vars", access)
     try:

@@ -52,9 +52,9 @@ def _is_url(text: str) -> bool:
         return False
 
 
-def peer_host(place: MemberAddress) -> str:
+def peer_host(address: MemberAddress) -> str:
     """Return the host of a member's peer URL."""
-    return next((urlsplit(each).hostname or "" for each in place.peer_urls), "")
+    return next((urlsplit(each).hostname or "" for each in address.peer_urls), "")
 
 
 def pair_members(view: ClusterView, addresses: Sequence[MemberAddress]) -> list[MemberPair]:
@@ -66,33 +66,35 @@ def pair_members(view: ClusterView, addresses: Sequence[MemberAddress]) -> list[
     Raises MigrateError if a member with another name already uses the peer URL of a new member. Also raises
     MigrateError if ``addresses`` has too few or too many new members to replace the old members one for one.
     """
-    for place in addresses:
-        if (member := view.at(place.peer_urls)) and member.name not in ("", place.name):
+    for address in addresses:
+        if (member := view.by_peer_urls(address.peer_urls)) and member.name not in ("", address.name):
             raise MigrateError(
-                f"the member {member.name} already uses {place.peer_urls[0]}; choose another port for {place.name}"
+                f"the member {member.name} already uses {address.peer_urls[0]}; choose another port for {address.name}"
             )
-    leaving = [each for each in view.members if not any(view.at(place.peer_urls) is each for place in addresses)]
-    joined = [place for place in addresses if view.at(place.peer_urls)]
-    joining = [place for place in addresses if place not in joined]
-    joined.sort(key=lambda place: _is_learner(view, place))
+    leaving = [
+        each for each in view.members if not any(view.by_peer_urls(address.peer_urls) is each for address in addresses)
+    ]
+    joined = [address for address in addresses if view.by_peer_urls(address.peer_urls)]
+    joining = [address for address in addresses if address not in joined]
+    joined.sort(key=lambda address: _is_learner(view, address))
     surplus = len(addresses) - len(leaving)
     if surplus < 0 or surplus > len(joined):
         raise MigrateError(
             f"{len(leaving)} members would leave ({', '.join(each.display_name for each in leaving)}), but "
             f"{len(joining)} would join; pass one --new for each member that leaves{_unresponsive_advice(view)}"
         )
-    pairs = [MemberPair(0, NO_ADDRESS, place, stays=not _is_learner(view, place)) for place in joined[:surplus]]
+    pairs = [MemberPair(0, NO_ADDRESS, address, stays=not _is_learner(view, address)) for address in joined[:surplus]]
     unpaired = [*joined[surplus:], *joining]
     # Pairs on the same host are formed first, so that a member on a new host cannot take the partner of such a pair.
     same_host = []
-    for place in unpaired:
-        old = next((each for each in leaving if peer_host(member_address(each)) == peer_host(place)), None)
+    for address in unpaired:
+        old = next((each for each in leaving if peer_host(member_address(each)) == peer_host(address)), None)
         same_host.append(old)
         if old is not None:
             leaving.remove(old)
-    for place, partner in zip(unpaired, same_host, strict=True):
+    for address, partner in zip(unpaired, same_host, strict=True):
         old = partner or leaving.pop(0)
-        pairs.append(MemberPair(old.id, member_address(old), place))
+        pairs.append(MemberPair(old.id, member_address(old), address))
     return pairs
 
 
@@ -101,7 +103,7 @@ def _unresponsive_advice(view: ClusterView) -> str:
 
     An unresponsive member may be a stale entry in the member list, which would explain an unexpected member count.
     """
-    names = ", ".join(each.display_name for each in view.members if each.name and not each.answers)
+    names = ", ".join(each.display_name for each in view.members if each.name and not each.is_healthy)
     return (
         f". These members do not respond: {names}. 'pyetcd migrate replace plan' shows how to handle them once the "
         "numbers match"
@@ -110,31 +112,31 @@ def _unresponsive_advice(view: ClusterView) -> str:
     )
 
 
-def correct_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the (old member, new member) pairs in ``exchanges``, updated for the user's manual membership changes.
+def correct_pairs(view: ClusterView, pairs: Sequence[MemberPair]) -> list[MemberPair]:
+    """Return the (old member, new member) pairs in ``pairs``, updated for the user's manual membership changes.
 
     - If an old member was removed and the user added it back, the pair gets that member's new ID.
     - A new member that was already in the cluster normally does not have to be added. If the user has removed such a
       member, the pair now says that the member must be added.
     """
-    return [_correct_pair(view, each) for each in exchanges]
+    return [_correct_pair(view, each) for each in pairs]
 
 
-def _correct_pair(view: ClusterView, exchange: MemberPair) -> MemberPair:
-    if exchange.stays and exchange.new_member(view) is None:
-        exchange = replace(exchange, stays=False)
-    readded = view.at(exchange.old.peer_urls)
-    return replace(exchange, leaver=readded.id) if readded and exchange.has_left(view) else exchange
+def _correct_pair(view: ClusterView, pair: MemberPair) -> MemberPair:
+    if pair.stays and pair.new_member(view) is None:
+        pair = replace(pair, stays=False)
+    readded = view.by_peer_urls(pair.old.peer_urls)
+    return replace(pair, leaver=readded.id) if readded and pair.has_left(view) else pair
 
 
-def _is_learner(view: ClusterView, place: MemberAddress) -> bool:
-    """Return whether the member with the address ``place`` is a learner (a non-voting member)."""
-    member = view.at(place.peer_urls)
+def _is_learner(view: ClusterView, address: MemberAddress) -> bool:
+    """Return whether the member with the address ``address`` is a learner (a non-voting member)."""
+    member = view.by_peer_urls(address.peer_urls)
     return member is not None and member.is_learner
 
 
-def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Plan a rollback by swapping the old and the new member of each pair in ``exchanges``. Return the swapped pairs.
+def reverse_pairs(view: ClusterView, pairs: Sequence[MemberPair]) -> list[MemberPair]:
+    """Plan a rollback by swapping the old and the new member of each pair in ``pairs``. Return the swapped pairs.
 
     A rollback can begin at any stage. Original members that have left will rejoin, and replacement members that have
     joined will leave. A pair that the migration had not reached needs no rollback, but stays in the result in case the
@@ -143,26 +145,26 @@ def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[Me
     Raises MigrateError if the name of an original member is unknown. That happens if the state file was lost after the
     member had left the cluster.
     """
-    return [_reverse_pair(view, each) for each in exchanges]
+    return [_reverse_pair(view, each) for each in pairs]
 
 
-def _reverse_pair(view: ClusterView, exchange: MemberPair) -> MemberPair:
-    if not exchange.old.name:
+def _reverse_pair(view: ClusterView, pair: MemberPair) -> MemberPair:
+    if not pair.old.name:
         raise MigrateError(
             "cannot reverse the replacement, because the state file does not name the member that was replaced by "
-            f"{exchange.joins.name}. Pass one --new NAME=CLIENT_URL,PEER_URL for each member that should join the "
+            f"{pair.joins.name}. Pass one --new NAME=CLIENT_URL,PEER_URL for each member that should join the "
             "cluster"
         )
-    new = exchange.new_member(view)
-    is_there = not exchange.has_left(view) and not exchange.stays
-    return MemberPair(new.id if new else 0, exchange.joins, exchange.old, stays=is_there)
+    new = pair.new_member(view)
+    is_there = not pair.has_left(view) and not pair.stays
+    return MemberPair(new.id if new else 0, pair.joins, pair.old, stays=is_there)
 
 
 # -- serialization for the state file ---------------------------------------------------------------------------------
 
 
-def pair_as_dict(exchange: MemberPair) -> dict[str, Any]:
-    return asdict(exchange)
+def pair_as_dict(pair: MemberPair) -> dict[str, Any]:
+    return asdict(pair)
 
 
 def pair_from_dict(record: dict[str, Any]) -> MemberPair:

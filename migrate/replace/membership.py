@@ -16,7 +16,7 @@ from ..compare.hashes import HASH_KV
 from ..errors import MigrateError
 from ..preflight_results import Finding
 from ..v2_usage import check_v2
-from .member_http import command_of, raft_members
+from .member_http import fetch_argv, raft_members
 from .membership_model import ClusterView, MemberView
 
 T = TypeVar("T")
@@ -28,7 +28,7 @@ CHANGE_SECONDS = 15.0
 HASH_SECONDS = 600.0
 
 
-class Membership:
+class MembershipClient:
     """Queries and changes the membership of one cluster.
 
     ``cluster_id`` identifies that cluster. If ``cluster_id`` is 0, it is set to the ID of the first cluster that
@@ -104,7 +104,7 @@ class Membership:
                 return status
         return None
 
-    def serves(self, view: ClusterView, url: str) -> bool:
+    def is_member_url(self, view: ClusterView, url: str) -> bool:
         """Return whether the server that responds at ``url`` is a current member of the cluster."""
         client = ClusterClient([url], self.access)
         try:
@@ -113,16 +113,16 @@ class Membership:
             client.close()
         return status is not None and view.by_id(status.header.member_id) is not None
 
-    def command_of(self, member: MemberView) -> list[str]:
+    def fetch_argv(self, member: MemberView) -> list[str]:
         """Return a member's command line, or an empty list if the member does not report it."""
-        return next(filter(None, (command_of(url, self.access) for url in member.client_urls)), [])
+        return next(filter(None, (fetch_argv(url, self.access) for url in member.client_urls)), [])
 
     def check_v2(self, view: ClusterView, *, accept_loss: bool) -> Iterator[Finding]:
         """Check the responding members for v2 keys and for v2 API clients, and yield the finding.
 
         Any use of v2 blocks the replacement. If ``accept_loss`` is true, the finding is only a warning.
         """
-        endpoints = [normalize_endpoint(url) for each in view.members if each.answers for url in each.client_urls]
+        endpoints = [normalize_endpoint(url) for each in view.members if each.is_healthy for url in each.client_urls]
         return check_v2(self._all_members, endpoints, accept_loss=accept_loss)
 
     def raft_members(self, view: ClusterView) -> frozenset[int]:
@@ -157,22 +157,24 @@ class Membership:
         leader = view.by_id(view.leader)
         if leader is None:
             raise SourceLost("the cluster has no leader")
-        self._once(leader, path, request, bytes, CHANGE_SECONDS)
+        self._call_once(leader, path, request, bytes, CHANGE_SECONDS)
 
-    def _once(self, member: MemberView, path: str, request: object, answer: Callable[[bytes], T], seconds: float) -> T:
+    def _call_once(
+        self, member: MemberView, path: str, request: object, decode: Callable[[bytes], T], seconds: float
+    ) -> T:
         """Send one request to one member.
 
         After an error, the next request authenticates again, because the auth token may be the cause.
         """
         try:
-            return self.client.only(normalize_endpoint(member.client_urls[0])).once(path, request, answer, seconds)
+            return self.client.only(normalize_endpoint(member.client_urls[0])).once(path, request, decode, seconds)
         except grpc.RpcError:
             self.client.discard_tokens()
             raise
 
     # -- hash comparison ----------------------------------------------------------------------------------------------
 
-    def compare(self, view: ClusterView) -> bool:
+    def compare_hashes(self, view: ClusterView) -> bool:
         """Compare all members' hashes at the current revision.
 
         Return True if the hashes match, or False if the hashes cannot be compared yet.
@@ -180,7 +182,7 @@ class Membership:
         Raises Diverged if the hashes differ.
         """
         revision = self.client.revision()
-        members = [each for each in view.voters if each.answers]
+        members = [each for each in view.voters if each.is_healthy]
         with ThreadPoolExecutor(len(members)) as pool:
             hashes = list(pool.map(partial(self._hash, revision), members))
         if len({each.compact_revision for each in hashes}) != 1:
@@ -197,7 +199,7 @@ class Membership:
 
     def _hash(self, revision: int, member: MemberView) -> rpc.HashKVResponse:
         request = rpc.HashKVRequest(revision=revision)
-        return self._once(member, HASH_KV, request, rpc.HashKVResponse.FromString, HASH_SECONDS)
+        return self._call_once(member, HASH_KV, request, rpc.HashKVResponse.FromString, HASH_SECONDS)
 
 
 def _status_at(client: ClusterClient, url: str) -> rpc.StatusResponse | None:
@@ -215,8 +217,8 @@ def _view(member: rpc.Member, status: rpc.StatusResponse | None) -> MemberView:
         peer_urls=tuple(member.peerURLs),
         client_urls=tuple(member.clientURLs),
         is_learner=member.isLearner,
-        answers=bool(seen.leader),
-        applied=seen.raftAppliedIndex,
+        is_healthy=bool(seen.leader),
+        applied_index=seen.raftAppliedIndex,
         version=seen.version,
         size=seen.dbSize,
         quota=seen.dbSizeQuota,

@@ -15,8 +15,8 @@ class MemberView:
 
     Attributes:
         name: The member's name, which is empty until its first start.
-        answers: Whether the member is healthy, which means that it responded and reported that it has a leader.
-        applied: The index of its last applied entry.
+        is_healthy: Whether the member is healthy, which means that it responded and reported that it has a leader.
+        applied_index: The index of its last applied entry.
     """
 
     id: int
@@ -24,8 +24,8 @@ class MemberView:
     peer_urls: tuple[str, ...]
     client_urls: tuple[str, ...] = ()
     is_learner: bool = False
-    answers: bool = False
-    applied: int = 0
+    is_healthy: bool = False
+    applied_index: int = 0
     version: str = ""
     size: int = 0
     quota: int = 0
@@ -56,23 +56,23 @@ class ClusterView:
     def by_id(self, id: int) -> MemberView | None:
         return next((each for each in self.members if each.id == id), None)
 
-    def at(self, peer_urls: Iterable[str]) -> MemberView | None:
+    def by_peer_urls(self, peer_urls: Iterable[str]) -> MemberView | None:
         """Return the member that has one of these peer URLs. Peer URLs are unique within a cluster."""
         wanted = set(peer_urls)
         return next((each for each in self.members if wanted & set(each.peer_urls)), None)
 
     def has_quorum_without(self, id: int) -> bool:
         """Return whether the responding voters would be a quorum if member ``id`` were removed."""
-        return is_quorum(each.answers for each in self.voters if each.id != id)
+        return is_quorum(each.is_healthy for each in self.voters if each.id != id)
 
     def has_quorum_with(self, id: int) -> bool:
         """Return whether the responding members would be a quorum if learner ``id`` were promoted."""
-        return is_quorum(each.answers for each in self.members if not each.is_learner or each.id == id)
+        return is_quorum(each.is_healthy for each in self.members if not each.is_learner or each.id == id)
 
 
-def is_quorum(answers: Iterable[bool]) -> bool:
-    """Return whether the members that respond form a quorum. ``answers`` has one Boolean for each member."""
-    votes = list(answers)
+def is_quorum(healthy: Iterable[bool]) -> bool:
+    """Return whether the members that respond form a quorum. ``healthy`` has one Boolean for each member."""
+    votes = list(healthy)
     return 2 * sum(votes) > len(votes)
 
 
@@ -119,7 +119,7 @@ class MemberPair:
 
     def new_member(self, view: ClusterView) -> MemberView | None:
         """Return the new member if it is in the member list."""
-        return view.at(self.joins.peer_urls)
+        return view.by_peer_urls(self.joins.peer_urls)
 
     @property
     def is_idle(self) -> bool:

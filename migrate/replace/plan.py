@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from ..preflight_results import Finding, PlanResult
-from ..ui.formatting import duration, size
+from ..ui.formatting import format_duration, format_size
 from .member_pairing import peer_host
-from .membership import Membership
+from .membership import MembershipClient
 from .membership_model import ClusterView, MemberPair
 from .preflight import run_preflight_checks
 from .steps import STEPS, Action, ReplaceStep, next_pair, next_step
@@ -47,7 +47,7 @@ class ReplacePlan(PlanResult):
 
     def as_dict(self) -> dict[str, Any]:
         return {
-            **self.verdict(),
+            **self.result_fields(),
             "steps": list(self.steps),
             "seconds": self.seconds,
             "bytes_each": self.size,
@@ -61,41 +61,42 @@ class ReplacePlan(PlanResult):
             lines += [f"  {number}. {step}" for number, step in enumerate(self.steps, 1)]
             lines += [
                 "",
-                f"estimated time: {duration(self.seconds)}; each new member stores {size(self.size)} plus its WAL",
+                f"estimated time: {format_duration(self.seconds)}; each new member stores {format_size(self.size)} "
+                "plus its WAL",
                 "",
             ]
         return self.format_with_findings([*lines, "effects on clients:", *(f"  {each}" for each in CLIENTS)])
 
 
-def remaining_steps(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[str]:
+def remaining_steps(view: ClusterView, pairs: Sequence[MemberPair]) -> list[str]:
     """Return a description of each remaining step of the replacement, in order.
 
-    Each item of ``exchanges`` names a member that leaves and the member that replaces it.
+    Each item of ``pairs`` names a member that leaves and the member that replaces it.
     """
     lines: list[str] = []
-    remaining = list(exchanges)
-    while exchange := next_pair(view, remaining):
-        first = next_step(view, exchange)
+    remaining = list(pairs)
+    while pair := next_pair(view, remaining):
+        first = next_step(view, pair)
         assert first is not None, "next_pair returned a finished replacement"
-        remaining.remove(exchange)
-        ahead = [each for each in STEPS[STEPS.index(first) :] if not _is_idle(each, view, exchange)]
-        host_suffix = f" ({peer_host(exchange.joins)})"
-        lines += [each.describe(exchange) + (host_suffix if each is STEPS[0] else "") for each in ahead]
+        remaining.remove(pair)
+        ahead = [each for each in STEPS[STEPS.index(first) :] if not _is_idle(each, view, pair)]
+        host_suffix = f" ({peer_host(pair.joins)})"
+        lines += [each.describe(pair) + (host_suffix if each is STEPS[0] else "") for each in ahead]
     return lines
 
 
-def _is_idle(step: ReplaceStep, view: ClusterView, exchange: MemberPair) -> bool:
+def _is_idle(step: ReplaceStep, view: ClusterView, pair: MemberPair) -> bool:
     """Return whether ``step`` has nothing to do for this member pair, so that the plan can omit the step.
 
     For example, there is no leadership to transfer if the old member is not the leader.
     """
-    return (exchange.stays or step.act in (Action.HAND_OVER, Action.RESTART)) and step.is_done(view, exchange)
+    return (pair.stays or step.action in (Action.HAND_OVER, Action.RESTART)) and step.is_done(view, pair)
 
 
 def make_replace_plan(
-    membership: Membership, view: ClusterView, exchanges: Sequence[MemberPair], folder: Path, accept_v2_loss: bool
+    membership: MembershipClient, view: ClusterView, pairs: Sequence[MemberPair], folder: Path, accept_v2_loss: bool
 ) -> ReplacePlan:
-    steps, largest = remaining_steps(view, exchanges), max((each.size for each in view.members), default=0)
-    count = sum(next_step(view, each) is not None for each in exchanges)
-    findings = run_preflight_checks(membership, view, exchanges, folder)
+    steps, largest = remaining_steps(view, pairs), max((each.size for each in view.members), default=0)
+    count = sum(next_step(view, each) is not None for each in pairs)
+    findings = run_preflight_checks(membership, view, pairs, folder)
     return ReplacePlan([*findings, *membership.check_v2(view, accept_loss=accept_v2_loss)], steps, largest, count)

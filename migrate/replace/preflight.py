@@ -16,11 +16,11 @@ from pyetcd.remote_cluster.versions import parse_version
 from ..errors import MigrateError
 from ..host_checks import DEFAULT_QUOTA, free_space
 from ..preflight_results import BLOCKER, OK, WARNING, Finding
-from ..ui.formatting import size
+from ..ui.formatting import format_size
 from .launch import is_local_host
 from .member_http import clock_offset
 from .member_pairing import peer_host
-from .membership import Membership
+from .membership import MembershipClient
 from .membership_model import ClusterView, MemberAddress, MemberPair, MemberView
 from .start_command_line import oldest_release
 
@@ -40,47 +40,52 @@ STALE_MEMBER_ADVICE = (
 
 
 def run_preflight_checks(
-    membership: Membership, view: ClusterView, exchanges: Sequence[MemberPair], folder: Path
+    membership: MembershipClient, view: ClusterView, pairs: Sequence[MemberPair], folder: Path
 ) -> list[Finding]:
     """Check the cluster, and then the addresses of the new members."""
-    found = [*_members(membership, view, exchanges), *check_versions(view), *_auth(membership), *_quota(view)]
-    if all(each.what != "auth" or each.level == OK for each in found):  # otherwise the request would be denied
-        found += _alarms(membership)
-    found += _clocks(membership, view)
-    joining = [each.joins for each in exchanges if each.new_member(view) is None]
+    found = [
+        *_check_members(membership, view, pairs),
+        *check_versions(view),
+        *_check_auth(membership),
+        *_check_quota(view),
+    ]
+    if all(each.subject != "auth" or each.level == OK for each in found):  # otherwise the request would be denied
+        found += _check_alarms(membership)
+    found += _check_clocks(membership, view)
+    joining = [each.joins for each in pairs if each.new_member(view) is None]
     for address in joining:
-        found += _new_member(membership, view, address)
-    return found + list(_disk(view, joining, folder))
+        found += _check_new_member(membership, view, address)
+    return found + list(_check_disk(view, joining, folder))
 
 
-def _members(membership: Membership, view: ClusterView, exchanges: Sequence[MemberPair]) -> Iterator[Finding]:
+def _check_members(membership: MembershipClient, view: ClusterView, pairs: Sequence[MemberPair]) -> Iterator[Finding]:
     """Check that each member is a running, reachable voter. New members that are still being added are skipped."""
-    known = {new.id for each in exchanges if (new := each.new_member(view)) and not each.stays}
-    known |= {each.leaver for each in exchanges if each.stays}
-    unresponsive = any(not each.answers for each in view.members)
+    known = {new.id for each in pairs if (new := each.new_member(view)) and not each.stays}
+    known |= {each.leaver for each in pairs if each.stays}
+    unresponsive = any(not each.is_healthy for each in view.members)
     raft_ids = membership.raft_members(view) if unresponsive else frozenset()
     for each in view.members:
         if each.id not in known:
-            yield _member(view, each, raft_ids)
+            yield _check_member(view, each, raft_ids)
 
 
-def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Finding:
+def _check_member(view: ClusterView, member: MemberView, raft_ids: Collection[int]) -> Finding:
     """Check that ``member`` is a running, reachable voter, and return the result.
 
-    The argument ``there`` is the set of member IDs in the leader's Raft state. It is empty if the IDs are unknown.
+    The argument ``raft_ids`` is the set of member IDs in the leader's Raft state. It is empty if the IDs are unknown.
     """
     level, id = BLOCKER, f"{member.id:x}"
-    if not member.answers and there and member.id not in there and _has_release(view, LISTS_STALE_MEMBERS):
+    if not member.is_healthy and raft_ids and member.id not in raft_ids and _has_release(view, LISTS_STALE_MEMBERS):
         text = STALE_MEMBER_ADVICE
     elif not member.name:
         text = f"was added but never started; start it, or run 'etcdctl member remove {id}'"
-    elif not member.answers:
+    elif not member.is_healthy:
         where = ",".join(member.client_urls)
         text = (
             f"does not respond at {where}. Start the member, make its URL reachable from this machine, or remove the "
             f"member (ID {id})"
         )
-        if not there and _has_release(view, LISTS_STALE_MEMBERS):
+        if not raft_ids and _has_release(view, LISTS_STALE_MEMBERS):
             text += f". If it was already removed once, do not remove it: etcd {LISTS_STALE_MEMBERS} would crash"
     elif member.is_learner:
         text = (
@@ -89,7 +94,7 @@ def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Fi
         )
     else:
         role = "leader, " if member.id == view.leader else ""
-        level, text = OK, f"{role}etcd {member.version}, {size(member.size)}, at {member.client_urls[0]}"
+        level, text = OK, f"{role}etcd {member.version}, {format_size(member.size)}, at {member.client_urls[0]}"
     return Finding(f"member {member.display_name}", level, text)
 
 
@@ -99,7 +104,7 @@ def _has_release(view: ClusterView, release: str) -> bool:
 
 def check_versions(view: ClusterView) -> Iterator[Finding]:
     """Check that the current members run an etcd version that the new members are compatible with."""
-    versions = {each.version for each in view.members if each.answers}
+    versions = {each.version for each in view.members if each.is_healthy}
     for version in sorted(versions):
         numbers = parse_version(version)
         if numbers is None or not OLDEST <= numbers < NEWEST:
@@ -128,7 +133,7 @@ def check_versions(view: ClusterView) -> Iterator[Finding]:
         )
 
 
-def _alarms(membership: Membership) -> Iterator[Finding]:
+def _check_alarms(membership: MembershipClient) -> Iterator[Finding]:
     raised = active_alarms(membership.client)
     if "CORRUPT" in raised:
         text = "the CORRUPT alarm is active; replace the corrupt member, and then run 'etcdctl alarm disarm'"
@@ -143,7 +148,7 @@ def _alarms(membership: Membership) -> Iterator[Finding]:
         yield Finding("alarms", OK, "none")
 
 
-def _auth(membership: Membership) -> Iterator[Finding]:
+def _check_auth(membership: MembershipClient) -> Iterator[Finding]:
     """Check that the user has the ``root`` role, which membership changes require."""
     user = membership.access.user
     if not is_auth_enabled(membership.client):
@@ -172,23 +177,25 @@ def _auth(membership: Membership) -> Iterator[Finding]:
         )
 
 
-def _quota(view: ClusterView) -> Iterator[Finding]:
+def _check_quota(view: ClusterView) -> Iterator[Finding]:
     quota = max((each.quota for each in view.members), default=0) or DEFAULT_QUOTA
     largest = max((each.size for each in view.members), default=0)
     if largest > 0.95 * quota:
         text = (
-            f"a member's database uses {size(largest)}, and the storage quota is {size(quota)}; compact and "
-            "defragment, or raise --quota-backend-bytes"
+            f"a member's database uses {format_size(largest)}, and the storage quota is {format_size(quota)}; compact "
+            "and defragment, or raise --quota-backend-bytes"
         )
         yield Finding("quota", BLOCKER, text)
     else:
-        yield Finding("quota", OK, f"{size(largest)} of {size(quota)} used")
+        yield Finding("quota", OK, f"{format_size(largest)} of {format_size(quota)} used")
 
 
-def _clocks(membership: Membership, view: ClusterView) -> Iterator[Finding]:
+def _check_clocks(membership: MembershipClient, view: ClusterView) -> Iterator[Finding]:
     """Compare the clock of each member with the clock of this machine."""
     offsets = {
-        each.display_name: clock_offset(each.client_urls[0], membership.access) for each in view.members if each.answers
+        each.display_name: clock_offset(each.client_urls[0], membership.access)
+        for each in view.members
+        if each.is_healthy
     }
     known = {name: offset for name, offset in offsets.items() if offset is not None}
     if not known:
@@ -211,37 +218,38 @@ def _clocks(membership: Membership, view: ClusterView) -> Iterator[Finding]:
 # -- new members ------------------------------------------------------------------------------------------------------
 
 
-def _new_member(membership: Membership, view: ClusterView, place: MemberAddress) -> Iterator[Finding]:
-    what = f"new member {place.name}"
-    if any(each.name == place.name for each in view.members):
+def _check_new_member(membership: MembershipClient, view: ClusterView, address: MemberAddress) -> Iterator[Finding]:
+    what = f"new member {address.name}"
+    if any(each.name == address.name for each in view.members):
         yield Finding(what, BLOCKER, "a member with this name already exists; choose another name")
         return
     taken = {url for each in view.members for url in each.client_urls}
-    if taken & set(place.client_urls):
+    if taken & set(address.client_urls):
         yield Finding(
-            what, BLOCKER, f"another member already uses the client URL {place.client_urls[0]}; choose another port"
+            what, BLOCKER, f"another member already uses the client URL {address.client_urls[0]}; choose another port"
         )
         return
-    if not is_local_host(peer_host(place)):
+    if not is_local_host(peer_host(address)):
         yield Finding(
             what,
             OK,
-            f"this member runs on another machine ({peer_host(place)}); pass --run to start the member automatically. "
+            f"this member runs on another machine ({peer_host(address)}); pass --run to start the member "
+            "automatically. "
             "Without --run, pyetcd prints the member's start command, and you must run that command on that machine",
         )
         return
     # A client URL is not a conflict if a current member listens on it. For example, a pyetcd member takes over the
     # client URL of the etcd member that it replaced. In a rollback, the pyetcd member releases that URL when the etcd
     # member rejoins.
-    busy = [url for url in place.client_urls if _is_busy(url) and not membership.serves(view, url)]
-    busy += filter(_is_busy, place.peer_urls)
+    busy = [url for url in address.client_urls if _is_port_in_use(url) and not membership.is_member_url(view, url)]
+    busy += filter(_is_port_in_use, address.peer_urls)
     if busy:
         yield Finding(what, BLOCKER, f"another process listens on {busy[0]}; stop that process, or choose another port")
     else:
-        yield Finding(what, OK, f"this member will run on this machine and serve clients at {place.client_urls[0]}")
+        yield Finding(what, OK, f"this member will run on this machine and serve clients at {address.client_urls[0]}")
 
 
-def _is_busy(url: str) -> bool:
+def _is_port_in_use(url: str) -> bool:
     parts = urlsplit(url)
     try:
         with socket.create_connection((parts.hostname, parts.port), timeout=1):
@@ -250,13 +258,13 @@ def _is_busy(url: str) -> bool:
         return False
 
 
-def _disk(view: ClusterView, joining: Sequence[MemberAddress], folder: Path) -> Iterator[Finding]:
+def _check_disk(view: ClusterView, joining: Sequence[MemberAddress], folder: Path) -> Iterator[Finding]:
     """Check the free space for the members that start on this machine. Other machines cannot be checked."""
     local_count = sum(is_local_host(peer_host(address)) for address in joining)
     needed = COPIES * max((each.size for each in view.members), default=0)
     if local_count:
         existing, free = free_space(folder.absolute())
-        text = f"{size(free)} free in {existing}, {size(local_count * needed)} required"
+        text = f"{format_size(free)} free in {existing}, {format_size(local_count * needed)} required"
         enough = free > local_count * needed
         yield Finding(
             "disk",
@@ -264,4 +272,4 @@ def _disk(view: ClusterView, joining: Sequence[MemberAddress], folder: Path) -> 
             text + ("" if enough else "; free some space, or choose another --data-dir"),
         )
     if local_count < len(joining):
-        yield Finding("disk", WARNING, f"check that each remote machine has {size(needed)} of free disk space")
+        yield Finding("disk", WARNING, f"check that each remote machine has {format_size(needed)} of free disk space")

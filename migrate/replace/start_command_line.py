@@ -15,29 +15,29 @@ from .membership_model import OLDER_RELEASES, ClusterView, MemberAddress, Member
 
 
 @dataclass(frozen=True, slots=True)
-class Program:
+class ServerProgram:
     """The server program that the new members run, and its flags.
 
     Attributes:
-        words: The command that runs the server, without any etcd flags.
-        is_ours: Whether the program is pyetcd, which can emulate an earlier etcd version.
+        argv: The command that runs the server, without any etcd flags.
+        is_pyetcd: Whether the program is pyetcd, which can emulate an earlier etcd version.
         flags: Additional etcd flags. ``{name}`` and ``{host}`` are replaced with the member's name and host.
     """
 
-    words: Sequence[str]
-    is_ours: bool = True
+    argv: Sequence[str]
+    is_pyetcd: bool = True
     flags: Sequence[str] = field(default=())
 
 
-def command_line(program: Program, exchange: MemberPair, view: ClusterView, folder: str) -> list[str]:
+def command_line(program: ServerProgram, pair: MemberPair, view: ClusterView, folder: str) -> list[str]:
     """Return the new member's command line.
 
     Each member gets a new data directory, because the directory of a removed member cannot be reused.
     """
-    address, new = exchange.joins, exchange.new_member(view)
+    address, new = pair.joins, pair.new_member(view)
     id = f"{new.id:x}" if new else "ID"
     argv = [
-        *program.words,
+        *program.argv,
         f"--name={address.name}",
         f"--data-dir={folder}/{address.name}-{id}.etcd",
         f"--listen-client-urls={_client_listen_urls(address)}",
@@ -49,40 +49,40 @@ def command_line(program: Program, exchange: MemberPair, view: ClusterView, fold
     ]
     if quota := max((each.quota for each in view.members), default=0):
         argv.append(f"--quota-backend-bytes={quota}")
-    if program.is_ours:
-        argv += _pyetcd_flags(exchange, view)
+    if program.is_pyetcd:
+        argv += _pyetcd_flags(pair, view)
     return argv + [each.replace("{name}", address.name).replace("{host}", peer_host(address)) for each in program.flags]
 
 
-def _pyetcd_flags(exchange: MemberPair, view: ClusterView) -> Iterator[str]:
+def _pyetcd_flags(pair: MemberPair, view: ClusterView) -> Iterator[str]:
     """Yield the pyetcd-specific flags for a new member's command line.
 
     - ``--compat-release`` makes the new member emulate the cluster's etcd version until the replacement is finalized.
     - ``--inherited-client-urls`` and ``--inherited-from`` make the new member listen on the old member's client URLs
       after the old member has left. These two flags are used only if both members are on the same host.
     """
-    if not exchange.completes and (release := oldest_release(view.members)) in OLDER_RELEASES:
+    if not pair.completes and (release := oldest_release(view.members)) in OLDER_RELEASES:
         yield f"--compat-release={release}"
-    old = exchange.old
-    if old.peer_urls and (old.client_urls or old.listen_urls) and peer_host(old) == peer_host(exchange.joins):
+    old = pair.old
+    if old.peer_urls and (old.client_urls or old.listen_urls) and peer_host(old) == peer_host(pair.joins):
         yield f"--inherited-client-urls={_client_listen_urls(old)}"
         yield f"--inherited-from={','.join(old.peer_urls)}"
 
 
-def _client_listen_urls(place: MemberAddress) -> str:
+def _client_listen_urls(address: MemberAddress) -> str:
     """Return a member's client listen URLs. If those URLs are unknown, derive them from the advertised client URLs."""
-    return ",".join(place.listen_urls or map(_listen_url, place.client_urls))
+    return ",".join(address.listen_urls or map(_listen_url, address.client_urls))
 
 
 def _listen_url(url: str) -> str:
     """Return the listen URL for an advertised URL. etcd requires an IP address, so a host name becomes 0.0.0.0."""
-    if _has_address(url):
+    if _has_ip_host(url):
         return url
     parts = urlsplit(url)
     return f"{parts.scheme}://0.0.0.0:{parts.port}"
 
 
-def _has_address(url: str) -> bool:
+def _has_ip_host(url: str) -> bool:
     try:
         ip_address(urlsplit(url).hostname or "")
     except ValueError:
@@ -90,14 +90,14 @@ def _has_address(url: str) -> bool:
     return True
 
 
-def _initial_cluster(place: MemberAddress, view: ClusterView) -> str:
+def _initial_cluster(address: MemberAddress, view: ClusterView) -> str:
     """Return the --initial-cluster value with all current members and the new member.
 
     The value must list every member. At startup, the new member checks that the number of listed members equals the
     size of the cluster.
     """
-    others = [(each.name, each.peer_urls) for each in view.members if not set(each.peer_urls) & set(place.peer_urls)]
-    return ",".join(f"{name}={url}" for name, urls in [*others, (place.name, place.peer_urls)] for url in urls)
+    others = [(each.name, each.peer_urls) for each in view.members if not set(each.peer_urls) & set(address.peer_urls)]
+    return ",".join(f"{name}={url}" for name, urls in [*others, (address.name, address.peer_urls)] for url in urls)
 
 
 def oldest_release(members: Sequence[MemberView]) -> str:
@@ -106,6 +106,6 @@ def oldest_release(members: Sequence[MemberView]) -> str:
     return ".".join(map(str, min(versions)[:2])) if versions else ""
 
 
-def quote_command(words: Sequence[str]) -> str:
+def quote_command(argv: Sequence[str]) -> str:
     """Quote a command line for a shell."""
-    return shlex.join(words)
+    return shlex.join(argv)

@@ -28,11 +28,11 @@ TO_PYETCD, TO_UPSTREAM = "pyetcd", "official"
 
 
 @dataclass(slots=True)
-class ReplaceRecord:
+class ReplacementState:
     """The state file of a rolling member replacement. The file is written atomically.
 
     Attributes:
-        towards: The direction of the replacement: "pyetcd" for a migration, or "official" (upstream etcd) for a
+        direction: The direction of the replacement: "pyetcd" for a migration, or "official" (upstream etcd) for a
             rollback.
         endpoints: The cluster's last known client URLs.
         addresses: Every ``host:port`` at which the cluster has been seen.
@@ -40,13 +40,13 @@ class ReplaceRecord:
     """
 
     path: Path
-    towards: str = TO_PYETCD
+    direction: str = TO_PYETCD
     cluster_id: int = 0
     endpoints: list[str] = field(default_factory=list)
     addresses: list[str] = field(default_factory=list)
-    exchanges: list[MemberPair] = field(default_factory=list)
+    pairs: list[MemberPair] = field(default_factory=list)
     settings: dict[str, Any] = field(default_factory=dict)
-    is_over: bool = False
+    is_finished: bool = False
 
     def write(self) -> None:
         """Write the state file durably. Raises OSError if the file cannot be written or synced to disk."""
@@ -54,58 +54,60 @@ class ReplaceRecord:
 
     def as_dict(self) -> dict[str, Any]:
         return {
-            "towards": self.towards,
+            "towards": self.direction,
             "cluster_id": f"{self.cluster_id:x}",
             "endpoints": self.endpoints,
             "addresses": self.addresses,
-            "exchanges": [pair_as_dict(each) for each in self.exchanges],
+            "exchanges": [pair_as_dict(each) for each in self.pairs],
             "settings": self.settings,
-            "is_over": self.is_over,
+            "is_over": self.is_finished,
         }
 
-    def record_addresses(self, view: ClusterView, named: Iterable[str] = ()) -> bool:
+    def record_addresses(self, view: ClusterView, user_endpoints: Iterable[str] = ()) -> bool:
         """Update this record's cluster ID, endpoints and known addresses from ``view``, the cluster's current state.
 
-        ``named`` is the list of endpoints that the user specified, which also become known addresses. Return whether
-        the endpoints or the known addresses have changed.
+        ``user_endpoints`` is the list of endpoints that the user specified, which also become known addresses. Return
+        whether the endpoints or the known addresses have changed.
         """
         before = self.endpoints, self.addresses
-        self.endpoints = sorted(url for each in view.members if _serves(each) for url in each.client_urls) or before[0]
+        self.endpoints = (
+            sorted(url for each in view.members if _is_healthy_voter(each) for url in each.client_urls) or before[0]
+        )
         urls = (url for each in view.members for url in each.client_urls)
-        self.addresses = sorted({*self.addresses, *map(normalize_endpoint, (*named, *urls))})
+        self.addresses = sorted({*self.addresses, *map(normalize_endpoint, (*user_endpoints, *urls))})
         self.cluster_id = view.cluster_id
         return before != (self.endpoints, self.addresses)
 
-    def resolve_endpoints(self, named: Sequence[str]) -> list[str]:
+    def resolve_endpoints(self, user_endpoints: Sequence[str]) -> list[str]:
         """Return the endpoints that the state file records, or the user's endpoints if the file records none.
 
-        The ``named`` argument lists the user's endpoints. Raises MigrateError if the file records endpoints, and the
-        user has specified an address that is not in the file.
+        The ``user_endpoints`` argument lists the user's endpoints. Raises MigrateError if the file records endpoints,
+        and the user has specified an address that is not in the file.
         """
         if not self.endpoints:
-            return list(named)
+            return list(user_endpoints)
         # An unknown address could belong to a clone of the cluster, which must not be modified by mistake. Only the
         # address reveals a clone, because a clone has the same cluster ID and member list.
-        if unknown := [each for each in named if normalize_endpoint(each) not in self.addresses]:
+        if unknown := [each for each in user_endpoints if normalize_endpoint(each) not in self.addresses]:
             raise MigrateError(
                 f"{unknown[0]} is not an address of the cluster that is being replaced ({', '.join(self.endpoints)}); "
                 "omit --from to continue with that cluster, or choose another --data-dir for a different cluster"
             )
         return self.endpoints
 
-    def begin(self, towards: str, exchanges: Sequence[MemberPair], settings: dict[str, Any]) -> None:
-        """Save the start of a replacement. ``towards`` is "pyetcd" for a migration, or "official" for a rollback."""
-        self.towards, self.exchanges, self.is_over = towards, list(exchanges), False
-        self.settings[towards] = settings
+    def begin(self, direction: str, pairs: Sequence[MemberPair], settings: dict[str, Any]) -> None:
+        """Save the start of a replacement. ``direction`` is "pyetcd" for a migration, or "official" for a rollback."""
+        self.direction, self.pairs, self.is_finished = direction, list(pairs), False
+        self.settings[direction] = settings
         self.write()
 
 
-def _serves(member: MemberView) -> bool:
+def _is_healthy_voter(member: MemberView) -> bool:
     """Return whether a member can serve all client requests. A learner cannot, because it rejects MemberList."""
-    return member.answers and not member.is_learner
+    return member.is_healthy and not member.is_learner
 
 
-def read_replacement(data_dir: Path) -> ReplaceRecord:
+def read_replacement(data_dir: Path) -> ReplacementState:
     """Read the state file of the rolling member replacement in ``data_dir``.
 
     Return an empty record if the file does not exist. Raises MigrateError if the file is unreadable or malformed.
@@ -113,14 +115,14 @@ def read_replacement(data_dir: Path) -> ReplaceRecord:
     path = data_dir / NAME
     try:
         found = json.loads(path.read_text())
-        exchanges = [pair_from_dict(each) for each in found["exchanges"]]
+        pairs = [pair_from_dict(each) for each in found["exchanges"]]
         id, endpoints, settings = int(found["cluster_id"], 16), list(found["endpoints"]), dict(found["settings"])
         addresses = list(found["addresses"])
-        return ReplaceRecord(
-            path, found["towards"], id, endpoints, addresses, exchanges, settings, bool(found["is_over"])
+        return ReplacementState(
+            path, found["towards"], id, endpoints, addresses, pairs, settings, bool(found["is_over"])
         )
     except FileNotFoundError:
-        return ReplaceRecord(path)
+        return ReplacementState(path)
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise MigrateError(
             f"cannot read {path} ({error!r}); move the file away, and run 'pyetcd migrate replace start' with --from "
@@ -128,12 +130,14 @@ def read_replacement(data_dir: Path) -> ReplaceRecord:
         ) from None
 
 
-def resolve_pairs(record: ReplaceRecord, towards: str, view: ClusterView, new: Sequence[str]) -> list[MemberPair]:
+def resolve_pairs(
+    record: ReplacementState, direction: str, view: ClusterView, new_members: Sequence[str]
+) -> list[MemberPair]:
     """Return one MemberPair (an old member and its replacement) for each member to replace.
 
-    The ``new`` argument lists the values of the ``--new`` options. If the user passed no ``--new`` option, or named the
-    same members as the state file, the function returns the saved pairs. If the direction of the replacement has
-    changed, it reverses those pairs first. In all other cases, the function creates new pairs.
+    The ``new_members`` argument lists the values of the ``--new`` options. If the user passed no ``--new`` option, or
+    named the same members as the state file, the function returns the saved pairs. If the direction of the replacement
+    has changed, it reverses those pairs first. In all other cases, the function creates new pairs.
 
     Raises MigrateError in these cases:
 
@@ -143,16 +147,16 @@ def resolve_pairs(record: ReplaceRecord, towards: str, view: ClusterView, new: S
     - The members cannot be paired (see ``pair_members``), or the saved pairs cannot be reversed (see
       ``reverse_pairs``).
     """
-    addresses, same_direction = parse_addresses(new), record.towards == towards
-    known = [each.joins if same_direction else each.old for each in record.exchanges]
-    if known and (not addresses or _named(known) == _named(addresses)):
-        return record.exchanges if same_direction else reverse_pairs(view, record.exchanges)
+    addresses, same_direction = parse_addresses(new_members), record.direction == direction
+    known = [each.joins if same_direction else each.old for each in record.pairs]
+    if known and (not addresses or _identities(known) == _identities(addresses)):
+        return record.pairs if same_direction else reverse_pairs(view, record.pairs)
     if not addresses:
         raise MigrateError(
             f"the cluster has {len(view.members)} members; pass one --new NAME=CLIENT_URL,PEER_URL for each member, "
             "with the name and URLs of its replacement"
         )
-    if known and same_direction and not record.is_over:
+    if known and same_direction and not record.is_finished:
         names = ", ".join(each.name for each in known)
         raise MigrateError(
             f"the cluster's members are already being replaced with {names}; finish or roll back that operation "
@@ -161,5 +165,5 @@ def resolve_pairs(record: ReplaceRecord, towards: str, view: ClusterView, new: S
     return pair_members(view, addresses)
 
 
-def _named(addresses: Iterable[MemberAddress]) -> set[tuple[str, tuple[str, ...]]]:
+def _identities(addresses: Iterable[MemberAddress]) -> set[tuple[str, tuple[str, ...]]]:
     return {(each.name, each.peer_urls) for each in addresses}

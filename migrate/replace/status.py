@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from .membership_model import ClusterView, MemberPair, MemberView
-from .state_file import ReplaceRecord
+from .state_file import ReplacementState
 from .steps import Action, next_step
 
 STATES = {
@@ -17,46 +17,46 @@ STATES = {
 """Maps (the replacement is being finalized, all steps are done) to the name of the state."""
 
 
-def summary(record: ReplaceRecord, view: ClusterView | None) -> dict[str, Any]:
+def summary(record: ReplacementState, view: ClusterView | None) -> dict[str, Any]:
     """Return the status of a rolling replacement for JSON output.
 
     If ``view`` is None, the status has only the information from the state file.
 
-    The ``exchanges`` field lists the member replacements. Each entry has these fields:
+    The ``pairs`` field lists the member replacements. Each entry has these fields:
 
     - ``leaves``: The name of the old member.
     - ``joins``: The name of the new member.
     - ``next``: The name of the next step, or "" if no steps are left. This field is absent if ``view`` is None.
     """
-    exchanges = [_pair_status(each, view) for each in record.exchanges if not each.is_idle]
-    is_completed = any(each.completes for each in record.exchanges)
+    pairs = [_pair_status(each, view) for each in record.pairs if not each.is_idle]
+    is_completed = any(each.completes for each in record.pairs)
     return {
-        "state": STATES[is_completed, record.is_over],
-        "towards": record.towards,
-        "replaced": f"{sum(not each.get('next', True) for each in exchanges)} of {len(exchanges)}",
-        "exchanges": exchanges,
+        "state": STATES[is_completed, record.is_finished],
+        "towards": record.direction,
+        "replaced": f"{sum(not each.get('next', True) for each in pairs)} of {len(pairs)}",
+        "exchanges": pairs,
         "members": {}
         if view is None
         else {display_name(each, record, view): member_role(each, view) for each in view.members},
     }
 
 
-def display_name(member: MemberView, record: ReplaceRecord, view: ClusterView) -> str:
+def display_name(member: MemberView, record: ReplacementState, view: ClusterView) -> str:
     """Return a member's name. A new member has no name until it starts, so its name comes from ``record``."""
-    addresses = (each.joins for each in record.exchanges if each.new_member(view) == member)
+    addresses = (each.joins for each in record.pairs if each.new_member(view) == member)
     return next((address.name for address in addresses), member.display_name)
 
 
-def _pair_status(exchange: MemberPair, view: ClusterView | None) -> dict[str, str]:
-    result = {"leaves": exchange.old.name, "joins": exchange.joins.name}
+def _pair_status(pair: MemberPair, view: ClusterView | None) -> dict[str, str]:
+    result = {"leaves": pair.old.name, "joins": pair.joins.name}
     if view is None:
         return result
-    step = next_step(view, exchange)
-    return {**result, "next": step.act.value if step else ""}
+    step = next_step(view, pair)
+    return {**result, "next": step.action.value if step else ""}
 
 
 def member_role(member: MemberView, view: ClusterView) -> str:
-    if not member.answers:
+    if not member.is_healthy:
         return "does not answer" if member.name else "has not started"
     return "leader" if member.id == view.leader else "learner" if member.is_learner else "voter"
 

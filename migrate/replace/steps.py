@@ -35,127 +35,127 @@ class ReplaceStep:
 
     Attributes:
         is_done: Returns whether the cluster shows that the step was done, by this process or anyone else.
-        obstacle: Returns the reason why the step must wait, or "" if it can run now.
+        blocker: Returns the reason why the step must wait, or "" if it can run now.
         text: A human-readable description.
     """
 
-    act: Action
+    action: Action
     is_done: Callable[[ClusterView, MemberPair], bool]
-    obstacle: Callable[[ClusterView, MemberPair], str]
+    blocker: Callable[[ClusterView, MemberPair], str]
     text: str
 
-    def describe(self, exchange: MemberPair) -> str:
+    def describe(self, pair: MemberPair) -> str:
         """Return the description of this step, with the names of the old and the new member filled in."""
-        return self.text.format(new=exchange.joins.name, old=exchange.old.name)
+        return self.text.format(new=pair.joins.name, old=pair.old.name)
 
 
 # -- completion checks ----------------------------------------------------------------------------------------------
 
 
-def _is_added(view: ClusterView, exchange: MemberPair) -> bool:
-    return exchange.new_member(view) is not None
+def _is_added(view: ClusterView, pair: MemberPair) -> bool:
+    return pair.new_member(view) is not None
 
 
-def _is_started(view: ClusterView, exchange: MemberPair) -> bool:
-    new = exchange.new_member(view)
-    return exchange.stays or (new is not None and bool(new.name) and new.answers)
+def _is_started(view: ClusterView, pair: MemberPair) -> bool:
+    new = pair.new_member(view)
+    return pair.stays or (new is not None and bool(new.name) and new.is_healthy)
 
 
-def _is_caught_up(view: ClusterView, exchange: MemberPair) -> bool:
-    new, leader = exchange.new_member(view), view.by_id(view.leader)
+def _is_caught_up(view: ClusterView, pair: MemberPair) -> bool:
+    new, leader = pair.new_member(view), view.by_id(view.leader)
     if new is None or not new.is_learner:
         return True
-    return leader is not None and leader.applied - new.applied <= MAX_PROMOTION_LAG
+    return leader is not None and leader.applied_index - new.applied_index <= MAX_PROMOTION_LAG
 
 
-def _is_promoted(view: ClusterView, exchange: MemberPair) -> bool:
-    new = exchange.new_member(view)
+def _is_promoted(view: ClusterView, pair: MemberPair) -> bool:
+    new = pair.new_member(view)
     return new is None or not new.is_learner
 
 
-def _is_compared(view: ClusterView, exchange: MemberPair) -> bool:
-    return exchange.stays or exchange.compared or exchange.has_left(view)
+def _is_compared(view: ClusterView, pair: MemberPair) -> bool:
+    return pair.stays or pair.compared or pair.has_left(view)
 
 
-def _is_leadership_transferred(view: ClusterView, exchange: MemberPair) -> bool:
-    return exchange.has_left(view) or view.leader not in (0, exchange.leaver)
+def _is_leadership_transferred(view: ClusterView, pair: MemberPair) -> bool:
+    return pair.has_left(view) or view.leader not in (0, pair.leaver)
 
 
-def _is_removed(view: ClusterView, exchange: MemberPair) -> bool:
-    return exchange.has_left(view)
+def _is_removed(view: ClusterView, pair: MemberPair) -> bool:
+    return pair.has_left(view)
 
 
-def _is_complete(view: ClusterView, exchange: MemberPair) -> bool:
-    new = exchange.new_member(view)
-    return not exchange.completes or (new is not None and new.answers and not new.reports_older_version)
+def _is_complete(view: ClusterView, pair: MemberPair) -> bool:
+    new = pair.new_member(view)
+    return not pair.completes or (new is not None and new.is_healthy and not new.reports_older_version)
 
 
 # -- preconditions ----------------------------------------------------------------------------------------------------
 
 
-def _add_blocker(view: ClusterView, exchange: MemberPair) -> str:
+def _add_blocker(view: ClusterView, pair: MemberPair) -> str:
     for each in view.members:
         if each.is_learner:
             return f"{each.display_name} is a learner; promote or remove it first"
-        if not each.answers and each.id != exchange.leaver:
+        if not each.is_healthy and each.id != pair.leaver:
             return f"{each.display_name} does not respond"
     return "" if view.has_quorum_without(0) else "the cluster has no quorum"
 
 
-def _promote_blocker(view: ClusterView, exchange: MemberPair) -> str:
-    new = exchange.new_member(view)
+def _promote_blocker(view: ClusterView, pair: MemberPair) -> str:
+    new = pair.new_member(view)
     if new is None or view.has_quorum_with(new.id):
         return ""
     return (
-        f"the cluster would lose quorum if {exchange.joins.name} were promoted; start the members that do not "
+        f"the cluster would lose quorum if {pair.joins.name} were promoted; start the members that do not "
         f"respond: {_unresponsive_names(view)}"
     )
 
 
-def _transfer_blocker(view: ClusterView, exchange: MemberPair) -> str:
-    return "" if successor(view, exchange) else "no other voting member is available to become the leader"
+def _transfer_blocker(view: ClusterView, pair: MemberPair) -> str:
+    return "" if successor(view, pair) else "no other voting member is available to become the leader"
 
 
-def _remove_blocker(view: ClusterView, exchange: MemberPair) -> str:
+def _remove_blocker(view: ClusterView, pair: MemberPair) -> str:
     if not view.leader:
         return "the cluster has no leader"
-    if view.has_quorum_without(exchange.leaver):
+    if view.has_quorum_without(pair.leaver):
         return ""
     return (
-        f"the cluster would lose quorum if {exchange.old.name} were removed; start the members that do not respond: "
+        f"the cluster would lose quorum if {pair.old.name} were removed; start the members that do not respond: "
         f"{_unresponsive_names(view)}"
     )
 
 
-def _restart_blocker(view: ClusterView, exchange: MemberPair) -> str:
-    """Return why the new member of the pair ``exchange`` cannot restart now, or "" if it can.
+def _restart_blocker(view: ClusterView, pair: MemberPair) -> str:
+    """Return why the new member of the pair ``pair`` cannot restart now, or "" if it can.
 
     All other members must be running, so that the cluster stays available during the restart.
     """
-    new = exchange.new_member(view)
-    unresponsive = [each.display_name for each in view.members if not each.answers and each is not new]
+    new = pair.new_member(view)
+    unresponsive = [each.display_name for each in view.members if not each.is_healthy and each is not new]
     return (
         f"cannot restart a member while these members do not respond: {', '.join(unresponsive)}" if unresponsive else ""
     )
 
 
-def _no_blocker(view: ClusterView, exchange: MemberPair) -> str:
+def _no_blocker(view: ClusterView, pair: MemberPair) -> str:
     return ""
 
 
 def _unresponsive_names(view: ClusterView) -> str:
-    return ", ".join(each.display_name for each in view.members if not each.answers) or "none"
+    return ", ".join(each.display_name for each in view.members if not each.is_healthy) or "none"
 
 
-def successor(view: ClusterView, exchange: MemberPair) -> MemberView | None:
-    """Return the member that should take over leadership from the old member of the pair ``exchange``.
+def successor(view: ClusterView, pair: MemberPair) -> MemberView | None:
+    """Return the member that should take over leadership from the old member of the pair ``pair``.
 
     The first choice is the pair's new member, if it is a healthy voter. The second choice is the healthy voter that has
     applied the most entries. Return None if no voter other than the old member is healthy.
     """
-    new = exchange.new_member(view)
-    fit = [each for each in view.voters if each.answers and each.id != exchange.leaver]
-    return max(fit, key=lambda each: (new is not None and each.id == new.id, each.applied), default=None)
+    new = pair.new_member(view)
+    fit = [each for each in view.voters if each.is_healthy and each.id != pair.leaver]
+    return max(fit, key=lambda each: (new is not None and each.id == new.id, each.applied_index), default=None)
 
 
 # -- the steps, in order ----------------------------------------------------------------------------------------------
@@ -182,25 +182,25 @@ STEPS = (
 )
 
 
-def next_step(view: ClusterView, exchange: MemberPair) -> ReplaceStep | None:
+def next_step(view: ClusterView, pair: MemberPair) -> ReplaceStep | None:
     """Return the first unfinished step for this member pair.
 
     Return None if all steps are done and the new member serves clients.
     """
-    return next((step for step in STEPS if not step.is_done(view, exchange)), None)
+    return next((step for step in STEPS if not step.is_done(view, pair)), None)
 
 
-def next_pair(view: ClusterView, exchanges: Iterable[MemberPair]) -> MemberPair | None:
+def next_pair(view: ClusterView, pairs: Iterable[MemberPair]) -> MemberPair | None:
     """Return the member pair to work on next, or None if all members have been replaced.
 
     A pair whose replacement has already begun comes first. Pairs whose old member is down come next. The pair whose old
     member is the leader comes last, so that leadership is transferred only once.
     """
-    remaining = [each for each in exchanges if next_step(view, each) is not None]
+    remaining = [each for each in pairs if next_step(view, each) is not None]
     return min(remaining, key=lambda each: _priority(view, each), default=None)
 
 
-def _priority(view: ClusterView, exchange: MemberPair) -> tuple[bool, bool, bool, bool]:
-    old, new = view.by_id(exchange.leaver), exchange.new_member(view)
-    has_begun, leads = new is not None, view.leader in (exchange.leaver, new and new.id)
-    return old is not None, not has_begun, old is not None and old.answers, leads
+def _priority(view: ClusterView, pair: MemberPair) -> tuple[bool, bool, bool, bool]:
+    old, new = view.by_id(pair.leaver), pair.new_member(view)
+    has_begun, leads = new is not None, view.leader in (pair.leaver, new and new.id)
+    return old is not None, not has_begun, old is not None and old.is_healthy, leads

@@ -16,7 +16,7 @@ COLORS = {"over": "green", "complete": "green", "not running": "red"}
 WIDTH = 60
 
 
-class ReplacementRows:
+class ReplacementRenderer:
     """Renders the status of a rolling member replacement, with a table of the completed steps for each member."""
 
     def render(self, status: dict[str, Any]) -> RenderableType:

@@ -10,7 +10,7 @@ from typing import Any
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from ..errors import MigrateError
-from ..ui.actions import REPLACEMENT_ACTIONS, Actions
+from ..ui.actions import REPLACEMENT_ACTIONS, ActionRunner
 from ..ui.metrics import render_metrics, stall_metrics
 from ..ui.page import live_page
 from ..ui.server import PageModel
@@ -20,17 +20,17 @@ from .status import action_names, display_name, member_role
 
 
 def build_page_model(replacement: Replacement) -> PageModel:
-    actions = Actions({"stop": replacement.end}, REPLACEMENT_ACTIONS)
+    actions = ActionRunner({"stop": replacement.handle_stop}, REPLACEMENT_ACTIONS)
     return PageModel(
         page=live_page("replacement"),
-        picture=partial(build_view, replacement, actions),
+        build_view=partial(build_view, replacement, actions),
         actions=actions,
         metrics=lambda: render_metrics(partial(_metrics, replacement)),
         plan=_no_plan,
     )
 
 
-def build_view(replacement: Replacement, actions: Actions) -> dict[str, Any]:
+def build_view(replacement: Replacement, actions: ActionRunner) -> dict[str, Any]:
     """Return all data that the web UI shows about a rolling member replacement.
 
     The ``point`` field is the newest point of the chart, as [time of the last poll, leader's applied Raft index].
@@ -38,15 +38,15 @@ def build_view(replacement: Replacement, actions: Actions) -> dict[str, Any]:
     is_last, status = replacement.has_ended, replacement.status()
     return {
         "at": time.time(),
-        "point": list(replacement.last_entry()),
+        "point": list(replacement.applied_index_sample()),
         "is_last": is_last,
         "action": actions.last(),
         "status": status,
         "acts": action_names(status["state"]),
         "members": _members(replacement),
-        "said": list(replacement.said),
+        "said": list(replacement.recent_output),
         "ways": _next_commands(replacement),
-        "troubles": replacement.troubles.recent(),
+        "troubles": replacement.errors.recent(),
     }
 
 
@@ -68,12 +68,12 @@ def _members(replacement: Replacement) -> list[dict[str, Any]]:
 def _next_commands(replacement: Replacement) -> list[tuple[str, str]]:
     """Return the commands that the user can run next, each with its purpose."""
     record = replacement.record
-    command, dir_flag = "start" if record.towards == TO_PYETCD else "rollback", f"--data-dir {record.path.parent}"
+    command, dir_flag = "start" if record.direction == TO_PYETCD else "rollback", f"--data-dir {record.path.parent}"
     back = ("Roll back", f"pyetcd migrate replace rollback {dir_flag} --program /path/to/etcd")
     last = ("Complete", f"pyetcd migrate replace complete {dir_flag}")
-    if any(each.completes for each in record.exchanges):
-        return [] if record.is_over else [last]
-    if not record.is_over:
+    if any(each.completes for each in record.pairs):
+        return [] if record.is_finished else [last]
+    if not record.is_finished:
         return [("Resume", f"pyetcd migrate replace {command} {dir_flag}"), *([back] if command == "start" else [])]
     return [back, last] if command == "start" else []
 
@@ -94,6 +94,6 @@ def _metrics(replacement: Replacement) -> Iterator[Metric]:
     yield CounterMetricFamily(
         "pyetcd_migrate_errors",
         "Number of errors that occurred during the rolling replacement.",
-        value=replacement.troubles.count,
+        value=replacement.errors.count,
     )
     yield from stall_metrics(status)

@@ -26,16 +26,16 @@ from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, Unanswered, 
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, Log
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
-from ..background_task_names import IDENTIFIERS, JOURNAL
+from ..background_task_names import IDENTIFIERS, SAVE_STATE
 from ..compare.diff import format_key
 from ..compare.hashes import HASH_KV, compare_hashes, equal_hashes
 from ..errors import MigrateError
-from ..follow.compaction_sync import follow_compaction
-from ..follow.lag import Lag
-from ..follow.watch_session import FollowSession
-from ..journal import Journal
-from .leases import ReverseLeases
-from .read_source_cluster import SourceMember, check_same_prefix, prefix_range
+from ..follow.compaction_sync import sync_compaction
+from ..follow.lag import LagTracker
+from ..follow.watch_session import ReplicationSession
+from ..journal import StateFile
+from .leases import LeaseReplicator
+from .read_source_cluster import RemoteSource, check_same_prefix, prefix_range
 from .reconcile import reconcile
 from .target_writer import IN_DOUBT_SECONDS, Changes, write_merged
 from .transaction_pipeline import LockstepWriter
@@ -71,32 +71,32 @@ class Export:
         self,
         source: ClusterClient,
         target: ClusterClient,
-        journal: Journal,
+        state_file: StateFile,
         log: Log,
         *,
         overwrite: bool,
         prefix: bytes = b"",
     ) -> None:
-        check_same_prefix(journal, prefix)
+        check_same_prefix(state_file, prefix)
         self.prefix = prefix
         self.source = source
         self.target = target
-        self.journal = journal
+        self.state_file = state_file
         self.log = log
-        self.troubles = ErrorTracker(log, identifiers=IDENTIFIERS)
+        self.errors = ErrorTracker(log, identifiers=IDENTIFIERS)
         self.overwrite = overwrite
-        self.truth = SourceMember(source)
-        self.position: int = journal.get("position", 0)
-        self.lockstep: bool = journal.get("lockstep", False)
+        self.source_reader = RemoteSource(source)
+        self.position: int = state_file.get("position", 0)
+        self.lockstep: bool = state_file.get("lockstep", False)
         self.compact_revision = -1
-        self.lag = Lag(self.position)
-        self.leases = ReverseLeases(
-            target, self.truth, lambda revision: self.position >= revision, self.troubles, only_used=bool(prefix)
+        self.lag = LagTracker(self.position)
+        self.leases = LeaseReplicator(
+            target, self.source_reader, lambda revision: self.position >= revision, self.errors, only_used=bool(prefix)
         )
-        self.foreign_keys = 0  # number of keys in the target that other clients wrote
+        self.external_keys = 0  # number of keys in the target that other clients wrote
         self._writer = LockstepWriter(target, self.leases)
-        self._session: FollowSession | None = None
-        self._work = Supervised("the export", self._follow, self.troubles, on_failure=self._handle_failure)
+        self._session: ReplicationSession | None = None
+        self._work = Supervised("the export", self._replicate, self.errors, on_failure=self._handle_failure)
         self._repair: Callable[[], object] | None = None  # runs before replication resumes
         self._saved_at = 0.0
         self._knows_leases = not prefix  # only a reconciliation finds the leases that the keys of a prefix use
@@ -113,14 +113,14 @@ class Export:
         except grpc.RpcError as error:
             raise MigrateError(details(error)) from None
         self.leases.start()
-        compactions = Supervised("compactions", self._compact, self.troubles, every=COMPACTION_SECONDS)
+        compactions = Supervised("compactions", self._compact, self.errors, every=COMPACTION_SECONDS)
         compactions.start()
         self._work.run()
         compactions.stop()
         self.leases.stop()
         self._save_position()
 
-    def _follow(self) -> None:
+    def _replicate(self) -> None:
         """Watch one endpoint of the source, and write its changes to the target until the watch ends.
 
         The watch starts at the last revision that the target has received.
@@ -128,13 +128,16 @@ class Export:
         if self._repair is not None:
             self._repair()
             self._repair = None
-        session = self._session = FollowSession(self.source, self, None, self.lag, gapless=False)
+        session = self._session = ReplicationSession(self.source, self, None, self.lag, gapless=False)
         if not self._work.stopped.is_set():  # ``stop`` may have run before this session existed
-            session.run(self._on_caught_up)
+            session.run(self._on_watch_healthy)
 
-    def _on_caught_up(self) -> None:
+    def _on_watch_healthy(self) -> None:
         self._work.mark_recovered()
-        if self.journal.get("position") != self.position and time.monotonic() - self._saved_at > SAVE_INTERVAL_SECONDS:
+        if (
+            self.state_file.get("position") != self.position
+            and time.monotonic() - self._saved_at > SAVE_INTERVAL_SECONDS
+        ):
             self._save_position()
 
     def _handle_failure(self, problem: Exception) -> float:
@@ -150,7 +153,7 @@ class Export:
         for cluster in (self.source, self.target):
             cluster.identity.doubt()  # the error may have come from a different cluster
             cluster.next_endpoint(cluster.endpoint)
-        self.leases.forget()
+        self.leases.clear_cache()
         may_arrive = isinstance(problem, Unanswered) or not isinstance(problem, EXPECTED_ERRORS)
         return IN_DOUBT_SECONDS if may_arrive else RETRY_INTERVAL_SECONDS
 
@@ -170,12 +173,12 @@ class Export:
         if self.prefix:
             result["prefix"] = format_key(self.prefix)
         result |= {"lag_revisions": self.lag.revisions, "lag_seconds": round(self.lag.seconds, 3)}
-        if self.foreign_keys:
-            result["foreign_keys"] = self.foreign_keys
-        if stalled := self.troubles.standing():
+        if self.external_keys:
+            result["foreign_keys"] = self.external_keys
+        if stalled := self.errors.standing():
             result["stands_still"] = stalled
-        if self.troubles.last:
-            result |= {"last_error": self.troubles.last, "last_error_at": self.troubles.last_at}
+        if self.errors.last:
+            result |= {"last_error": self.errors.last, "last_error_at": self.errors.last_at}
         return {**result, "not_carried": list(NOT_EXPORTED)}
 
     # -- cluster identity --------------------------------------------------------------------------------------------
@@ -189,8 +192,8 @@ class Export:
 
         Also raises WrongCluster if the source's endpoints belong to more than one cluster.
         """
-        source = ClusterIdentity(self.source, self.journal, "source", lambda cluster: None, lambda: REMEDY)
-        if not (self.position or self.journal.get("target")):
+        source = ClusterIdentity(self.source, self.state_file, "source", lambda cluster: None, lambda: REMEDY)
+        if not (self.position or self.state_file.get("target")):
             # A new export has no recorded target to check. Later, ``_find_position`` checks that the target may be
             # overwritten, and records the target.
             source.settle()
@@ -207,12 +210,12 @@ class Export:
                 problem=str(problem),
             )
             self.position, self.lockstep, self.target.identity = 0, False, AnyCluster()
-            self.journal.note(target=None)
+            self.state_file.save(target=None)
             source.forget()
             source.settle()
 
     def _target_identity(self) -> ClusterIdentity:
-        return ClusterIdentity(self.target, self.journal, "target", self._has_history_of_source, lambda: REMEDY)
+        return ClusterIdentity(self.target, self.state_file, "target", self._has_history_of_source, lambda: REMEDY)
 
     def _has_history_of_source(self, cluster: ClusterClient) -> bool | None:
         if not self.lockstep or self.position <= 1:
@@ -242,7 +245,7 @@ class Export:
             self.position, self.lockstep = target_revision, True
             self._save_position()
             return
-        if fresh and not self.overwrite and self._holds_keys():
+        if fresh and not self.overwrite and self._target_has_keys():
             problem = (
                 f"the target already contains keys with the prefix {format_key(self.prefix)}"
                 if self.prefix
@@ -260,30 +263,32 @@ class Export:
         behind = self.position < revision <= self.source.revision()
         return behind and compare_hashes(self.source, self, revision)["equal"] is True
 
-    def _holds_keys(self) -> bool:
+    def _target_has_keys(self) -> bool:
         key, end = prefix_range(self.prefix)
         return self.target.range(rpc.RangeRequest(key=key, range_end=end, limit=1)).count > 0
 
     def _reconcile(self) -> None:
         self.lockstep = False
         self.target.identity.doubt()  # verify the target again, because reconciling deletes keys
-        self.foreign_keys = 0
-        self.position = reconcile(self.target, self.truth, self.leases, self._should_keep, prefix_range(self.prefix))
+        self.external_keys = 0
+        self.position = reconcile(
+            self.target, self.source_reader, self.leases, self._should_keep, prefix_range(self.prefix)
+        )
         self._knows_leases = True
-        self.lag.reached(self.position)
+        self.lag.record_applied(self.position)
         self._save_position()
 
-    def _should_keep(self, kv: Any, only_there: bool) -> bool:
+    def _should_keep(self, kv: Any, only_in_target: bool) -> bool:
         """Return whether the export must leave ``kv``, a key in the target cluster, unchanged.
 
         The result is True only if all of these conditions hold:
 
-        - The source cluster does not have the key (``only_there`` is true).
+        - The source cluster does not have the key (``only_in_target`` is true).
         - A client other than the export wrote the key.
         - ``--overwrite`` is not set.
         """
-        foreign = only_there and not self.overwrite and self.target.identity.is_foreign(kv)
-        self.foreign_keys += foreign
+        foreign = only_in_target and not self.overwrite and self.target.identity.is_foreign(kv)
+        self.external_keys += foreign
         return foreign
 
     # -- the target as a Replica, for the watch session and the hash comparison --------------------------------------
@@ -292,7 +297,7 @@ class Export:
     def revision(self) -> int:
         return self.position
 
-    def mirror(self, requests: Sequence[bytes]) -> list[str]:
+    def apply_changes(self, requests: Sequence[bytes]) -> list[str]:
         """Write the source's transactions to the target.
 
         While both clusters have the same revision numbers (lockstep), each source transaction becomes one target
@@ -343,7 +348,7 @@ class Export:
 
     def _compact(self) -> None:
         if self.lockstep:
-            follow_compaction(self.source, self)
+            sync_compaction(self.source, self)
 
     def _save_position(self) -> None:
         """Save the last replicated revision in the state file.
@@ -353,4 +358,4 @@ class Export:
         self._saved_at = time.monotonic()
         values = {"position": self.position, "lockstep": self.lockstep, "prefix_hex": self.prefix.hex() or None}
         values |= {**self.source.identity.record(), **self.target.identity.record()}
-        self.troubles.attempt(JOURNAL, lambda: self.journal.note(**values))
+        self.errors.attempt(SAVE_STATE, lambda: self.state_file.save(**values))

@@ -26,44 +26,44 @@ RENEWALS_PER_TTL = 3  # number of renewals per TTL
 LOST_TTL = 60  # the TTL for a lease that ended here before its put was replicated
 
 
-class ReverseLeases:
+class LeaseReplicator:
     """Copies leases to a destination cluster and keeps them alive there, on a background thread.
 
     The destination is the old cluster after a cutover, or the target of an export. Other threads may call
     ``ensure_granted``.
 
     Args:
-        source: The client for the destination cluster. It has this name because the old cluster was the migration's
-            source.
+        destination: The client for the destination cluster. It has this name because the old cluster was the
+            migration's source.
         original: The member or cluster from which the leases are copied.
-        has: A function that takes a revision of ``original``, and returns whether the destination has caught up to that
-            revision. This class revokes leases only when the destination has caught up.
-        troubles: The tracker that records errors.
-        spared: The ID of a lease that exists only in the destination and must not be revoked.
+        has_revision: A function that takes a revision of ``original``, and returns whether the destination has caught
+            up to that revision. This class revokes leases only when the destination has caught up.
+        errors: The tracker that records errors.
+        protected_lease: The ID of a lease that exists only in the destination and must not be revoked.
         only_used: If true, renew and revoke only the leases that were passed to ``ensure_granted``. Set this option if
             other applications also use the destination.
     """
 
     def __init__(
         self,
-        source: ClusterClient,
+        destination: ClusterClient,
         original: ReplicationSource,
-        has: Callable[[int], bool],
-        troubles: ErrorTracker,
-        spared: int = 0,
+        has_revision: Callable[[int], bool],
+        errors: ErrorTracker,
+        protected_lease: int = 0,
         *,
         only_used: bool = False,
     ) -> None:
-        self.source = source
+        self.destination = destination
         self.original = original
-        self.has = has
-        self.spared = spared
+        self.has_revision = has_revision
+        self.protected_lease = protected_lease
         self.known: set[int] | None = None  # lease IDs in the old cluster
         self._used: set[int] | None = set() if only_used else None
         self._renewed: dict[int, float] = {}
         self._ttl: dict[int, int] = {}  # granted TTLs, including those of leases that have ended here
         self._lock = threading.Lock()
-        work = REVERSE_LEASES, self._sync_once, troubles
+        work = REVERSE_LEASES, self._sync_once, errors
         self._work = Supervised(*work, every=ROUND_SECONDS, on_failure=self._handle_failure)
 
     def start(self) -> None:
@@ -91,14 +91,14 @@ class ReverseLeases:
 
         Raises grpc.RpcError or SourceLost.
         """
-        self.forget()
+        self.clear_cache()
         self.ensure_granted(self.original.leases())
 
     def _handle_failure(self, _: Exception) -> float:
-        self.forget()
+        self.clear_cache()
         return RETRY_INTERVAL_SECONDS
 
-    def forget(self) -> None:
+    def clear_cache(self) -> None:
         """Discard the cached list of the old cluster's leases, which may be out of date."""
         with self._lock:
             self.known = None
@@ -114,11 +114,11 @@ class ReverseLeases:
             remote = set(remote)
         # Renew before revoking. Revoking can be slow, and the delay could let a lease expire in the destination.
         self._renew(local, remote)
-        if self.has(revision):
+        if self.has_revision(revision):
             self._revoke_empty(sorted(remote - local.keys()))
 
     def _remote_lease_ids(self) -> set[int]:
-        return self._managed(lease_ids(self.source)) - {self.spared}
+        return self._managed(lease_ids(self.destination)) - {self.protected_lease}
 
     def _managed(self, ids: Iterable[int]) -> set[int]:
         return set(ids) if self._used is None else self._used.intersection(ids)
@@ -126,7 +126,7 @@ class ReverseLeases:
     def _grant(self, lease: int, ttl: int) -> None:
         request = rpc.LeaseGrantRequest(ID=lease, TTL=ttl)
         try:
-            self.source.call(GRANT, request, rpc.LeaseGrantResponse.FromString)
+            self.destination.call(GRANT, request, rpc.LeaseGrantResponse.FromString)
         except grpc.RpcError as error:
             if "already exists" not in details(error):
                 raise
@@ -139,51 +139,52 @@ class ReverseLeases:
         The caller passes leases that no longer exist in the original cluster. The method skips a lease that still has
         keys in the destination, because revoking it would delete those keys. Only replication may delete keys.
         """
-        empty = [each.ID for each in describe_leases(self.source, leases, keys=True) if not each.keys]
+        empty = [each.ID for each in describe_leases(self.destination, leases, keys=True) if not each.keys]
         with self._lock:
             self.known = None
             revokes = [rpc.LeaseRevokeRequest(ID=lease) for lease in empty]
             try:
-                self.source.many(REVOKE, revokes, rpc.LeaseRevokeResponse.FromString)
+                self.destination.many(REVOKE, revokes, rpc.LeaseRevokeResponse.FromString)
             except grpc.RpcError as error:
                 if "not found" not in details(error):
                     raise
             if self._used is not None:
                 self._used.difference_update(empty)
 
-    def _renew(self, here: dict[int, int], there: set[int]) -> None:
+    def _renew(self, ttls: dict[int, int], destination_ids: set[int]) -> None:
         """Renew the destination cluster's leases that are due for renewal.
 
         Args:
-            here: Maps each lease ID to the lease's TTL in the cluster that is being replicated.
-            there: The IDs of the leases to keep alive in the destination cluster.
+            ttls: Maps each lease ID to the lease's TTL in the cluster that is being replicated.
+            destination_ids: The IDs of the leases to keep alive in the destination cluster.
         """
         # Keep renewing a lease even if it no longer exists in the original cluster. If the lease expired in the
         # destination, etcd would delete its keys, and only replication may delete keys.
-        self._ttl = {lease: here.get(lease, self._ttl.get(lease, 1)) for lease in there}
+        self._ttl = {lease: ttls.get(lease, self._ttl.get(lease, 1)) for lease in destination_ids}
         now = time.monotonic()
         due = [
             lease
             for lease, ttl in self._ttl.items()
             if now - self._renewed.get(lease, 0.0) > ttl / RENEWALS_PER_TTL - ROUND_SECONDS
         ]
-        renew(self.source, due)
-        self._renewed = {lease: now if lease in due else self._renewed.get(lease, 0.0) for lease in there}
+        renew_leases(self.destination, due)
+        self._renewed = {lease: now if lease in due else self._renewed.get(lease, 0.0) for lease in destination_ids}
 
 
-def primary_lease_id(claim: dict[str, Any] | None) -> int:
+def primary_lease_id(lock_value: dict[str, Any] | None) -> int:
     """Return the ID of the lease that shows that the new member is running as the primary.
 
     After the cutover, the new member keeps renewing this lease in the old cluster (see
     cutover/copied_data_dir_check.py).
 
-    ``claim`` is the value of the migration's lock key, and determines the ID. If ``claim`` is None, the result is 0.
+    ``lock_value`` is the value of the migration's lock key, and determines the ID. If ``lock_value`` is None, the
+    result is 0.
     """
-    return int(claim["id"], 16) >> 1 if claim else 0
+    return int(lock_value["id"], 16) >> 1 if lock_value else 0
 
 
-def renew(source: ClusterClient, ids: list[int], timeout: float = 10.0) -> None:
+def renew_leases(cluster: ClusterClient, ids: list[int], timeout: float = 10.0) -> None:
     """Renew leases. Raises grpc.RpcError, including when a lease has expired but has not been revoked yet."""
     if ids:
         requests = (rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString() for lease in ids)
-        deque(source.stream(KEEP_ALIVE, requests, timeout=timeout), 0)
+        deque(cluster.stream(KEEP_ALIVE, requests, timeout=timeout), 0)

@@ -9,10 +9,10 @@ from pyetcd.remote_cluster.leases import granted_seconds
 
 from ..compare.diff import format_key
 from ..errors import MigrateError
-from ..journal import Journal
+from ..journal import StateFile
 
 
-class SourceMember:
+class RemoteSource:
     """Implements ``ReplicationSource`` for a remote cluster, so that an export can read it like a local member."""
 
     def __init__(self, source: ClusterClient) -> None:
@@ -35,15 +35,15 @@ def prefix_range(prefix: bytes) -> tuple[bytes, bytes]:
     return prefix or b"\0", stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"
 
 
-def check_same_prefix(journal: Journal, prefix: bytes) -> None:
+def check_same_prefix(state_file: StateFile, prefix: bytes) -> None:
     """Raise MigrateError if the user resumes an export with a different key prefix.
 
     The saved progress of an export is valid only for the original prefix.
     """
-    saved = bytes.fromhex(journal.get("prefix_hex", ""))
-    if "position" in journal.all() and saved != prefix:
+    saved = bytes.fromhex(state_file.get("prefix_hex", ""))
+    if "position" in state_file.as_dict() and saved != prefix:
         original = f"--prefix {format_key(saved)}" if saved else "no --prefix"
         raise MigrateError(
-            f"cannot change the key prefix of the export in {journal.data_dir}, which was started with {original}. "
+            f"cannot change the key prefix of the export in {state_file.data_dir}, which was started with {original}. "
             "To resume that export, repeat the original command. To start a new export, choose another --data-dir"
         )

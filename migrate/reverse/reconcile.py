@@ -8,17 +8,17 @@ from typing import Any
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 
-from ..compare.diff import PAGE
+from ..compare.diff import PAGE_KEYS
 from ..mirror_interface import ReplicationSource
-from .leases import ReverseLeases
+from .leases import LeaseReplicator
 from .target_writer import write
 
 
 def reconcile(
     cluster: ClusterClient,
     original: ReplicationSource,
-    leases: ReverseLeases,
-    spared: Callable[[Any, bool], bool],
+    leases: LeaseReplicator,
+    should_keep: Callable[[Any, bool], bool],
     key_range: tuple[bytes, bytes] = (b"\0", b"\0"),
 ) -> int:
     """Make the keys of ``cluster`` match the keys of ``original``, by writing only the differences.
@@ -27,8 +27,8 @@ def reconcile(
         cluster: The cluster to update, which is the old cluster after a cutover or the target of an export.
         original: The member or cluster that has the correct data.
         leases: The object that grants missing leases in ``cluster``.
-        spared: A callback that can protect a key in ``cluster`` from being overwritten or deleted, by returning True.
-            The callback receives the KeyValue, and a flag that is true if ``original`` does not have the key.
+        should_keep: A callback that can protect a key in ``cluster`` from being overwritten or deleted, by returning
+            True. The callback receives the KeyValue, and a flag that is true if ``original`` does not have the key.
         key_range: The start and the end of the keys to compare. The default is all keys.
 
     Returns:
@@ -43,33 +43,33 @@ def reconcile(
     start: bytes | None = key_range[0]
     while start is not None:
         local = rpc.RangeResponse.FromString(
-            original.range(rpc.RangeRequest(key=start, range_end=key_range[1], limit=PAGE, revision=revision))
+            original.range(rpc.RangeRequest(key=start, range_end=key_range[1], limit=PAGE_KEYS, revision=revision))
         )
         end = local.kvs[-1].key + b"\0" if local.more else None
         remote = cluster.range(rpc.RangeRequest(key=start, range_end=end or key_range[1])).kvs
-        write(cluster, _differences(remote, local.kvs, leases, spared))
+        write(cluster, _differences(remote, local.kvs, leases, should_keep))
         start = end
     return revision
 
 
 def _differences(
-    there: Any, here: Any, leases: ReverseLeases, spared: Callable[[Any, bool], bool]
+    actual_kvs: Any, expected_kvs: Any, leases: LeaseReplicator, should_keep: Callable[[Any, bool], bool]
 ) -> list[rpc.RequestOp]:
     """Return the puts and deletes that bring one key range of the destination cluster up to date.
 
     Args:
-        there: The KeyValues that the destination has in the range.
-        here: The KeyValues that the destination should have in the range.
+        actual_kvs: The KeyValues that the destination has in the range.
+        expected_kvs: The KeyValues that the destination should have in the range.
         leases: The destination's lease manager. If a wanted key uses a lease that the destination lacks, the function
             grants that lease.
-        spared: A callback that returns True for a destination key that must stay unchanged.
+        should_keep: A callback that returns True for a destination key that must stay unchanged.
     """
-    wanted = {kv.key: (kv.value, kv.lease) for kv in here}
+    wanted = {kv.key: (kv.value, kv.lease) for kv in expected_kvs}
     leases.ensure_granted({lease for _, lease in wanted.values() if lease})
     operations = []
-    for kv in there:
+    for kv in actual_kvs:
         expected = wanted.get(kv.key)
-        if expected == (kv.value, kv.lease) or spared(kv, expected is None):
+        if expected == (kv.value, kv.lease) or should_keep(kv, expected is None):
             wanted.pop(kv.key, None)
         elif expected is None:
             operations.append(rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=kv.key)))

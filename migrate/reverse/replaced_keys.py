@@ -25,10 +25,10 @@ class ReplacedKeys:
     Each value is appended as one JSON line to the file ``replaced.jsonl`` in ``directory``.
     """
 
-    def __init__(self, old_cluster: ClusterClient, directory: Path, troubles: ErrorTracker) -> None:
+    def __init__(self, old_cluster: ClusterClient, directory: Path, errors: ErrorTracker) -> None:
         self._old_cluster = old_cluster
         self._path = directory / FILE_NAME
-        self._log = troubles.log
+        self._log = errors.log
         self._saved_in_advance: dict[bytes, int] = {}  # the mod revision of each saved key
 
     def save_before_overwrite(self, kv: Any) -> None:

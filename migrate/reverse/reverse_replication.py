@@ -27,12 +27,12 @@ from pyetcd.remote_cluster.errors import Unanswered
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
-from ..background_task_names import JOURNAL, REVERSE_REPLICATION
+from ..background_task_names import REVERSE_REPLICATION, SAVE_STATE
 from ..compare.hashes import compare_hashes, same_history
 from ..errors import MigrateError
-from ..journal import Journal
-from ..mirror_interface import FencedMember
-from .leases import ReverseLeases, primary_lease_id
+from ..journal import StateFile
+from ..mirror_interface import MirrorMember
+from .leases import LeaseReplicator, primary_lease_id
 from .reconcile import reconcile
 from .replaced_keys import ReplacedKeys
 from .target_writer import IN_DOUBT_SECONDS, Changes, write_merged
@@ -44,7 +44,7 @@ TREND_SECONDS = 10.0
 CATCH_UP_PERIODS = 6  # "soon" as a multiple of TREND_SECONDS
 IDLE_SECONDS = 0.02
 SAVE_INTERVAL_SECONDS = 1.0
-FOREIGN = "the old cluster has an unexpected revision, for example because another client wrote to it"
+UNEXPECTED_REVISION = "the old cluster has an unexpected revision, for example because another client wrote to it"
 
 
 class ReverseReplicator:
@@ -53,22 +53,27 @@ class ReverseReplicator:
     ``position`` is the last revision of this member that has been completely replicated to the old cluster.
     """
 
-    def __init__(self, source: ClusterClient, member: FencedMember, journal: Journal, troubles: ErrorTracker) -> None:
-        self.source = source
+    def __init__(
+        self, old_cluster: ClusterClient, member: MirrorMember, state_file: StateFile, errors: ErrorTracker
+    ) -> None:
+        self.old_cluster = old_cluster
         self.member = member
-        self.journal = journal
-        self.troubles = troubles
-        self.log = troubles.log
-        self.position: int = journal.get("reverse_at")
-        self.lockstep: bool = journal.get("lockstep", False)
-        self.foreign_writes: int = journal.get("foreign_writes", 0)
-        self.unmended: bool = journal.get("unmended", False)  # whether a reconciliation was started and not finished
-        spared = primary_lease_id(journal.get("claim"))
-        self.leases = ReverseLeases(source, member, lambda revision: self.position >= revision, troubles, spared)
-        self._writer = LockstepWriter(source, self.leases)
-        self._replaced = ReplacedKeys(source, journal.folder, troubles)
-        source.identity.on_foreign_overwrite(self._replaced.save_after_overwrite)
-        self._work = Supervised(REVERSE_REPLICATION, self._step, troubles, on_failure=self._handle_failure)
+        self.state_file = state_file
+        self.errors = errors
+        self.log = errors.log
+        self.position: int = state_file.get("reverse_at")
+        self.lockstep: bool = state_file.get("lockstep", False)
+        self.external_writes: int = state_file.get("foreign_writes", 0)
+        # whether a reconciliation was started and not finished
+        self.needs_reconcile: bool = state_file.get("unmended", False)
+        protected_lease = primary_lease_id(state_file.get("claim"))
+        self.leases = LeaseReplicator(
+            old_cluster, member, lambda revision: self.position >= revision, errors, protected_lease
+        )
+        self._writer = LockstepWriter(old_cluster, self.leases)
+        self._replaced = ReplacedKeys(old_cluster, state_file.state_dir, errors)
+        old_cluster.identity.on_foreign_overwrite(self._replaced.save_after_overwrite)
+        self._work = Supervised(REVERSE_REPLICATION, self._step, errors, on_failure=self._handle_failure)
         self._has_begun = False
         self._saved_at = 0.0
         self._trend = 0.0, 0  # the time of the last lag measurement, and the lag in revisions
@@ -95,14 +100,14 @@ class ReverseReplicator:
         return self.member.revision - self.position
 
     @property
-    def last_error(self) -> str:
+    def stall_reason(self) -> str:
         """The reason why reverse replication is stalled, or "" if it is not stalled."""
         return self._work.stands_still
 
     # -- replication loop --------------------------------------------------------------------------------------------
 
     def _begin(self) -> None:
-        self.source.switch_to_leader()
+        self.old_cluster.switch_to_leader()
         self._find_position()
         self._trend = time.monotonic(), self.lag
         self._has_begun = True
@@ -114,9 +119,10 @@ class ReverseReplicator:
         old cluster has. If a write may still be in flight, the wait is long enough for that write to finish.
         """
         self._has_begun = False
-        self.source.identity.doubt()  # the error may have come from a different cluster, whose revision is irrelevant
-        self.leases.forget()
-        self.source.next_endpoint(self.source.endpoint)
+        # the error may have come from a different cluster, whose revision is irrelevant
+        self.old_cluster.identity.doubt()
+        self.leases.clear_cache()
+        self.old_cluster.next_endpoint(self.old_cluster.endpoint)
         may_arrive = isinstance(problem, Unanswered) or not isinstance(problem, EXPECTED_ERRORS)
         return IN_DOUBT_SECONDS if may_arrive else RETRY_INTERVAL_SECONDS
 
@@ -129,26 +135,26 @@ class ReverseReplicator:
         The search can reveal that clients wrote directly to the old cluster. The method then makes the old cluster's
         keys match this member's keys again.
         """
-        if self.unmended:
+        if self.needs_reconcile:
             self._reconcile(
                 "the previous attempt to make the old cluster's keys match this member's keys was interrupted"
             )
         if not self.lockstep:
             return
-        self.source.identity.owns(self.position)
-        old_revision = self.source.revision()
+        self.old_cluster.identity.owns(self.position)
+        old_revision = self.old_cluster.revision()
         if old_revision == self.position:
             return
-        self.follow_compaction()
+        self.sync_compaction()
         # Equal hashes prove that the old cluster's additional revisions were replicated from this member.
         if (
             self.position < old_revision <= self.member.revision
-            and compare_hashes(self.source, self.member, old_revision)["equal"]
+            and compare_hashes(self.old_cluster, self.member, old_revision)["equal"]
         ):
-            self.source.identity.owns(old_revision)
+            self.old_cluster.identity.owns(old_revision)
             self.position = old_revision
         else:
-            self._reconcile_after(old_revision - self.position)
+            self._repair_external_writes(old_revision - self.position)
 
     def shares_history(self, cluster: ClusterClient) -> bool | None:
         """Check whether ``cluster`` is the old cluster, by comparing its revision history with this member's history.
@@ -166,7 +172,7 @@ class ReverseReplicator:
                 return same
         return False
 
-    def follow_compaction(self) -> None:
+    def sync_compaction(self) -> None:
         """Compact the old cluster to this member's compact revision.
 
         Compacting keeps the hashes comparable, and keeps the old cluster from growing without limit. If the revision
@@ -176,7 +182,7 @@ class ReverseReplicator:
         """
         wanted = self.member.compact_revision
         if self.lockstep and self._compacted < wanted <= self.position:
-            compact(self.source, wanted)
+            compact(self.old_cluster, wanted)
             self._compacted = wanted
 
     def _step(self) -> None:
@@ -184,7 +190,7 @@ class ReverseReplicator:
             self._begin()
         if time.monotonic() - self._saved_at > SAVE_INTERVAL_SECONDS:
             self._save_position()
-        self.follow_compaction()
+        self.sync_compaction()
         try:
             changes = self.member.changes(self.position, BATCH)
         except Compacted:
@@ -218,35 +224,35 @@ class ReverseReplicator:
                 self._leave_lockstep(got - revision)
             self.position = revision
             if not self.lockstep:
-                self._reconcile(FOREIGN)
+                self._reconcile(UNEXPECTED_REVISION)
                 return
 
     def _write_merged(self, changes: Sequence[tuple[int, Changes]]) -> None:
-        for revision in write_merged(self.source, self.leases, changes):
+        for revision in write_merged(self.old_cluster, self.leases, changes):
             self.position = revision
             if self._work.stopped.is_set():
                 return
 
-    def _leave_lockstep(self, foreign: int) -> None:
+    def _leave_lockstep(self, extra_revisions: int) -> None:
         if self.lockstep:
             self.lockstep = False
-            self.unmended = self.unmended or foreign != 0
-            self.foreign_writes += max(foreign, 0)
+            self.needs_reconcile = self.needs_reconcile or extra_revisions != 0
+            self.external_writes += max(extra_revisions, 0)
             self.log.warn(
                 "mirror: the revision numbers of the old cluster and this member have diverged, so after a rollback, "
                 "this member must copy the old cluster's data again. Replication continues, and a rollback is still "
                 "possible",
-                foreign_writes=self.foreign_writes,
+                foreign_writes=self.external_writes,
             )
             self._save_position()
 
-    def _reconcile_after(self, foreign: int) -> None:
+    def _repair_external_writes(self, extra_revisions: int) -> None:
         """Make the old cluster's keys match this member's keys again, after a client wrote directly to the old cluster.
 
         The method compares all keys, because it is unknown which keys the client changed.
         """
-        self._leave_lockstep(foreign)
-        self._reconcile(FOREIGN)
+        self._leave_lockstep(extra_revisions)
+        self._reconcile(UNEXPECTED_REVISION)
 
     def _reconcile(self, reason: str) -> None:
         self.log.warn(
@@ -256,17 +262,18 @@ class ReverseReplicator:
             reason=reason,
         )
         self._leave_lockstep(0)
-        self.unmended = True
+        self.needs_reconcile = True
         self._save_position()
-        self.source.identity.doubt()  # verify the cluster again, because reconciling deletes keys
-        self.position = reconcile(self.source, self.member, self.leases, self._save_foreign_key)
-        self.unmended = False
+        self.old_cluster.identity.doubt()  # verify the cluster again, because reconciling deletes keys
+        self.position = reconcile(self.old_cluster, self.member, self.leases, self._save_external_key)
+        self.needs_reconcile = False
         self._save_position()
 
-    def _save_foreign_key(self, kv: Any, _: bool) -> bool:
+    def _save_external_key(self, kv: Any, _: bool) -> bool:
         """Back up ``kv`` if a client wrote it directly to the old cluster.
 
-        This is the ``spared`` callback for ``reconcile``. It always returns False, so that no key is left unrepaired.
+        This is the ``protected_lease`` callback for ``reconcile``. It always returns False, so that no key is left
+        unrepaired.
         """
         self._replaced.save_before_overwrite(kv)
         return False
@@ -278,10 +285,10 @@ class ReverseReplicator:
         cluster.
         """
         self._saved_at = time.monotonic()
-        values = {"reverse_at": self.position, "lockstep": self.lockstep, "foreign_writes": self.foreign_writes}
-        values |= {"unmended": self.unmended, **self.source.identity.record()}
-        if any(self.journal.get(name) != value for name, value in values.items()):
-            self.troubles.attempt(JOURNAL, lambda: self.journal.note(**values))
+        values = {"reverse_at": self.position, "lockstep": self.lockstep, "foreign_writes": self.external_writes}
+        values |= {"unmended": self.needs_reconcile, **self.old_cluster.identity.record()}
+        if any(self.state_file.get(name) != value for name, value in values.items()):
+            self.errors.attempt(SAVE_STATE, lambda: self.state_file.save(**values))
 
     def status(self) -> dict[str, Any]:
         """Return a status dictionary with the last replicated revision and the lag.
@@ -289,9 +296,9 @@ class ReverseReplicator:
         The ``lockstep`` field is true if each transaction has the same revision number in this member and in the old
         cluster. While replication is stalled by an error, the field is always false.
         """
-        problem = self.last_error
+        problem = self.stall_reason
         lockstep = self.lockstep and not problem
         result = {"position": self.position, "lag_revisions": self.lag, "lockstep": lockstep}
-        if self.foreign_writes:
-            result["foreign_writes"] = self.foreign_writes
+        if self.external_writes:
+            result["foreign_writes"] = self.external_writes
         return {**result, **({"last_error": problem} if problem else {})}

@@ -13,7 +13,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, details
 from pyetcd.remote_cluster.errors import Unanswered, UnexpectedWrite
 
-from .leases import ReverseLeases
+from .leases import LeaseReplicator
 
 MAX_OPS = 128  # --max-txn-ops of the other cluster
 MAX_BYTES = 1 << 20
@@ -64,7 +64,7 @@ def identity_guards(cluster: ClusterClient) -> list[rpc.Compare]:
 
 
 def write_merged(
-    cluster: ClusterClient, leases: ReverseLeases, changes: Sequence[tuple[int, Changes]]
+    cluster: ClusterClient, leases: LeaseReplicator, changes: Sequence[tuple[int, Changes]]
 ) -> Iterator[int]:
     """Merge the transactions in ``changes`` into batches, and write each batch to ``cluster``.
 

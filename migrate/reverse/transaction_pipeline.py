@@ -15,7 +15,7 @@ most transactions stay in order. If the client is connected to a follower, only 
 in order.
 
 Guards also prevent writes to the wrong cluster, which can happen if gRPC silently reconnects and another cluster now
-listens at the address. The guard in the example fails in any other cluster. ``PendingChanges`` builds the guards.
+listens at the address. The guard in the example fails in any other cluster. ``GuardBuilder`` builds the guards.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, details
 from pyetcd.remote_cluster.errors import Unanswered
 
-from .leases import ReverseLeases
+from .leases import LeaseReplicator
 from .target_writer import MAX_BYTES, MAX_OPS, RESPONSE_TIMEOUT_SECONDS, Changes, as_operations, identity_guards, write
 
 MAX_IN_FLIGHT = 64  # maximum number of transactions in flight
@@ -37,7 +37,7 @@ Guards = list[rpc.Compare]
 """The comparisons that must hold for a transaction to be applied."""
 
 
-class Step(NamedTuple):
+class PendingTxn(NamedTuple):
     """A transaction that is waiting to be replicated to the destination cluster.
 
     ``atomic`` is true if the transaction can be sent unchanged, as one request. Such a transaction fits within the
@@ -53,14 +53,14 @@ class Step(NamedTuple):
 class LockstepWriter:
     """Replicates transactions to ``cluster`` without merging them, so that they keep their revision numbers.
 
-    Several transactions can be in flight at the same time. ``self.together`` is the current maximum number of
+    Several transactions can be in flight at the same time. ``self.window_size`` is the current maximum number of
     transactions in flight.
     """
 
-    def __init__(self, cluster: ClusterClient, leases: ReverseLeases) -> None:
+    def __init__(self, cluster: ClusterClient, leases: LeaseReplicator) -> None:
         self.cluster = cluster
         self.leases = leases
-        self.together = 1
+        self.window_size = 1
 
     def write_all(self, changes: Iterable[tuple[int, Changes]]) -> Iterator[tuple[int, int]]:
         """Write the transactions in ``changes`` to the destination cluster, in order.
@@ -76,17 +76,17 @@ class LockstepWriter:
             SourceLost: If the destination is unreachable. Despite its name, this error applies to any remote cluster.
             grpc.RpcError: If the destination rejects a request.
         """
-        waiting = deque(make_step(revision, each) for revision, each in changes)
+        waiting = deque(make_pending_txn(revision, each) for revision, each in changes)
         while waiting:
-            window = next_window(waiting, self.together, identity_guards(self.cluster))
-            self.leases.ensure_granted({lease for step, _ in window for lease in step.leases})
+            window = next_window(waiting, self.window_size, identity_guards(self.cluster))
+            self.leases.ensure_granted({lease for txn, _ in window for lease in txn.leases})
             written = 0
             for revision in self._write(window):
                 written += 1
                 yield waiting.popleft().revision, revision
             self._adjust_window(len(window), written)
 
-    def _write(self, window: Sequence[tuple[Step, Guards]]) -> Iterator[int]:
+    def _write(self, window: Sequence[tuple[PendingTxn, Guards]]) -> Iterator[int]:
         if len(window) == 1:
             yield write(self.cluster, window[0][0].operations)
         else:
@@ -94,18 +94,18 @@ class LockstepWriter:
 
     def _adjust_window(self, sent: int, written: int) -> None:
         if written < sent:
-            self.together = written + 1
+            self.window_size = written + 1
         else:
-            self.together = min(max(self.together, 2 * sent), MAX_IN_FLIGHT)
+            self.window_size = min(max(self.window_size, 2 * sent), MAX_IN_FLIGHT)
 
 
-def make_step(revision: int, changes: Changes) -> Step:
+def make_pending_txn(revision: int, changes: Changes) -> PendingTxn:
     operations, leases = as_operations(changes)
     fits = len(operations) <= MAX_OPS and sum(operation.ByteSize() for operation in operations) <= MAX_BYTES
-    return Step(revision, operations, leases, fits and len(operations) == len(changes))
+    return PendingTxn(revision, operations, leases, fits and len(operations) == len(changes))
 
 
-def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[Step, Guards]]:
+def next_window(waiting: Iterable[PendingTxn], limit: int, first_guards: Guards) -> list[tuple[PendingTxn, Guards]]:
     """Choose the next transactions to send together, and return them as (transaction, guards) pairs.
 
     A guard is an etcd comparison. It makes a transaction fail if the transaction arrives out of order or at the wrong
@@ -113,53 +113,54 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
 
     Args:
         waiting: The unwritten transactions, in order. The function chooses from the front and removes nothing.
-        most: The maximum number of transactions to return.
-        left: The guards for the first transaction. They check only that the transaction has reached the right cluster.
+        limit: The maximum number of transactions to return.
+        first_guards: The guards for the first transaction. They check only that the transaction has reached the right
+            cluster.
     """
-    window: list[tuple[Step, Guards]] = []
-    trail = PendingChanges(left)
-    guards: Guards | None = left
+    window: list[tuple[PendingTxn, Guards]] = []
+    builder = GuardBuilder(first_guards)
+    guards: Guards | None = first_guards
     size = 0
-    for step in waiting:
-        size += sum(operation.ByteSize() for operation in step.operations)
-        if window and (guards is None or not step.atomic or size > MAX_BYTES or len(window) == most):
+    for txn in waiting:
+        size += sum(operation.ByteSize() for operation in txn.operations)
+        if window and (guards is None or not txn.atomic or size > MAX_BYTES or len(window) == limit):
             break
-        window.append((step, guards or []))
-        guards = trail.after(step) if step.atomic else None
+        window.append((txn, guards or []))
+        guards = builder.add(txn) if txn.atomic else None
     return window
 
 
-class PendingChanges:
+class GuardBuilder:
     """Builds the guards for a group of transactions that are sent without waiting for each other's responses.
 
     A guard is an etcd comparison. It makes a transaction fail if the transaction arrives out of order or at the wrong
     cluster.
 
-    The ``left`` argument lists the guards for the group's first transaction. Those guards check only that the
+    The ``first_guards`` argument lists the guards for the group's first transaction. Those guards check only that the
     transaction has reached the right cluster.
     """
 
-    def __init__(self, left: Guards) -> None:
-        self._has_identity_guard = bool(left)
-        self._changes = {each.key: each for each in left}  # guards that still hold
+    def __init__(self, first_guards: Guards) -> None:
+        self._has_identity_guard = bool(first_guards)
+        self._changes = {each.key: each for each in first_guards}  # guards that still hold
         self._touched: set[bytes] = set()
 
-    def after(self, step: Step) -> Guards | None:
-        """Add the transaction ``step`` to the group, and return the guards (etcd comparisons) for the next transaction.
+    def add(self, txn: PendingTxn) -> Guards | None:
+        """Add the transaction ``txn`` to the group, and return the guards (etcd comparisons) for the next transaction.
 
-        The comparisons are true only if the destination cluster has already applied ``step``. Return None if no
+        The comparisons are true only if the destination cluster has already applied ``txn``. Return None if no
         comparison can check this.
         """
-        # If ``step`` only deletes keys, the guard checks that one of those keys is gone. Pick a key that no earlier
+        # If ``txn`` only deletes keys, the guard checks that one of those keys is gone. Pick a key that no earlier
         # transaction in flight changes. For example, a key that is yet to be created would already look deleted.
-        keys = list(map(operation_key, step.operations))
+        keys = list(map(operation_key, txn.operations))
         gone = next((key for key in keys if key not in self._touched), None)
         self._touched.update(keys)
         for key in keys:
             self._changes.pop(key, None)
         put = {
-            operation_key(each): _last_changed(operation_key(each), step.revision)
-            for each in step.operations
+            operation_key(each): _mod_revision_guard(operation_key(each), txn.revision)
+            for each in txn.operations
             if is_put(each)
         }
         self._changes |= put
@@ -170,10 +171,10 @@ class PendingChanges:
             return None
         # The deleted key is also absent in most wrong clusters. The second guard, ``newest``, therefore checks for a
         # change that only the destination has.
-        return [_last_changed(gone, 0), *newest]
+        return [_mod_revision_guard(gone, 0), *newest]
 
 
-def _last_changed(key: bytes, revision: int) -> rpc.Compare:
+def _mod_revision_guard(key: bytes, revision: int) -> rpc.Compare:
     return rpc.Compare(result=rpc.Compare.EQUAL, target=rpc.Compare.MOD, key=key, mod_revision=revision)
 
 
@@ -187,19 +188,19 @@ def operation_key(operation: rpc.RequestOp) -> bytes:
     return operation.request_put.key if is_put(operation) else operation.request_delete_range.key
 
 
-def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[Step, Guards]]) -> Iterator[int]:
+def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[PendingTxn, Guards]]) -> Iterator[int]:
     """Send all transactions in ``window`` concurrently, and yield the revision of each applied transaction.
 
     Errors are raised after all requests have finished. Raises Unanswered if the outcome of any request is unknown.
     Otherwise, raises the first grpc.RpcError.
     """
-    requests = [rpc.TxnRequest(success=step.operations, compare=guards) for step, guards in window]
+    requests = [rpc.TxnRequest(success=txn.operations, compare=guards) for txn, guards in window]
     responses = cluster.together(TXN, requests, rpc.TxnResponse.FromString, RESPONSE_TIMEOUT_SECONDS)
     errors = [response for response in responses if isinstance(response, grpc.RpcError)]
-    for (step, _), response in zip(window, responses, strict=True):
+    for (txn, _), response in zip(window, responses, strict=True):
         if isinstance(response, grpc.RpcError) or not response.succeeded:
             break
-        cluster.identity.wrote(step.operations, response.header.revision)
+        cluster.identity.wrote(txn.operations, response.header.revision)
         yield response.header.revision
     # Unanswered takes priority, because the caller must wait for such a write to finish before it retries.
     for error in errors:

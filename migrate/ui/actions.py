@@ -23,27 +23,27 @@ class ActionSpec(NamedTuple):
 
     Attributes:
         verb: The migration command to run, such as ``cutover``.
-        may: The arguments that the browser may set, with their types.
-        always: The arguments that have fixed values.
+        allowed_args: The arguments that the browser may set, with their types.
+        fixed_args: The arguments that have fixed values.
     """
 
     verb: str
-    may: Mapping[str, type] = {}
-    always: Mapping[str, Any] = {}
+    allowed_args: Mapping[str, type] = {}
+    fixed_args: Mapping[str, Any] = {}
 
 
 MIGRATION_ACTIONS = {
     "verify": ActionSpec("verify", {"restart": bool}),
     "cutover": ActionSpec("cutover", {"fence": str, "max_pause": float}),
     "rollback": ActionSpec("rollback", {"max_pause": float}),
-    "complete": ActionSpec("stop", always={"complete": True}),
+    "complete": ActionSpec("stop", fixed_args={"complete": True}),
 }
 REPLACEMENT_ACTIONS = {"stop": ActionSpec("stop")}
 FENCES = ("auth", "corrupt", "nospace", "none")
 """The ``command`` fence is excluded, because it would let a visitor run arbitrary shell commands."""
 
 
-class Actions:
+class ActionRunner:
     """Runs the actions that a user starts in the web UI.
 
     Each action runs one of the migration's commands, such as ``cutover``.
@@ -54,17 +54,17 @@ class Actions:
     """
 
     def __init__(self, handlers: Mapping[str, CommandHandler], offered: Mapping[str, ActionSpec]) -> None:
-        self._verbs = handlers
+        self._handlers = handlers
         self._offered = offered
         self._lock = threading.Lock()
         self._last: dict[str, Any] = {}
 
-    def begin(self, name: str, given: Any) -> None:
+    def begin(self, name: str, arguments: Any) -> None:
         """Start an action.
 
         Raises MigrateError if the web UI does not offer the action, or if another action is running.
         """
-        request = validate_action(self._offered, name, given)
+        request = validate_action(self._offered, name, arguments)
         with self._lock:
             if self._last.get("running"):
                 raise MigrateError(f"the action {self._last['name']!r} is still running; wait for it to finish")
@@ -83,33 +83,33 @@ class Actions:
     def _run(self, name: str, request: dict[str, Any]) -> None:
         result: dict[str, Any]
         try:
-            result = {"report": self._verbs[self._offered[name].verb](request)}
+            result = {"report": self._handlers[self._offered[name].verb](request)}
         except Exception as error:  # the web UI shows every kind of error
             result = {"error": describe_error(error)}
         with self._lock:
             self._last = {**self._last, "running": False, "ended": time.time(), **result}
 
 
-def validate_action(offered: Mapping[str, ActionSpec], name: str, given: Any) -> dict[str, Any]:
+def validate_action(offered: Mapping[str, ActionSpec], name: str, arguments: Any) -> dict[str, Any]:
     """Validate an action and return the request for its command.
 
     Raises MigrateError if the web UI does not offer the action.
     """
     if name not in offered:
         raise MigrateError(f"cannot run the action {name!r}: the action is unknown")
-    if not isinstance(given, dict):
+    if not isinstance(arguments, dict):
         raise MigrateError(f"cannot run the action {name!r}: its arguments are not a JSON object")
     offer = offered[name]
-    for field, value in given.items():
-        kind = offer.may.get(field)
+    for field, value in arguments.items():
+        kind = offer.allowed_args.get(field)
         if kind is None or not isinstance(value, (int, float) if kind is float else kind):
             raise MigrateError(
                 f"the action {name!r} does not accept the argument {field!r}, or the argument's value has the wrong "
                 "type"
             )
-    if given.get("fence", "auth") not in FENCES:
+    if arguments.get("fence", "auth") not in FENCES:
         raise MigrateError(
-            f"the web UI does not support the fence {given['fence']!r}; choose one of these ways to block writes to "
-            f"the source: {', '.join(FENCES)}"
+            f"the web UI does not support the fence {arguments['fence']!r}; choose one of these ways to block writes "
+            f"to the source: {', '.join(FENCES)}"
         )
-    return {"verb": offer.verb, **given, **offer.always}
+    return {"verb": offer.verb, **arguments, **offer.fixed_args}

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 BLOCKS = "▁▂▃▄▅▆▇█"
 
 
-def size(count: float) -> str:
+def format_size(count: float) -> str:
     """Format a number of bytes in binary units."""
     for unit in ("B", "KiB", "MiB"):
         if count < 1024:
@@ -17,7 +17,7 @@ def size(count: float) -> str:
     return f"{count:.2f} GiB"
 
 
-def duration(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Format a duration in its two largest units."""
     whole = round(seconds)
     if whole < 60:
@@ -34,15 +34,15 @@ def format_time(seconds: float) -> str:
 
 def format_past(moment: float) -> str:
     """Format a Unix time in the local time zone, followed by how long ago it was."""
-    return f"{format_time(moment)} ({duration(max(time.time() - moment, 0.0))} ago)"
+    return f"{format_time(moment)} ({format_duration(max(time.time() - moment, 0.0))} ago)"
 
 
-def count(number: int, noun: str) -> str:
+def format_count(number: int, noun: str) -> str:
     """Format a number with a noun that has a regular plural."""
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
-def listing(items: Iterable[str], limit: int = 5) -> str:
+def format_list(items: Iterable[str], limit: int = 5) -> str:
     """Join up to ``limit`` items with commas, and say how many were left out."""
     every = list(items)
     return ", ".join(every[:limit]) + (f" and {len(every) - limit:,} more" if len(every) > limit else "")
@@ -57,9 +57,9 @@ def sparkline(values: Sequence[float]) -> str:
 def format_copy(copy: dict[str, float]) -> str:
     """Format the progress, rate and remaining time of a copy, or only its elapsed time if the total is unknown."""
     if not copy["total"]:
-        return f"for {duration(copy['seconds'])}"
-    eta = f", {duration(copy['eta_seconds'])} left" if "eta_seconds" in copy else ""
-    return f"{size(copy['done'])} of {size(copy['total'])}, {size(copy['rate'])}/s{eta}"
+        return f"for {format_duration(copy['seconds'])}"
+    eta = f", {format_duration(copy['eta_seconds'])} left" if "eta_seconds" in copy else ""
+    return f"{format_size(copy['done'])} of {format_size(copy['total'])}, {format_size(copy['rate'])}/s{eta}"
 
 
 def format_verification(verify: dict[str, float]) -> str:
@@ -68,7 +68,7 @@ def format_verification(verify: dict[str, float]) -> str:
         return f"running, {verify['compared']:,} of {verify['total']:,} keys"
     if "passed" not in verify:
         return "interrupted; run it again to resume" if "unfinished" in verify else "not run yet"
-    when = f"{duration(verify['age_seconds'])} ago, {count(int(verify['compared']), 'key')}"
+    when = f"{format_duration(verify['age_seconds'])} ago, {format_count(int(verify['compared']), 'key')}"
     if verify["passed"]:
         return f"no differences, {when}"
     found = ", ".join(f"{verify[kind]:,} {kind}" for kind in ("missing", "extra", "different"))

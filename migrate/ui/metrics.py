@@ -85,7 +85,7 @@ def _counters(migration: Migration, status: dict[str, Any]) -> Iterator[Metric]:
     counted = {
         "transactions": ("Number of transactions replicated since startup.", status.get("transactions")),
         "copied_bytes": ("Number of bytes copied since startup.", migration.progress.carried),
-        "errors": ("Number of non-fatal migration errors since startup.", migration.troubles.count),
+        "errors": ("Number of non-fatal migration errors since startup.", migration.errors.count),
     }
     for name, (text, value) in counted.items():
         if value is not None:

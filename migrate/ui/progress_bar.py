@@ -20,7 +20,7 @@ ProgressSource = Callable[[], tuple[str, int, int]]
 
 
 @contextmanager
-def bar(poll: ProgressSource) -> Iterator[None]:
+def show_progress(poll: ProgressSource) -> Iterator[None]:
     """Show a progress bar during the ``with`` block. The function ``poll`` returns the current progress."""
     if not sys.stderr.isatty():
         yield

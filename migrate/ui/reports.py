@@ -10,7 +10,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from .formatting import count, duration, format_copy, format_past, format_time, format_verification, size, stall_name
+from .formatting import (
+    format_copy,
+    format_count,
+    format_duration,
+    format_past,
+    format_size,
+    format_time,
+    format_verification,
+    stall_name,
+)
 
 Result = dict[str, Any]
 Fields = Mapping[str, tuple[str, Callable[[Any], str]]]
@@ -72,7 +81,7 @@ def _hashes(found: Result) -> str:
 
 
 def _reverse(reverse: Result) -> str:
-    parts = [f"the old cluster is {count(reverse['lag_revisions'], 'revision')} behind"]
+    parts = [f"the old cluster is {format_count(reverse['lag_revisions'], 'revision')} behind"]
     if "last_error" not in reverse:
         parts.append(
             "the old cluster and the new member have the same history and revision numbers"
@@ -81,11 +90,13 @@ def _reverse(reverse: Result) -> str:
             "new member must copy the old cluster's data again"
         )
     if "foreign_writes" in reverse:
-        parts.append(f"clients have made {count(reverse['foreign_writes'], 'write')} directly to the old cluster")
+        parts.append(
+            f"clients have made {format_count(reverse['foreign_writes'], 'write')} directly to the old cluster"
+        )
     return "; ".join(parts)
 
 
-def _switch(report: Result) -> str:
+def _operation_summary(report: Result) -> str:
     pause = f", writes paused for {report['pause_ms']} ms" if "pause_ms" in report else ""
     hashes = "; the hashes were DIFFERENT afterward" if report.get("hash_after", {}).get("equal") is False else ""
     forced = "forced " if "forced" in report else ""
@@ -107,15 +118,15 @@ STATUS: Fields = {
     "revision": ("Revision", str),
     "position": ("Revision", str),
     "source_revision": ("Source revision", str),
-    "lag_revisions": ("Lag", lambda lag: count(lag, "revision")),
+    "lag_revisions": ("Lag", lambda lag: format_count(lag, "revision")),
     "lag_seconds": ("Lag in time", "{:.1f} s".format),
     "synced_at": ("Last in sync", format_past),
     "leases": ("Leases", _number),
     "foreign_keys": ("Keys of other clients", _number),
     "not_carried": ("Not exported", "\n".join),
     "verify": ("Verification", format_verification),
-    "cutover": ("Last cutover", _switch),
-    "rollback": ("Last rollback", _switch),
+    "cutover": ("Last cutover", _operation_summary),
+    "rollback": ("Last rollback", _operation_summary),
     "reverse": ("Replication", _reverse),
     "old_cluster": ("Old cluster", str),
     "stands_still": ("Stalled", _stalls),
@@ -150,7 +161,7 @@ def _leases(leases: Result) -> str:
 def _auth(auth: Result) -> str:
     if "reason" in auth:
         return f"not compared: {auth['reason']}"
-    return f"{count(auth['users'], 'user')}, {'equal' if auth['equal'] else 'DIFFERENT'}"
+    return f"{format_count(auth['users'], 'user')}, {'equal' if auth['equal'] else 'DIFFERENT'}"
 
 
 VERIFICATION: Fields = {
@@ -180,7 +191,7 @@ def _sample(sample: Result) -> str:
 
 # -- cutover, rollback and stop ---------------------------------------------------------------------------------------
 
-SWITCH: Fields = {
+OPERATION_FIELDS: Fields = {
     "revision": ("Revision", str),
     "pause_ms": ("Write pause", "{} ms".format),
     "hash": ("History hashes", _hashes),
@@ -225,8 +236,8 @@ def format_summary(summary: Result) -> str:
 
 def _summary_rows(summary: Result) -> Iterator[tuple[str, str]]:
     yield "Keys", _number(summary["keys"])
-    yield "Size", f"{size(summary['bytes'])} ({summary['bytes']:,} bytes)"
+    yield "Size", f"{format_size(summary['bytes'])} ({summary['bytes']:,} bytes)"
     yield "Revision", str(summary["revision"])
     yield "Leases", _number(summary["leases"])
     yield "Users", f"{summary['users']:,} (authentication is {'enabled' if summary['auth_enabled'] else 'disabled'})"
-    yield "Time", f"{summary['seconds']:.1f} s" if summary["seconds"] < 60 else duration(summary["seconds"])
+    yield "Time", f"{summary['seconds']:.1f} s" if summary["seconds"] < 60 else format_duration(summary["seconds"])

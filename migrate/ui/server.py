@@ -34,8 +34,8 @@ from pyetcd.webui.server import JSON, PageHandler, PageServer
 from ..background_task_names import WEB_UI
 from ..errors import MigrateError
 from .access_token import load_or_create_token
-from .actions import Actions
-from .status_polling import Feed
+from .actions import ActionRunner
+from .status_polling import StatusFeed
 
 MAX_STREAMS = 24
 BODY_BYTES = 4096
@@ -48,15 +48,15 @@ class PageModel:
     """The data and the actions of a web UI.
 
     Attributes:
-        picture: Returns all data that the page shows, for JSON output. The server calls it twice a second.
+        build_view: Returns all data that the page shows, for JSON output. The server calls it twice a second.
         metrics: Returns the metrics in the Prometheus text format.
         plan: Takes a ``--fence`` value, and returns the result of a cutover dry run with that option. Raises
             MigrateError if the value cannot be used. For a rolling replacement, it always raises MigrateError.
     """
 
     page: Page
-    picture: Callable[[], dict[str, Any]]
-    actions: Actions
+    build_view: Callable[[], dict[str, Any]]
+    actions: ActionRunner
     metrics: Callable[[], bytes]
     plan: Callable[[str], dict[str, Any]]
 
@@ -67,24 +67,24 @@ class WebServer:
     ``folder`` is the directory that stores the access token.
     """
 
-    def __init__(self, address: str, model: PageModel, folder: Path, troubles: ErrorTracker) -> None:
-        key = load_or_create_token(folder)
-        self.subject = model
+    def __init__(self, address: str, model: PageModel, folder: Path, errors: ErrorTracker) -> None:
+        token = load_or_create_token(folder)
+        self.model = model
         self.streams = threading.BoundedSemaphore(MAX_STREAMS)
-        self._log = troubles.log
+        self._log = errors.log
         try:
             self._server = PageServer(address, self._handler, self._log_error)
         except PageError as error:
             raise MigrateError(str(error)) from None
-        self._access = create_access_check(self._server.host, key)
-        self.feed = Feed(model.picture, troubles)
-        self._work = Supervised(WEB_UI, self._server.handle_request, troubles)
+        self._access = create_access_check(self._server.host, token)
+        self.feed = StatusFeed(model.build_view, errors)
+        self._work = Supervised(WEB_UI, self._server.handle_request, errors)
         self._work.start()
-        self.url = page_url(self._server.host, self._server.port, key)
-        troubles.log.info("mirror: serving the web UI; the URL contains the access token", url=self.url)
+        self.url = page_url(self._server.host, self._server.port, token)
+        errors.log.info("mirror: serving the web UI; the URL contains the access token", url=self.url)
 
     def _handler(self, *arguments: Any) -> _Handler:
-        return _Handler(self, self.subject.page, self._access, *arguments)
+        return _Handler(self, self.model.page, self._access, *arguments)
 
     def _log_error(self, problem: BaseException | None) -> None:
         self._log.error("mirror: failed to handle an HTTP request", problem=problem)
@@ -115,11 +115,11 @@ class _Handler(PageHandler):
         if self.path == "/":
             self.send_page()
         elif self.path == "/metrics":
-            self.answer(HTTPStatus.OK, self.site.subject.metrics(), "text/plain; version=0.0.4; charset=utf-8")
+            self.answer(HTTPStatus.OK, self.site.model.metrics(), "text/plain; version=0.0.4; charset=utf-8")
         elif self.path == "/events":
             self.if_allowed(self._events)
         elif self.path.startswith("/plan/"):
-            self.if_allowed(lambda: self.send_json(self.site.subject.plan(self.path.removeprefix("/plan/"))))
+            self.if_allowed(lambda: self.send_json(self.site.model.plan(self.path.removeprefix("/plan/"))))
         else:
             self.refuse(HTTPStatus.NOT_FOUND, "not found")
 
@@ -127,9 +127,9 @@ class _Handler(PageHandler):
         if not self.path.startswith("/do/"):
             self.refuse(HTTPStatus.NOT_FOUND, "not found")
         else:
-            self.if_allowed(self._act, JSON)
+            self.if_allowed(self._start_action, JSON)
 
-    def _act(self) -> None:
+    def _start_action(self) -> None:
         size = self.headers.get("Content-Length", "")
         if not size.isdecimal() or int(size) > BODY_BYTES:
             raise MigrateError(
@@ -139,7 +139,7 @@ class _Handler(PageHandler):
             arguments = json.loads(self.rfile.read(int(size)))
         except ValueError:
             raise MigrateError("the request body is not valid JSON") from None
-        self.site.subject.actions.begin(self.path.removeprefix("/do/"), arguments)
+        self.site.model.actions.begin(self.path.removeprefix("/do/"), arguments)
         self.send_json({"begun": True})
 
     # -- server-sent events -------------------------------------------------------------------------------------------

@@ -18,7 +18,7 @@ STOP_SECONDS = 2.0  # how long ``stop`` waits for an update in progress
 MAX_POINTS = 600  # five minutes of points
 
 
-class Feed:
+class StatusFeed:
     """Publishes status updates to every browser tab that has the web UI open.
 
     Updates are not queued, so a slow tab skips some updates.
@@ -27,14 +27,14 @@ class Feed:
     hold the latest sample for the UI's chart, as [Unix time, value, ...].
     """
 
-    def __init__(self, poll: Callable[[], dict[str, Any]], troubles: ErrorTracker) -> None:
+    def __init__(self, poll: Callable[[], dict[str, Any]], errors: ErrorTracker) -> None:
         self._poll = poll
         self._points: deque[list[float | None]] = deque(maxlen=MAX_POINTS)
         self._updated = threading.Condition()
         self._number = 0
         self._view: dict[str, Any] = {}
         self._stopped = False
-        work = WEB_UI_DATA, self._update, troubles
+        work = WEB_UI_DATA, self._update, errors
         self._work = Supervised(*work, every=SECONDS, on_failure=self._publish_error)
         self._work.start()
 
@@ -71,7 +71,7 @@ class Feed:
         self._publish({"at": time.time(), "problem": describe_error(problem)})
         return SECONDS
 
-    def _publish(self, picture: dict[str, Any]) -> None:
+    def _publish(self, view: dict[str, Any]) -> None:
         with self._updated:
-            self._view, self._number = picture, self._number + 1
+            self._view, self._number = view, self._number + 1
             self._updated.notify_all()

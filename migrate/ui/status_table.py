@@ -11,14 +11,14 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from .formatting import duration, format_copy, format_verification, sparkline
+from .formatting import format_copy, format_duration, format_verification, sparkline
 from .terminal import add_stall_rows, grid, stall_lines, state
 
 LAGS = 60
 COLORS = {"following": "green", "reversing": "green", "done": "green", "failed": "red", "not running": "red"}
 
 
-class MigrationRows:
+class MigrationRenderer:
     """Renders a migration's status as table rows, and keeps the recent lag values for a sparkline."""
 
     def __init__(self) -> None:
@@ -27,7 +27,7 @@ class MigrationRows:
     def render(self, status: dict[str, Any]) -> RenderableType:
         """Render the status as a table. Rows without a value are omitted."""
         self._lags.append(status.get("reverse", status).get("lag_revisions", 0))  # after cutover, the old cluster's lag
-        return drawn(status, list(self._lags))
+        return render_status(status, list(self._lags))
 
     def change_key(self, status: dict[str, Any]) -> tuple[Any, ...]:
         copy, verify = status.get("copy", {}), status.get("verify", {})
@@ -50,7 +50,7 @@ class MigrationRows:
         return "; ".join(parts)
 
 
-def drawn(status: dict[str, Any], lags: list[int]) -> RenderableType:
+def render_status(status: dict[str, Any], lags: list[int]) -> RenderableType:
     rows = grid()
     now = state(status)
     rows.add_row("state", Text(now, style=f"bold {COLORS.get(now, 'yellow')}"))
@@ -67,7 +67,7 @@ def drawn(status: dict[str, Any], lags: list[int]) -> RenderableType:
     if "verify" in status:
         rows.add_row("verify", format_verification(status["verify"]))
     if "cutover" in status and "pause_ms" in status["cutover"]:
-        since = duration(time.time() - status["cutover"]["at"])
+        since = format_duration(time.time() - status["cutover"]["at"])
         rows.add_row("last cutover", f"{since} ago; writes paused for {status['cutover']['pause_ms']} ms")
     add_stall_rows(rows, status)
     if status.get("last_error"):
@@ -78,7 +78,7 @@ def drawn(status: dict[str, Any], lags: list[int]) -> RenderableType:
 def format_error_age(status: dict[str, Any]) -> str:
     """Format how long ago the last error occurred. The error may have been resolved in the meantime."""
     at = status.get("last_error_at")
-    return "" if at is None else f", {duration(max(time.time() - at, 0.0))} ago"
+    return "" if at is None else f", {format_duration(max(time.time() - at, 0.0))} ago"
 
 
 def _add_copy(rows: Table, copy: dict[str, Any]) -> None:

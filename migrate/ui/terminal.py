@@ -16,13 +16,13 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from .formatting import duration, stall_name
+from .formatting import format_duration, stall_name
 
 SECONDS = 0.5  # interval between updates
 StatusSource = Callable[[], dict[str, Any]]
 
 
-class Rows(Protocol):
+class StatusRenderer(Protocol):
     """The interface for rendering a status in ``status --watch``.
 
     - ``render`` returns the complete view for a terminal.
@@ -38,34 +38,35 @@ class Rows(Protocol):
     def line(self, status: dict[str, Any]) -> str: ...
 
 
-def watch(poll: StatusSource, rows: Rows, as_json: bool) -> None:
+def watch(poll: StatusSource, renderer: StatusRenderer, as_json: bool) -> None:
     """Show the status continuously until Ctrl-C."""
     try:
         if sys.stdout.isatty() and not as_json:
-            _redraw(poll, rows)
+            _redraw(poll, renderer)
         else:
-            _print_changes(poll, rows, as_json)
+            _print_changes(poll, renderer, as_json)
     except KeyboardInterrupt:
         pass
 
 
-def _redraw(poll: StatusSource, rows: Rows) -> None:
+def _redraw(poll: StatusSource, renderer: StatusRenderer) -> None:
     with Live(console=Console(), auto_refresh=False) as live:
         while True:
             view = Group(
-                rows.render(poll()), Text("Press Ctrl-C to close this view. The migration keeps running.", style="dim")
+                renderer.render(poll()),
+                Text("Press Ctrl-C to close this view. The migration keeps running.", style="dim"),
             )
             live.update(view, refresh=True)
             time.sleep(SECONDS)
 
 
-def _print_changes(poll: StatusSource, rows: Rows, as_json: bool) -> None:
+def _print_changes(poll: StatusSource, renderer: StatusRenderer, as_json: bool) -> None:
     last = None
     while True:
         status = poll()
-        if (now := rows.change_key(status)) != last:
+        if (now := renderer.change_key(status)) != last:
             last = now
-            text = json.dumps(status) if as_json else f"{time.strftime('%H:%M:%S')} {rows.line(status)}"
+            text = json.dumps(status) if as_json else f"{time.strftime('%H:%M:%S')} {renderer.line(status)}"
             print(text, flush=True)
         time.sleep(SECONDS)
 
@@ -93,5 +94,5 @@ def grid() -> Table:
 
 def add_stall_rows(rows: Table, status: dict[str, Any]) -> None:
     for each in status.get("stands_still", ()):
-        since = duration(time.time() - each["since"])
+        since = format_duration(time.time() - each["since"])
         rows.add_row("stalled", Text(f"{stall_name(each)}, for {since}: {each['why']}", style="bold red"))

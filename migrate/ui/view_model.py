@@ -12,7 +12,7 @@ from ..cutover.preconditions import VERIFY
 from ..plan import FENCES as FENCE_TEXTS
 from ..states import State
 from ..status import build_status
-from .actions import FENCES, MIGRATION_ACTIONS, Actions, CommandHandler
+from .actions import FENCES, MIGRATION_ACTIONS, ActionRunner, CommandHandler
 from .metrics import render_migration_metrics
 from .page import live_page
 from .server import PageModel
@@ -26,17 +26,17 @@ def build_page_model(migration: Migration, handlers: Mapping[str, CommandHandler
 
     ``handlers`` maps the name of each command, such as ``cutover``, to the function that executes the command.
     """
-    actions = Actions(handlers, MIGRATION_ACTIONS)
+    actions = ActionRunner(handlers, MIGRATION_ACTIONS)
     return PageModel(
         page=live_page("migration"),
-        picture=partial(build_view, migration, actions),
+        build_view=partial(build_view, migration, actions),
         actions=actions,
         metrics=partial(render_migration_metrics, migration),
         plan=partial(plan, migration),
     )
 
 
-def build_view(migration: Migration, actions: Actions) -> dict[str, Any]:
+def build_view(migration: Migration, actions: ActionRunner) -> dict[str, Any]:
     """Return all data that the web UI shows about a migration.
 
     The data contains no secrets. For a key that differs between the source and the mirror, the data has the key's name
@@ -51,9 +51,9 @@ def build_view(migration: Migration, actions: Actions) -> dict[str, Any]:
         "status": status,
         "conditions": conditions(migration),
         "fences": fences(migration),
-        "afterwards": migration.options.afterwards,
-        "verify": outcome(migration),
-        "troubles": migration.troubles.recent(),
+        "afterwards": migration.options.start_command,
+        "verify": last_verification(migration),
+        "troubles": migration.errors.recent(),
     }
 
 
@@ -65,7 +65,10 @@ def plan(migration: Migration, fence: str) -> dict[str, Any]:
     Raises MigrateError if the value is invalid, or if the value requires an option that is not set. For example,
     ``--fence none`` requires ``--forward-writes``.
     """
-    return {**migration.switches.plan_cutover(CutoverOptions(fence=fence)), **migration.switches.find_clients(fence)}
+    return {
+        **migration.coordinator.plan_cutover(CutoverOptions(fence=fence)),
+        **migration.coordinator.find_clients(fence),
+    }
 
 
 def conditions(migration: Migration) -> list[dict[str, Any]]:
@@ -73,8 +76,8 @@ def conditions(migration: Migration) -> list[dict[str, Any]]:
 
     Messages that tell the user to run the verify command are rewritten to refer to the "Verify now" button.
     """
-    switches = migration.switches
-    reversing = migration.journal.state is State.REVERSING
+    switches = migration.coordinator
+    reversing = migration.state_file.state is State.REVERSING
     planned = switches.plan_rollback() if reversing else switches.plan_cutover(CutoverOptions())
     return [{**each, "text": each["text"].replace(VERIFY, "click Verify now")} for each in planned["conditions"]]
 
@@ -85,7 +88,7 @@ def fences(migration: Migration) -> dict[str, str]:
     return {each: FENCE_TEXTS[each] for each in possible}
 
 
-def outcome(migration: Migration) -> dict[str, Any]:
+def last_verification(migration: Migration) -> dict[str, Any]:
     """Return the result of the last verification, or an empty dictionary if no verification has run."""
     return {} if migration.verification is None else migration.verification.last()
 

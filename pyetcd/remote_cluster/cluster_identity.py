@@ -49,7 +49,7 @@ class Journal(Protocol):
     def get(self, name: str, default: Any = None) -> Any:
         """Return the value of ``name``, or the default."""
 
-    def note(self, **values: Any) -> None:
+    def save(self, **values: Any) -> None:
         """Save each keyword argument on disk under its name. A value of None deletes the saved value.
 
         Raises OSError if the values cannot be written.
@@ -276,7 +276,7 @@ class ClusterIdentity:
             )
         self.remember(cluster)
         with suppress(OSError):  # the previously saved record also identifies this cluster
-            self.journal.note(**self.record())
+            self.journal.save(**self.record())
         self._verified.add(endpoint)
 
     def _header(self, cluster: ClusterClient, endpoint: str) -> rpc.ResponseHeader:
@@ -378,7 +378,7 @@ class ClusterIdentity:
         revision can no longer identify the cluster.
         """
         self.remember(self.source.only(self.source.endpoint))
-        self.journal.note(**self.record())
+        self.journal.save(**self.record())
 
     def record(self) -> dict[str, Any]:
         with self._lock:
@@ -393,4 +393,4 @@ class ClusterIdentity:
         """Discard the known identity, so that a different cluster can be used."""
         self.doubt()
         self._read({})
-        self.journal.note(**{self.name: None})
+        self.journal.save(**{self.name: None})

@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 
 import grpc
 import pytest
-from pyetcd.migrate.control_socket import NotRunning, ask
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.control_socket import NotRunning, send_command
+from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.states import State
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -147,7 +147,7 @@ class MigrationLifecycle:
         with pytest.raises(NotReady, match="exited with 1"):
             self.mirror.start()
         self.mirror.command = command
-        assert Journal(self.data_dir).state is State.FAILED
+        assert StateFile(self.data_dir).state is State.FAILED
 
     def _stall_in_cutover(self) -> None:
         """Start a cutover, and hold back the response to the request that fences the source."""
@@ -195,7 +195,7 @@ class MigrationLifecycle:
     # -- status --------------------------------------------------------------------------------------------------------
 
     def ask(self, verb: str, **arguments: Any) -> dict[str, Any]:
-        return ask(self.data_dir, verb, timeout=300, **arguments)
+        return send_command(self.data_dir, verb, timeout=300, **arguments)
 
     def status(self) -> dict[str, Any]:
         """Return the status, or an empty dictionary if no process responds."""
@@ -212,7 +212,7 @@ class MigrationLifecycle:
     def there(self) -> Client:
         """A client for the source. While the source is fenced, it authenticates as the fence's root user."""
         client = Client(self.source.endpoint)
-        if password := Journal(self.data_dir).get("fence", {}).get("password"):
+        if password := StateFile(self.data_dir).get("fence", {}).get("password"):
             request = rpc.AuthenticateRequest(name="root", password=password)
             with suppress(grpc.RpcError):  # authentication has been disabled again
                 token = client.call(AUTH + "Authenticate", request, rpc.AuthenticateResponse).token

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from pyetcd.migrate.control_socket import NotRunning, ask
+from pyetcd.migrate.control_socket import NotRunning, send_command
 
 from tests.migrate.workload import until
 from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, Server, command_under_test
@@ -43,7 +43,7 @@ class Mirror(Server):
         return status["state"] != "following" or "revision" in status
 
     def status(self) -> dict[str, Any]:
-        return ask(self.data_dir, "status", timeout=30)
+        return send_command(self.data_dir, "status", timeout=30)
 
     def has(self, revision: int) -> bool:
         try:

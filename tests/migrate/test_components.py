@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from pyetcd.migrate.cutover.options import CutoverOptions
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.follow import lag as lag_module
-from pyetcd.migrate.follow.lag import Lag
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.follow.lag import LagTracker
+from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.plan import make_plan
 from pyetcd.migrate.reverse.target_writer import MAX_OPS, as_operations, merge_transactions, split_operations
 from pyetcd.migrate.states import TRANSITIONS, State
@@ -92,33 +92,33 @@ def test_lag_in_seconds_is_the_time_since_the_mirror_was_last_known_to_be_in_syn
 ) -> None:
     now = [100.0]
     monkeypatch.setattr(lag_module.time, "monotonic", lambda: now[0])
-    lag = Lag(5)
-    assert lag.ask()
+    lag = LagTracker(5)
+    assert lag.should_request_progress()
     now[0] += 1
-    lag.answered(5)
+    lag.record_progress_response(5)
     assert (lag.revisions, lag.seconds) == (0, 1.0)  # the progress request was sent a second ago
-    assert lag.ask() and not lag.ask()
+    assert lag.should_request_progress() and not lag.should_request_progress()
     now[0] += 3
-    lag.answered(8)
+    lag.record_progress_response(8)
     assert (lag.revisions, lag.seconds) == (3, 4.0)
-    lag.reached(8)
+    lag.record_applied(8)
     assert (lag.revisions, lag.seconds) == (0, 3.0)
 
 
 def test_migration_rejects_a_state_change_that_is_not_in_the_transition_table(tmp_path: Path) -> None:
     for old in State:
         for new in State:
-            journal = Journal(tmp_path / f"{old.name}-{new.name}")
-            journal.note(state=old.value)
+            journal = StateFile(tmp_path / f"{old.name}-{new.name}")
+            journal.save(state=old.value)
             if new in TRANSITIONS[old]:
-                journal.enter(new, why="test")
-                assert Journal(journal.data_dir).state is new
-                fenced = (journal.folder / "fenced").exists()
+                journal.enter_state(new, why="test")
+                assert StateFile(journal.data_dir).state is new
+                fenced = (journal.state_dir / "fenced").exists()
                 assert fenced is (new not in (State.REVERSING, State.DONE))
             else:
                 with pytest.raises(MigrateError):
-                    journal.enter(new)
-                assert Journal(journal.data_dir).state is old
+                    journal.enter_state(new)
+                assert StateFile(journal.data_dir).state is old
 
 
 @pytest.mark.parametrize("text", ['{"state": "fol', '{"state": "flying"}', "[]", "{}"])
@@ -188,5 +188,5 @@ def test_plan_command_reports_each_endpoint_once_if_the_source_is_unreachable(tm
     """An unreachable member is not asked for leases, because those requests would block for minutes."""
     source = ClusterClient(["127.0.0.1:9", "127.0.0.1:10"])
     plan = make_plan(source, tmp_path, 0, "auth")
-    assert [each.what for each in plan.findings] == ["member 127.0.0.1:9", "member 127.0.0.1:10", "source"]
+    assert [each.subject for each in plan.findings] == ["member 127.0.0.1:9", "member 127.0.0.1:10", "source"]
     assert not plan.possible and "check the URLs in --from" in plan.text()

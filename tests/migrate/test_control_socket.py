@@ -12,7 +12,7 @@ from typing import Any
 
 import grpc
 import pytest
-from pyetcd.migrate.control_socket import NotRunning, ask, handle_line, stop_process
+from pyetcd.migrate.control_socket import NotRunning, handle_line, send_command, stop_process
 
 ENDS_SLOWLY = """
 import sys, threading, time
@@ -50,7 +50,7 @@ def test_migrate_stop_waits_for_process_exit_even_if_descriptor_numbers_exceed_1
 
 def test_commands_fail_when_no_migration_is_running(tmp_path: Path) -> None:
     with pytest.raises(NotRunning, match="no migration is running on"):
-        ask(tmp_path, "status")
+        send_command(tmp_path, "status")
     with pytest.raises(NotRunning, match="no migration is running on"):
         stop_process(tmp_path)
 

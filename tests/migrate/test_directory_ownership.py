@@ -9,10 +9,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import pytest
-from pyetcd.migrate.control_socket import NotRunning, ask
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.control_socket import NotRunning, send_command
+from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.migration import Migration
-from pyetcd.migrate.options import Options
+from pyetcd.migrate.options import MigrationOptions
 from pyetcd.migrate.states import State
 
 from pyetcd.operations.logs.logger import Logger, LogOutput
@@ -112,7 +112,7 @@ def test_export_rejects_a_state_directory_that_another_export_or_a_server_uses(
 
 def revision(state: Path) -> int:
     try:
-        return int(ask(state, "status")["revision"])
+        return int(send_command(state, "status")["revision"])
     except NotRunning:
         return 0
 
@@ -155,11 +155,11 @@ def test_restarted_migration_does_not_repeat_an_initial_copy_that_has_finished(t
         (State.COPYING, State.FOLLOWING),
         (State.REVERSING, State.REVERSING),
     ):
-        journal = Journal(tmp_path / state.value)
-        create_wal(str(journal.folder / "next/member/wal"), b"new")
+        journal = StateFile(tmp_path / state.value)
+        create_wal(str(journal.state_dir / "next/member/wal"), b"new")
         create_wal(str(journal.data_dir / "member/wal"), b"old")
-        journal.note(state=state.value, next_ready=True)
-        options = Options(endpoints=("127.0.0.1:1",), data_dir=journal.data_dir, patience=0.0)
+        journal.save(state=state.value, next_ready=True)
+        options = MigrationOptions(endpoints=("127.0.0.1:1",), data_dir=journal.data_dir, copy_retry_timeout=0.0)
         Migration(options, journal, MirrorBuilder(None), Logger(LogOutput([]))).prepare()  # type: ignore[arg-type]
         assert journal.state is follows
         kept = read_wal(str(journal.data_dir / "member/wal")).metadata

@@ -6,9 +6,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from pyetcd.migrate.control_socket import NotRunning, ask
+from pyetcd.migrate.control_socket import NotRunning, send_command
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.reverse.read_source_cluster import check_same_prefix, prefix_range
 
 from tests.migrate.workload import Client, Writer, until
@@ -51,7 +51,7 @@ def test_export_preserves_revisions_if_the_target_was_restored_from_a_source_sna
         last = here.revision()
         assert there.get_all(last).kvs == here.get_all(last).kvs
         assert there.hash_kv(last).hash == here.hash_kv(last).hash
-        assert ask(state, "status")["lockstep"]
+        assert send_command(state, "status")["lockstep"]
     finally:
         exporter.kill()
         exporter.wait()
@@ -77,7 +77,7 @@ def test_export_to_an_unrelated_cluster_requires_the_overwrite_option(tmp_path: 
         here.delete(b"k2")
         assert until(lambda: values(there) == values(here))
         assert until(lambda: running(tmp_path / "state"))
-        assert not ask(tmp_path / "state", "status")["lockstep"]
+        assert not send_command(tmp_path / "state", "status")["lockstep"]
     finally:
         exporter.kill()
         exporter.wait()
@@ -94,9 +94,9 @@ def test_prefix_range_covers_exactly_the_keys_with_the_prefix(prefix: bytes, exp
 
 
 def test_export_cannot_resume_with_a_different_prefix(tmp_path: Path) -> None:
-    journal = Journal(tmp_path)
+    journal = StateFile(tmp_path)
     check_same_prefix(journal, b"/a/")
-    journal.note(position=5, prefix_hex=b"/a/".hex())
+    journal.save(position=5, prefix_hex=b"/a/".hex())
     check_same_prefix(journal, b"/a/")
     with pytest.raises(MigrateError, match="was started with --prefix /a/"):
         check_same_prefix(journal, b"")
@@ -120,7 +120,9 @@ def test_export_of_a_prefix_leaves_other_keys_and_leases_of_the_target_alone(sou
                     here.txn({b"/app/k": value, b"/app0": value}, [])
                     last = here.put(b"/skipped", value)
                     expected = {b"/app/leased": b"1", b"/app/k": value, b"/other": b"target"}
-                    assert until(lambda: values(there) == expected and ask(state, "status")["revision"] == last)  # noqa: B023
+                    assert until(
+                        lambda: values(there) == expected and send_command(state, "status")["revision"] == last  # noqa: B023
+                    )
                     assert [there.time_to_live(each).grantedTTL for each in (exported, unrelated, unused)] == [
                         600,
                         0,
@@ -156,6 +158,6 @@ def values(client: Client) -> dict[bytes, bytes]:
 
 def running(state: Path) -> bool:
     try:
-        return bool(ask(state, "status"))
+        return bool(send_command(state, "status"))
     except NotRunning:
         return False

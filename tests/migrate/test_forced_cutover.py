@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 from pyetcd.migrate.cutover.forced_cutover import loss_report, state_condition
-from pyetcd.migrate.cutover.health import Health
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.cutover.health import HealthMonitor
+from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.states import State
 
 from tests.migrate.migration_process import Mirror, run_subcommand
@@ -22,8 +22,8 @@ from tests.upstream_tools import require_tool
 def test_forced_cutover_reports_how_many_source_revisions_are_known_to_be_missing_from_the_mirror(
     tmp_path: Path,
 ) -> None:
-    journal = Journal(tmp_path)
-    journal.note(state="following", cluster={"revision": 12}, synced_at=1000.0)
+    journal = StateFile(tmp_path)
+    journal.save(state="following", cluster={"revision": 12}, synced_at=1000.0)
     report = loss_report(journal, revision=9, source_revision=11)
     assert (report["revision"], report["source_revision"], report["synced_at"]) == (9, 12, 1000.0)
     assert "lacks at least 3 revisions" in report["warnings"][1]
@@ -39,7 +39,7 @@ def test_forced_cutover_requires_a_finished_initial_copy_and_no_earlier_cutover(
 
 def test_last_sync_time_advances_only_when_the_mirror_reaches_a_polled_source_revision() -> None:
     member: Any = SimpleNamespace(revision=5)
-    health = Health(member, member, member)
+    health = HealthMonitor(member, member, member)
     for now, (source_revision, member.revision, synced_at) in enumerate(
         [(5, 5, 1), (9, 6, 1), (20, 8, 1), (30, 9, 2)], 1
     ):
@@ -93,7 +93,7 @@ def test_forced_cutover_of_a_killed_mirror_leaves_a_data_directory_that_a_normal
     mirror.kill()
     assert "still listening" in force(mirror, check=False)["stderr"]
     source.kill()
-    assert force(mirror, "--dry-run")["revision"] == revision and Journal(mirror.data_dir).state is State.FOLLOWING
+    assert force(mirror, "--dry-run")["revision"] == revision and StateFile(mirror.data_dir).state is State.FOLLOWING
     assert force(mirror)["revision"] == revision
     with Server(command_under_test(), mirror.folder) as server:
         assert Client(server.endpoint).put(b"k", b"new") == revision + 1

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pyetcd.migrate.control_socket import NotRunning, ask
+from pyetcd.migrate.control_socket import NotRunning, send_command
 from pyetcd.migrate.errors import MigrateError
 
 from tests.migrate.migration_process import LEASES_ENDED, Mirror
@@ -72,7 +72,7 @@ def attempt(mirror: Mirror, verb: str) -> str:
     problem = LEASES_ENDED.decode()
     while LEASES_ENDED.decode() in problem:
         try:
-            ask(mirror.data_dir, verb, timeout=120, **PATIENT[verb])
+            send_command(mirror.data_dir, verb, timeout=120, **PATIENT[verb])
         except MigrateError as error:
             problem = str(error)
         else:
@@ -85,7 +85,7 @@ def settled(mirror: Mirror) -> str:
     assert until(lambda: is_settled(look(mirror))), look(mirror)
     state = str(look(mirror)["state"])
     if state == "following" and not look(mirror).get("verify", {}).get("passed"):
-        assert ask(mirror.data_dir, "verify")["passed"]
+        assert send_command(mirror.data_dir, "verify")["passed"]
     return state
 
 
@@ -110,7 +110,7 @@ def test_cutover_either_finishes_or_is_undone_if_the_disk_fills_up_at_any_point(
     writers = [Writer(f"w{n}", *both, seed=n) for n in range(2)]
     for writer in writers:
         writer.start()
-    assert ask(mirror.data_dir, "verify")["passed"]
+    assert send_command(mirror.data_dir, "verify")["passed"]
     reached = "following"
     for verb, wanted in (("cutover", "reversing"), ("rollback", "following"), ("stop", "done")):
         if verb == "stop":

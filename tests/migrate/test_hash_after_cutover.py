@@ -15,7 +15,7 @@ def run_cutover(monkeypatch, tmp_path, capsys):
         replication = Mock()
         monkeypatch.setattr(cutover, "compare_hashes", lambda source, member, at: {"equal": equal, "revision": at})
         report = {"revision": 7, "hash": {"equal": True, "revision": 5, "taken": "before the fence"}}
-        report = cutover.Cutover(replication, Mock(), Mock())._confirm(report)
+        report = cutover.Cutover(replication, Mock(), Mock())._finish_report(report)
         monkeypatch.setattr(control_commands, "send_with_retry", lambda *args, **options: report)
         monkeypatch.setattr(control_commands, "recorded_status", lambda data_dir: {"state": "reversing"})
         options = dict.fromkeys([*control_commands.CUTOVER_OPTIONS, "force", "dry_run", "check", "json"])

@@ -15,7 +15,7 @@ from typing import Any
 
 import grpc
 import pytest
-from pyetcd.migrate.control_socket import ask
+from pyetcd.migrate.control_socket import send_command
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
@@ -363,7 +363,7 @@ def test_export_checks_identity_of_source_and_target(
     try:
         strays = {b"stray": b"not ours", b"another stray": b"not ours"}
         assert until(lambda: values(there) == {**values(here), **strays})
-        assert until(lambda: ask(state, "status").get("foreign_keys") == 2)
+        assert until(lambda: send_command(state, "status").get("foreign_keys") == 2)
     finally:
         exporter.kill()
         exporter.wait()

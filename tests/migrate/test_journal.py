@@ -9,8 +9,8 @@ from types import SimpleNamespace
 from typing import cast
 
 import pytest
-from pyetcd.migrate.follow.write_forwarding import Forward
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.follow.write_forwarding import WriteForwarder
+from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.states import State
 
 from pyetcd import durable_files
@@ -38,44 +38,44 @@ def test_state_in_memory_matches_state_file_after_disk_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, state: State, fails: int
 ) -> None:
     """The next start must find the same state and the same fence as the running process."""
-    journal = Journal(tmp_path)
-    journal.note(state=state.value, gone="soon")
+    journal = StateFile(tmp_path)
+    journal.save(state=state.value, gone="soon")
     with monkeypatch.context() as patched:
         patched.setattr(durable_files, "os", Disk(fails))
         refused = ""
         try:
-            journal.enter(
+            journal.enter_state(
                 State.REVERSING if state is State.CUTTING_OVER else State.FOLLOWING,
                 new=1,
                 gone=None,
             )
         except OSError as error:
             refused = str(error)
-        assert journal.all() == Journal(tmp_path).all()
-        assert (journal.state is state) == ("new" not in journal.all())
+        assert journal.as_dict() == StateFile(tmp_path).as_dict()
+        assert (journal.state is state) == ("new" not in journal.as_dict())
         if journal.state is not State.REVERSING:
-            assert (journal.folder / "fenced").exists()
-        assert not refused or str(journal.folder) in refused
-    journal.note(more=1)
-    assert journal.all() == Journal(tmp_path).all()
-    assert (journal.folder / "fenced").exists() is (journal.state is not State.REVERSING)
-    assert sorted(path.name for path in journal.folder.iterdir() if path.name != "fenced") == ["state.json"]
+            assert (journal.state_dir / "fenced").exists()
+        assert not refused or str(journal.state_dir) in refused
+    journal.save(more=1)
+    assert journal.as_dict() == StateFile(tmp_path).as_dict()
+    assert (journal.state_dir / "fenced").exists() is (journal.state is not State.REVERSING)
+    assert sorted(path.name for path in journal.state_dir.iterdir() if path.name != "fenced") == ["state.json"]
 
 
 def test_state_change_takes_effect_if_the_disk_fails_only_after_the_state_file_is_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The state changes only if the error occurs after the new file was renamed into place."""
-    journal = Journal(tmp_path)
-    journal.note(state="cutting over")
+    journal = StateFile(tmp_path)
+    journal.save(state="cutting over")
     with monkeypatch.context() as patched:
         patched.setattr(durable_files, "os", Disk(1))
         with pytest.raises(OSError, match=r"No space left on device: '.*state\.json'"):
-            journal.decide(State.REVERSING)
+            journal.commit_state(State.REVERSING)
         assert journal.state is State.CUTTING_OVER
         patched.setattr(durable_files, "os", Disk(3))  # only the directory sync fails
-        journal.decide(State.REVERSING)
-    assert journal.state is Journal(tmp_path).state is State.REVERSING
+        journal.commit_state(State.REVERSING)
+    assert journal.state is StateFile(tmp_path).state is State.REVERSING
 
 
 def test_unexpected_error_while_reading_the_source_revision_is_passed_to_the_caller() -> None:
@@ -83,7 +83,7 @@ def test_unexpected_error_while_reading_the_source_revision_is_passed_to_the_cal
         raise ValueError("nobody foresaw this")
 
     answers: list[tuple[int, str]] = []
-    Forward(cast(ClusterClient, SimpleNamespace(revision=fail, has_quorum=True))).latest(
+    WriteForwarder(cast(ClusterClient, SimpleNamespace(revision=fail, has_quorum=True))).request_revision(
         lambda *answer: answers.append(answer)
     )
     assert until(lambda: answers == [(0, "nobody foresaw this")])

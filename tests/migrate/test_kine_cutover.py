@@ -22,10 +22,10 @@ def test_cutover_that_times_out_is_undone_and_reports_the_cause(stall, advice):
     replication = Mock()
     replication.source.revision.return_value = 9
     replication.member.revision = 8
-    replication.journal.state = State.FOLLOWING
-    replication.follower.troubles = ErrorTracker(Mock())
+    replication.state_file.state = State.FOLLOWING
+    replication.replicator.errors = ErrorTracker(Mock())
     if stall:
-        replication.follower.troubles.stands_still(MIRROR, stall)
+        replication.replicator.errors.stands_still(MIRROR, stall)
     with pytest.raises(MigrateError, match=f"did not reach revision 9 in time.* {advice}"):
         cut_over_from_kine(replication, SimpleNamespace(max_pause=0.0), fence=Mock())
     replication.undo_cutover.assert_called_once_with()
@@ -35,13 +35,13 @@ def test_member_that_fails_to_accept_writes_after_the_cutover_is_recorded_is_ret
     accepts_writes = Event()
 
     def fail_once(remaining):
-        replication.member.open = lambda remaining: accepts_writes.set()
+        replication.member.accept_writes = lambda remaining: accepts_writes.set()
         raise TimeoutError
 
     replication = Mock(lock=OperationLock(ErrorTracker(Mock())))
     replication.source.revision.return_value = replication.member.revision = 9
     replication.member.leases.return_value = {}
-    replication.member.open = fail_once
+    replication.member.accept_writes = fail_once
     report = cut_over_from_kine(replication, SimpleNamespace(max_pause=60.0, fence="command"), fence=Mock())
     assert report["revision"] == 9
     assert accepts_writes.wait(60)

@@ -10,9 +10,9 @@ import grpc
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pyetcd.migrate.reverse.leases import ReverseLeases
+from pyetcd.migrate.reverse.leases import LeaseReplicator
 from pyetcd.migrate.reverse.target_writer import Changes
-from pyetcd.migrate.reverse.transaction_pipeline import MAX_IN_FLIGHT, LockstepWriter, make_step, next_window
+from pyetcd.migrate.reverse.transaction_pipeline import MAX_IN_FLIGHT, LockstepWriter, make_pending_txn, next_window
 
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
@@ -72,7 +72,7 @@ class NoLeases:
 
 
 def way_to(cluster: Cluster) -> LockstepWriter:
-    return LockstepWriter(cast(ClusterClient, cluster), cast(ReverseLeases, NoLeases()))
+    return LockstepWriter(cast(ClusterClient, cluster), cast(LeaseReplicator, NoLeases()))
 
 
 def history_of(transactions: list[list[tuple[bytes, bool]]]) -> tuple[History, dict[bytes, int]]:
@@ -120,7 +120,7 @@ def test_replicated_transactions_fail_if_they_reach_the_wrong_cluster(
 ) -> None:
     """The connection can switch to a copy between two transactions, so the copy must reject each one on its own."""
     history, _ = history_of(transactions)
-    waiting = [make_step(revision, changes) for revision, changes in history]
+    waiting = [make_pending_txn(revision, changes) for revision, changes in history]
     while waiting:
         window = next_window(waiting, MAX_IN_FLIGHT, [Recognised().condition()])
         for step, guards in window:
@@ -133,7 +133,7 @@ def test_replicated_transactions_fail_if_they_reach_the_wrong_cluster(
 def test_deletes_are_pipelined_even_if_each_delete_must_check_the_cluster_identity() -> None:
     """The extra comparison checks that the transaction reached the intended cluster."""
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)] + [[(KEYS[n], True)] for n in range(4)])
-    deletes = [make_step(revision, changes) for revision, changes in history[4:]]
+    deletes = [make_pending_txn(revision, changes) for revision, changes in history[4:]]
     assert len(next_window(deletes, MAX_IN_FLIGHT, [Recognised().condition()])) == 4
 
 
@@ -148,7 +148,7 @@ def test_no_transaction_is_resent_if_the_target_receives_them_in_order() -> None
     way = way_to(cluster)
     assert len(list(way.write_all(history))) == 200
     assert cluster.calls == 200
-    assert way.together == MAX_IN_FLIGHT
+    assert way.window_size == MAX_IN_FLIGHT
 
 
 class Lost(grpc.RpcError):
@@ -172,7 +172,7 @@ def test_reverse_replication_fails_instead_of_retrying_if_a_transaction_response
             return [answers[0], refused, refused, Lost()]
 
     way = way_to(Losing(random.Random(1)))
-    way.together = 4
+    way.window_size = 4
     told = []
     with pytest.raises(Unanswered):
         for revision, _ in way.write_all(history):

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.journal import StateFile
 
 from pyetcd.cli.migrate import choose_ports_and_data_dir
 from pyetcd.cli.migrate.config import quiet_member_config
@@ -43,7 +43,7 @@ def choose(
 
 
 def migration(name: str, state: str = "following", **values: Any) -> None:
-    Journal(Path(name)).note(**{"state": state, "source": [SOURCE], "cluster": {"id": "1"}, **values})
+    StateFile(Path(name)).save(**{"state": state, "source": [SOURCE], "cluster": {"id": "1"}, **values})
 
 
 @pytest.mark.usefixtures("taken")

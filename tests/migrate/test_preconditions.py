@@ -9,10 +9,10 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from pyetcd.migrate.control_socket import NotRunning, ask
+from pyetcd.migrate.control_socket import NotRunning, send_command
 from pyetcd.migrate.cutover.health import find_problems
 from pyetcd.migrate.cutover.options import CutoverOptions
-from pyetcd.migrate.cutover.preconditions import Condition, all_blockers_transient, cutover_preconditions
+from pyetcd.migrate.cutover.preconditions import Precondition, all_blockers_transient, cutover_preconditions
 from pyetcd.migrate.states import State
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -113,8 +113,13 @@ def test_commands_wait_for_a_mirror_that_is_still_starting(source: Server, tmp_p
         started = beside.submit(server.start)
         try:
             assert until(lambda: says(server) == "following")
-            assert ask(server.data_dir, "verify")["passed"]
-            assert ask(server.data_dir, "cutover", fence="nospace", max_pause=600, max_lag_seconds=600)["revision"] > 1
+            assert send_command(server.data_dir, "verify")["passed"]
+            assert (
+                send_command(server.data_dir, "cutover", fence="nospace", max_pause=600, max_lag_seconds=600)[
+                    "revision"
+                ]
+                > 1
+            )
             started.result()
         finally:
             server.kill()
@@ -129,17 +134,17 @@ def says(server: Mirror) -> str:
 
 
 def test_failed_preconditions_are_checked_again_only_if_every_failure_is_temporary() -> None:
-    behind, full = Condition(False, "3 s behind", passing=True), Condition(False, "is full")
-    assert all_blockers_transient([Condition(True, "well"), behind])
+    behind, full = Precondition(False, "3 s behind", transient=True), Precondition(False, "is full")
+    assert all_blockers_transient([Precondition(True, "well"), behind])
     assert not all_blockers_transient([behind, full]) and not all_blockers_transient(
-        [Condition(True, "well", passing=True)]
+        [Precondition(True, "well", transient=True)]
     )
 
 
 def test_migration_lock_held_by_another_process_is_a_temporary_obstacle_to_cutover() -> None:
     """The source deletes the previous process's lock before the deletion reaches the mirror."""
-    health = SimpleNamespace(here=[], there=[], claimed="another migration holds the lock")
+    health = SimpleNamespace(mirror_problems=[], source_problems=[], lock_conflict="another migration holds the lock")
     follower = SimpleNamespace(lag=SimpleNamespace(revisions=0, seconds=0.0))
-    replication: Any = SimpleNamespace(follower=follower, health=health, troubles=SimpleNamespace(standing=list))
+    replication: Any = SimpleNamespace(replicator=follower, health=health, errors=SimpleNamespace(standing=list))
     verification: Any = SimpleNamespace(last=lambda: {"passed": True, "finished": time.time()})
     assert all_blockers_transient(cutover_preconditions(State.FOLLOWING, replication, verification, CutoverOptions()))

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from pyetcd.migrate.control_socket import NotRunning, ask
+from pyetcd.migrate.control_socket import NotRunning, send_command
 
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, Writer, until
@@ -58,7 +58,7 @@ def test_key_by_key_initial_copy_resumes_after_the_migration_process_is_killed(t
 def copied(data_dir: Path) -> int:
     """Return the bytes read so far."""
     try:
-        shown = ask(data_dir, "status").get("copy", {})
+        shown = send_command(data_dir, "status").get("copy", {})
     except NotRunning:
         return 0
     return int(shown["done"]) if shown.get("what") == "reading" else 0

@@ -19,14 +19,14 @@ class Sides:
 
     def __init__(self, go_on: Callable[[], object]) -> None:
         self.did: list[str] = []
-        self.member = SimpleNamespace(close=self._note("close", 5), open=self._note("open"))
-        self.reverse = SimpleNamespace(lag=0, position=4, lockstep=False, last_error="", stop=self._note("stop"))
+        self.member = SimpleNamespace(stop_writes=self._note("close", 5), accept_writes=self._note("open"))
+        self.reverse = SimpleNamespace(lag=0, position=4, lockstep=False, stall_reason="", stop=self._note("stop"))
         self.replication = SimpleNamespace(
-            journal=SimpleNamespace(state=State.REVERSING),
+            state_file=SimpleNamespace(state=State.REVERSING),
             forwards=False,
             member=self.member,
             start_reverse=self._note("start"),
-            lock=SimpleNamespace(finish=lambda action: action(), go_on=go_on),
+            lock=SimpleNamespace(run_final_step=lambda action: action(), raise_if_shutting_down=go_on),
         )
 
     def _note(self, name: str, answer: Any = None) -> Any:
@@ -47,7 +47,7 @@ def test_aborted_rollback_never_runs_two_reverse_replication_threads() -> None:
 
 def test_rollback_that_times_out_reports_why_reverse_replication_is_stalled() -> None:
     sides = Sides(lambda: None)
-    sides.reverse.last_error = "[Errno 28] No space left on device"
+    sides.reverse.stall_reason = "[Errno 28] No space left on device"
     with pytest.raises(MigrateError, match=r"--max-pause \(0 s\), because replication is stalled: .* No space left"):
         sides.roll_back(max_pause=0.0)
 

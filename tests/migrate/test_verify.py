@@ -11,9 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.migrate.compare.diff import Diff, compare_pages
 from pyetcd.migrate.compare.verify import Verification
-from pyetcd.migrate.follow.auth_sync import Users
-from pyetcd.migrate.follow.leases import Leases
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.follow.auth_sync import AuthSync
+from pyetcd.migrate.follow.leases import LeaseSync
+from pyetcd.migrate.journal import StateFile
 
 from pyetcd.durable_files import write_atomically
 from pyetcd.operations.logs.logger import Logger, LogOutput
@@ -67,10 +67,10 @@ def test_verification_strips_the_etcd_response_header_and_keeps_the_rest_of_the_
     "text", ['{"passed": tr', '["passed"]', '{"passed": true}', '{"progress": {"speed": 1}}', "{}"]
 )
 def test_corrupt_verification_result_file_is_ignored_and_an_error_is_reported(tmp_path: Path, text: str) -> None:
-    journal, troubles = Journal(tmp_path), ErrorTracker(Logger(LogOutput([])))
-    write_atomically(journal.folder / "verify.json", text)
-    leases = cast(Leases, SimpleNamespace(source=None, member=None))
-    verification = Verification(journal, leases, cast(Users, None), troubles)
+    journal, troubles = StateFile(tmp_path), ErrorTracker(Logger(LogOutput([])))
+    write_atomically(journal.state_dir / "verify.json", text)
+    leases = cast(LeaseSync, SimpleNamespace(source=None, member=None))
+    verification = Verification(journal, leases, cast(AuthSync, None), troubles)
     assert verification.last() == {} and verification.status() == {"running": False}
     assert "ignoring the last verification" in troubles.last and "verify.json is corrupt" in troubles.last
 

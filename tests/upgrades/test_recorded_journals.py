@@ -10,7 +10,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.status import recorded_status
 
 from tests.upgrades.record import RECORDED
@@ -27,10 +27,10 @@ def test_migration_state_file_from_an_earlier_version_is_read_and_keeps_all_its_
     shutil.copy(recorded, tmp_path / "migrate" / "state.json")
     told = json.loads(recorded.read_text())
     assert recorded_status(tmp_path) == {"running": False, **told}
-    journal = Journal(tmp_path)
+    journal = StateFile(tmp_path)
     assert journal.state.value == STATES[recorded.stem]
-    journal.note(endpoint="127.0.0.1:2379")
-    assert Journal(tmp_path).all() == {**told, "endpoint": "127.0.0.1:2379"}
+    journal.save(endpoint="127.0.0.1:2379")
+    assert StateFile(tmp_path).as_dict() == {**told, "endpoint": "127.0.0.1:2379"}
 
 
 def test_sample_state_files_exist_for_each_version_that_changed_the_file_format() -> None:

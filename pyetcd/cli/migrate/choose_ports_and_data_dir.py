@@ -16,7 +16,7 @@ from pathlib import Path
 
 from pyetcd.cli.migrate.config import config_file, effective_settings
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.states import PRIMARY_STATES, State
 from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.unvalidated_flags import Settings
@@ -71,9 +71,9 @@ def choose(given: argparse.Namespace, server_flags: Sequence[str]) -> Choices:
     return Choices(data_dir, settings, ports, restart_flags, [*_identity_flags(settings, ports), *restart_flags])
 
 
-def _journal(data_dir: str) -> Journal | None:
+def _journal(data_dir: str) -> StateFile | None:
     try:
-        return Journal(Path(data_dir))
+        return StateFile(Path(data_dir))
     except (MigrateError, OSError):  # The check of the directory reports the problem.
         return None
 
@@ -124,7 +124,7 @@ def _is_unused(name: str) -> bool:
 # -- The addresses ----------------------------------------------------------------------------------------------------
 
 
-def choose_ports(settings: Settings, journal: Journal | None, endpoints: Sequence[str]) -> dict[str, int]:
+def choose_ports(settings: Settings, journal: StateFile | None, endpoints: Sequence[str]) -> dict[str, int]:
     """Choose the client port and the peer port of the new member, except for ports that the user specified.
 
     A resumed migration keeps its previous ports, because clients may already use them.

@@ -18,11 +18,11 @@ from pyetcd.cli.migrate.find_migration import (
     retry_while_starting,
     send_with_retry,
 )
-from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, ask, stop_process
+from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, send_command, stop_process
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.status import recorded_status
 from pyetcd.migrate.ui import reports
-from pyetcd.migrate.ui.progress_bar import bar, verify_progress
+from pyetcd.migrate.ui.progress_bar import show_progress, verify_progress
 
 FAILED = 1
 CUTOVER_OPTIONS = ("fence", "command", "undo", "max_lag", "max_lag_seconds", "verify_age", "max_pause")
@@ -47,7 +47,7 @@ def _print(given: argparse.Namespace, result: dict[str, Any], text: Callable[[],
 
 def _print_switch(given: argparse.Namespace, result: dict[str, Any], headline: str, advice: str = "") -> None:
     """Print the result of ``cutover``, ``rollback`` or ``stop``. ``given`` has the parsed command-line options."""
-    fields = partial(reports.format_fields, result, reports.SWITCH, terminal=sys.stdout.isatty())
+    fields = partial(reports.format_fields, result, reports.OPERATION_FIELDS, terminal=sys.stdout.isatty())
     _print(given, result, lambda: reports.paragraphs(headline, fields(), advice))
 
 
@@ -58,10 +58,10 @@ def _print_dry_run(given: argparse.Namespace, plan: dict[str, Any]) -> int:
 
 def _status(given: argparse.Namespace, data_dir: Path) -> int:
     if given.watch:
-        from pyetcd.migrate.ui.status_table import MigrationRows
+        from pyetcd.migrate.ui.status_table import MigrationRenderer
         from pyetcd.migrate.ui.terminal import watch
 
-        watch(partial(_read_status, data_dir), MigrationRows(), given.json)
+        watch(partial(_read_status, data_dir), MigrationRenderer(), given.json)
     else:
         status = _read_status(data_dir)
         _print(given, status, partial(reports.format_status, status, terminal=sys.stdout.isatty()))
@@ -77,7 +77,7 @@ def _read_status(data_dir: Path) -> dict[str, Any]:
 
 
 def _verify(given: argparse.Namespace, data_dir: Path) -> int:
-    with bar(lambda: verify_progress(ask(data_dir, "status", timeout=30))):
+    with show_progress(lambda: verify_progress(send_command(data_dir, "status", timeout=30))):
         outcome = send_with_retry(data_dir, "verify", restart=given.restart)
     advice = f"\nNext, check the cutover: {command_for('cutover --dry-run', data_dir)}" if outcome["passed"] else ""
     _print(given, outcome, lambda: reports.format_verification_result(outcome, terminal=sys.stdout.isatty()) + advice)

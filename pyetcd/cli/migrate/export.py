@@ -21,7 +21,7 @@ def export(given: argparse.Namespace) -> int:
     from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.migrate.control_socket import ControlSocket
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.migrate.journal import Journal
+    from pyetcd.migrate.journal import StateFile
     from pyetcd.migrate.reverse.export import Export
     from pyetcd.operations.logs.logger import Logger
     from pyetcd.remote_cluster.client import ClusterClient
@@ -34,7 +34,7 @@ def export(given: argparse.Namespace) -> int:
     data_dir = Path(given.data_dir)
     lock_data_dir(given.data_dir, EXPORTED)  # The directory stays locked until the process exits.
     prefix = os.fsencode(given.prefix)
-    running = Export(source, target, Journal(data_dir), Logger(), overwrite=given.overwrite, prefix=prefix)
+    running = Export(source, target, StateFile(data_dir), Logger(), overwrite=given.overwrite, prefix=prefix)
     # Without a terminal, a resumed export waits for its source.
     clusters = (
         {"target": target} if running.position and not sys.stderr.isatty() else {"source": source, "target": target}
@@ -46,7 +46,7 @@ def export(given: argparse.Namespace) -> int:
             raise MigrateError(f"cannot connect to the {name}: {describe_error(error)}") from None
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: running.stop())
-    control = ControlSocket(data_dir, {"status": running.status}, running.troubles)
+    control = ControlSocket(data_dir, {"status": running.status}, running.errors)
     try:
         running.run()
     finally:

@@ -14,10 +14,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from pyetcd.migrate.control_socket import NAME, NotRunning, RequestInterrupted, ask
+from pyetcd.migrate.control_socket import SOCKET_NAME, NotRunning, RequestInterrupted, send_command
 from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message, unfence_source
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import STATE_DIR, Journal
+from pyetcd.migrate.journal import STATE_DIR, StateFile
 from pyetcd.migrate.states import State
 
 START_SECONDS = 60.0  # The maximum wait for a response from the process that holds the directory.
@@ -65,12 +65,12 @@ def _has_state(data_dir: Path) -> bool:
 def _is_running(data_dir: Path) -> bool:
     from pyetcd.storage.data_directory import lock_holder
 
-    return os.path.exists(data_dir / STATE_DIR / NAME) and lock_holder(str(data_dir)) != 0
+    return os.path.exists(data_dir / STATE_DIR / SOCKET_NAME) and lock_holder(str(data_dir)) != 0
 
 
 def _is_unfinished(data_dir: Path) -> bool:
     try:
-        return Journal(data_dir).state is not State.DONE
+        return StateFile(data_dir).state is not State.DONE
     except MigrateError:  # The subcommand reports the unreadable state file.
         return True
 
@@ -81,7 +81,7 @@ def send_with_retry(data_dir: Path, verb: str, timeout: float | None = None, **a
     Raises the same errors as ``retry_while_starting``.
     """
     once = verb in ("cutover", "rollback") or "complete" in arguments
-    return retry_while_starting(data_dir, lambda: ask(data_dir, verb, timeout, **arguments), once=once)
+    return retry_while_starting(data_dir, lambda: send_command(data_dir, verb, timeout, **arguments), once=once)
 
 
 def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool = False) -> dict[str, Any]:
@@ -123,7 +123,7 @@ def _is_starting(data_dir: Path) -> bool:
     from pyetcd.storage.data_directory import lock_holder
 
     try:
-        in_progress = Journal(data_dir).state not in (State.PLANNED, State.DONE)
+        in_progress = StateFile(data_dir).state not in (State.PLANNED, State.DONE)
         return in_progress and lock_holder(str(data_dir)) not in (0, os.getpid())
     except (OSError, MigrateError):
         return False
@@ -136,7 +136,7 @@ def remove_leftover_fence(data_dir: Path) -> None:
     because that process unblocks the writes itself.
     """
     try:
-        if not leftover_fence_message(Journal(data_dir)):
+        if not leftover_fence_message(StateFile(data_dir)):
             return
     except MigrateError:  # The subcommand reports the error itself.
         return
@@ -149,7 +149,7 @@ def remove_leftover_fence(data_dir: Path) -> None:
     except MigrateError:
         return
     try:
-        journal = Journal(data_dir)  # Read the state again, now that the directory is locked.
+        journal = StateFile(data_dir)  # Read the state again, now that the directory is locked.
         if closed := leftover_fence_message(journal):
             print(f"Warning: {closed}. Unblocking writes now", file=sys.stderr, flush=True)
             problem = unfence_source(journal, Logger(LogOutput(())))

@@ -12,10 +12,10 @@ from typing import Any
 from pyetcd.cli.migrate.config import lock_data_dir, quiet_member_config, without_ports
 from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
 from pyetcd.migrate.cutover.forced_cutover import STEPS, loss_report, promote, state_condition
-from pyetcd.migrate.cutover.preconditions import Condition, conditions_as_json, require_all
+from pyetcd.migrate.cutover.preconditions import Precondition, conditions_as_json, require_all
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import Journal
-from pyetcd.migrate.mirror_interface import FencedMember
+from pyetcd.migrate.journal import StateFile
+from pyetcd.migrate.mirror_interface import MirrorMember
 from pyetcd.operations.config.unvalidated_flags import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger
 from pyetcd.remote_cluster.client import normalize_endpoint
@@ -41,11 +41,11 @@ def promote_stopped_mirror(
       source endpoint. A dry run does not raise an error for these problems. It returns them in the ``obstacles`` field,
       without the report.
     """
-    if not Journal(data_dir).path.exists():
+    if not StateFile(data_dir).path.exists():
         raise MigrateError(f"no migration found in {data_dir}")
     lock_fd = lock_data_dir(str(data_dir), MIGRATED)
     try:
-        journal = Journal(data_dir)
+        journal = StateFile(data_dir)
         conditions = [state_condition(journal.state, has_copy=classify_directory(str(data_dir)).has_member)]
         if conditions[0].met:
             conditions.append(_source_condition(journal.get("source", [])))
@@ -54,7 +54,7 @@ def promote_stopped_mirror(
             return plan
         require_all(conditions)
 
-        def work(member: FencedMember) -> dict[str, Any]:
+        def work(member: MirrorMember) -> dict[str, Any]:
             report = loss_report(journal, member.revision)
             if dry_run:
                 return plan | report
@@ -80,8 +80,8 @@ def _with_member(data_dir: Path, task: FinalTask) -> dict[str, Any]:
     return task.result()
 
 
-def _source_condition(endpoints: list[str]) -> Condition:
-    """Return a Condition that is met if no endpoint of the source cluster accepts connections.
+def _source_condition(endpoints: list[str]) -> Precondition:
+    """Return a Precondition that is met if no endpoint of the source cluster accepts connections.
 
     A forced cutover requires the source to be unavailable. This command cannot query the source's health, because the
     command does not have the source's credentials.
@@ -89,14 +89,14 @@ def _source_condition(endpoints: list[str]) -> Condition:
     with ThreadPoolExecutor() as pool:
         listening = [each for each, found in zip(endpoints, pool.map(_is_listening, endpoints), strict=True) if found]
     if listening:
-        return Condition(
+        return Precondition(
             False,
             f"a server is still listening at {listening[0]}, so the source may still accept writes. Stop that "
             "server, and repeat this command. If you cannot stop the server, keep 'pyetcd migrate start' running "
             "while you repeat this command. The running migration can check whether the source has lost its "
             "quorum",
         )
-    return Condition(
+    return Precondition(
         True,
         "a forced cutover is allowed, because the source is unavailable: no server accepts connections at "
         f"{', '.join(endpoints)}",

@@ -20,11 +20,11 @@ from pyetcd.launch.python_subprocess import python_module
 from pyetcd.launch.shell_words import words_of
 
 if TYPE_CHECKING:
-    from pyetcd.migrate.replace.membership import Membership
+    from pyetcd.migrate.replace.membership import MembershipClient
     from pyetcd.migrate.replace.membership_model import MemberPair
     from pyetcd.migrate.replace.replacement_loop import Replacement
-    from pyetcd.migrate.replace.start_command_line import Program
-    from pyetcd.migrate.replace.state_file import ReplaceRecord
+    from pyetcd.migrate.replace.start_command_line import ServerProgram
+    from pyetcd.migrate.replace.state_file import ReplacementState
     from pyetcd.migrate.ui.server import WebServer
 
 FAILED = 1
@@ -59,7 +59,7 @@ def replace_members(arguments: Sequence[str]) -> int:
     return FAILED
 
 
-def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord, towards: str) -> dict[str, Any]:
+def _settings(given: argparse.Namespace, rest: list[str], record: ReplacementState, towards: str) -> dict[str, Any]:
     """Return the program, the ``--run`` template and the server flags with which to start new members.
 
     Each setting comes from the command line, or else from the state file. The state file has separate settings for each
@@ -73,7 +73,7 @@ def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord,
     }
 
 
-def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberPair]) -> Program:
+def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberPair]) -> ServerProgram:
     """Return the server program that the new members run.
 
     Raises MigrateError if ``--program`` has an unclosed quote. Also raises MigrateError if this command must start a
@@ -82,7 +82,7 @@ def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberP
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.launch import is_local_host
     from pyetcd.migrate.replace.member_pairing import peer_host
-    from pyetcd.migrate.replace.start_command_line import Program
+    from pyetcd.migrate.replace.start_command_line import ServerProgram
     from pyetcd.migrate.replace.state_file import TO_PYETCD
 
     is_ours = towards == TO_PYETCD
@@ -99,7 +99,7 @@ def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberP
         raise MigrateError("etcd was not found in PATH; pass --program /path/to/etcd")
     if starts_here and shutil.which(argv[0]) is None:
         raise MigrateError(f"cannot find the executable {argv[0]}; check --program")
-    return Program(argv, is_ours, settings["flags"])
+    return ServerProgram(argv, is_ours, settings["flags"])
 
 
 def _find_program(name: str) -> list[str]:
@@ -165,7 +165,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     from pyetcd.migrate.replace.launch import Launcher
     from pyetcd.migrate.replace.replacement_loop import Replacement
     from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement
-    from pyetcd.migrate.ui.progress_bar import bar
+    from pyetcd.migrate.ui.progress_bar import show_progress
     from pyetcd.remote_cluster.recent_errors import ErrorTracker
     from pyetcd.server.datadir.classify import REPLACED
 
@@ -176,18 +176,18 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     settings = _settings(given, rest, record, towards)
     if not (prepare or _prepare_replacement)(record, membership, towards, settings, given):
         return FAILED
-    program = _program(settings, towards, record.exchanges)
+    program = _program(settings, towards, record.pairs)
     errors = ErrorTracker(_StderrLogger(), identifiers=IDENTIFIERS)
     launcher = Launcher(data_dir, settings["run"], _print_line)
     replacement = Replacement(record, membership, program, launcher, errors, _print_line)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: replacement.stop())
-    handlers: dict[str, CommandHandler] = {"status": lambda _: replacement.status(), "stop": replacement.end}
+    handlers: dict[str, CommandHandler] = {"status": lambda _: replacement.status(), "stop": replacement.handle_stop}
     with ExitStack() as closing:
         closing.callback(ControlSocket(data_dir, handlers, errors).close)
         if given.ui:
             closing.callback(_start_web_ui(given.ui, replacement, data_dir).close)
-        closing.enter_context(bar(replacement.progress))
+        closing.enter_context(show_progress(replacement.progress))
         is_over = replacement.run()
     ends = (
         COMPLETE
@@ -198,7 +198,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     )
     _print_line(ends if is_over else "the replacement has stopped: run the same command again to resume")
     if is_over:
-        _print_line(launcher.describe_members([each.joins for each in record.exchanges]))
+        _print_line(launcher.describe_members([each.joins for each in record.pairs]))
     if is_over and ends == REPLACED_MESSAGE:
         _print_line(NEXT_STEP.format(shlex.quote(given.data_dir)))
     return 0
@@ -209,26 +209,30 @@ def _start_web_ui(address: str, replacement: Replacement, data_dir: Path) -> Web
     from pyetcd.migrate.replace.web_ui import build_page_model
     from pyetcd.migrate.ui.server import WebServer
 
-    return WebServer(address, build_page_model(replacement), data_dir / STATE_DIR, replacement.troubles)
+    return WebServer(address, build_page_model(replacement), data_dir / STATE_DIR, replacement.errors)
 
 
 def _prepare_replacement(
-    record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
+    record: ReplacementState,
+    membership: MembershipClient,
+    towards: str,
+    settings: dict[str, Any],
+    given: argparse.Namespace,
 ) -> bool:
     """Resume the saved rolling replacement or begin a new replacement. Return whether the replacement can proceed.
 
     A new replacement must first pass the preflight checks. If a check fails, the function prints the planned
     replacement and the results of all checks.
     """
-    from pyetcd.migrate.replace.listen_addresses import with_addresses
+    from pyetcd.migrate.replace.listen_addresses import with_listen_urls
     from pyetcd.migrate.replace.plan import make_replace_plan
     from pyetcd.migrate.replace.state_file import resolve_pairs
 
     view = membership.poll()
     found = resolve_pairs(record, towards, view, given.new)
     _program(settings, towards, found)  # Fail early if the program is missing.
-    exchanges = with_addresses(found, view, membership.command_of)
-    if found == record.exchanges and record.towards == towards:
+    exchanges = with_listen_urls(found, view, membership.fetch_argv)
+    if found == record.pairs and record.direction == towards:
         record.begin(towards, exchanges, settings)
         return True
     accept_v2_loss = given.verb == "rollback" or given.accept_v2_loss  # A rollback must always be possible.
@@ -242,7 +246,11 @@ def _prepare_replacement(
 
 
 def _prepare_completion(
-    record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
+    record: ReplacementState,
+    membership: MembershipClient,
+    towards: str,
+    settings: dict[str, Any],
+    given: argparse.Namespace,
 ) -> bool:
     """Prepare ``pyetcd migrate replace complete``, the last step of a rolling replacement. Always return True.
 
@@ -257,10 +265,10 @@ def _prepare_completion(
     """
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.finalize import mark_for_completion
-    from pyetcd.migrate.replace.listen_addresses import with_addresses
+    from pyetcd.migrate.replace.listen_addresses import with_listen_urls
     from pyetcd.migrate.replace.state_file import resolve_pairs
 
-    if record.exchanges and record.towards != towards:
+    if record.pairs and record.direction != towards:
         raise MigrateError(
             "cannot complete the migration after a rollback has started. To migrate to pyetcd again, run 'pyetcd "
             "migrate replace start'. When all members have been replaced, run 'pyetcd migrate replace complete' again"
@@ -274,7 +282,7 @@ def _prepare_completion(
         )
     view = membership.poll()
     exchanges = mark_for_completion(view, resolve_pairs(record, towards, view, given.new))
-    exchanges = with_addresses(exchanges, view, membership.command_of)
+    exchanges = with_listen_urls(exchanges, view, membership.fetch_argv)
     record.record_addresses(view, given.source)
     record.begin(towards, exchanges, settings)
     return True
@@ -312,7 +320,7 @@ class _StderrLogger:
         print(f"{text.removeprefix('mirror: ')}: {', '.join(map(repr, fields.values()))}", file=sys.stderr, flush=True)
 
 
-PrepareStep = Callable[["ReplaceRecord", "Membership", str, dict[str, Any], argparse.Namespace], bool]
+PrepareStep = Callable[["ReplacementState", "MembershipClient", str, dict[str, Any], argparse.Namespace], bool]
 RUN: dict[str, Callable[[argparse.Namespace, list[str]], int]] = {
     "plan": _plan,
     "start": _start,

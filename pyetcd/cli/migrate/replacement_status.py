@@ -15,32 +15,32 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.remote_cluster.connection_flags import access_from_args
 
 if TYPE_CHECKING:
-    from pyetcd.migrate.replace.membership import Membership
-    from pyetcd.migrate.replace.state_file import ReplaceRecord
+    from pyetcd.migrate.replace.membership import MembershipClient
+    from pyetcd.migrate.replace.state_file import ReplacementState
 
 
-def connect_membership(given: argparse.Namespace, record: ReplaceRecord) -> Membership:
+def connect_membership(given: argparse.Namespace, record: ReplacementState) -> MembershipClient:
     """Return a client for the cluster's membership API.
 
     The client connects to the endpoints in the state file. If the file has none, the client uses the ``--from`` URLs.
     """
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.migrate.replace.membership import Membership
+    from pyetcd.migrate.replace.membership import MembershipClient
 
     endpoints = record.resolve_endpoints(given.source)
     if not endpoints:
         raise MigrateError("no cluster specified; pass --from with the client URL of a member")
-    return Membership(endpoints, access_from_args(given), record.cluster_id)
+    return MembershipClient(endpoints, access_from_args(given), record.cluster_id)
 
 
 def show_status(given: argparse.Namespace, _: list[str]) -> int:
     """Print the status once, or continuously with ``--watch``."""
     status = partial(_read_status, given)
     if given.watch:
-        from pyetcd.migrate.replace.terminal_status import ReplacementRows
+        from pyetcd.migrate.replace.terminal_status import ReplacementRenderer
         from pyetcd.migrate.ui.terminal import watch
 
-        watch(status, ReplacementRows(), given.json)
+        watch(status, ReplacementRenderer(), given.json)
         return 0
     result = status()
     if given.json:
@@ -52,10 +52,10 @@ def show_status(given: argparse.Namespace, _: list[str]) -> int:
 
 
 def _read_status(given: argparse.Namespace) -> dict[str, Any]:
-    from pyetcd.migrate.control_socket import NotRunning, ask
+    from pyetcd.migrate.control_socket import NotRunning, send_command
 
     try:
-        return ask(Path(given.data_dir), "status", timeout=30)
+        return send_command(Path(given.data_dir), "status", timeout=30)
     except NotRunning:
         return {"running": False, **_status_from_cluster(given)}
 
@@ -67,7 +67,7 @@ def _status_from_cluster(given: argparse.Namespace) -> dict[str, Any]:
     from pyetcd.migrate.replace.status import summary
 
     record = read_replacement(Path(given.data_dir))
-    if not record.exchanges:
+    if not record.pairs:
         raise MigrateError(f"no rolling replacement state found in {given.data_dir}")
     membership = connect_membership(given, record)
     try:

@@ -27,13 +27,13 @@ from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
 from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.migration import Migration
 from pyetcd.migrate.one_time_copy import check_can_copy_once, remove_migration_state, verify_and_detach
-from pyetcd.migrate.options import Options
+from pyetcd.migrate.options import MigrationOptions
 from pyetcd.migrate.states import PRIMARY_STATES, State
 from pyetcd.migrate.status import build_status, summarize_data
-from pyetcd.migrate.ui.progress_bar import bar, copy_progress, verify_progress
+from pyetcd.migrate.ui.progress_bar import copy_progress, show_progress, verify_progress
 from pyetcd.migrate.ui.reports import format_verification_result, table
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.unvalidated_flags import FatalExit
@@ -100,7 +100,7 @@ class Start:
         self._began = time.monotonic()
         self._is_new_directory = not os.path.lexists(choices.data_dir)
         self._lock_fd = lock_data_dir(choices.data_dir, MIGRATED)
-        self._journal = Journal(Path(choices.data_dir))
+        self._journal = StateFile(Path(choices.data_dir))
         self._migration = Migration(self._options, self._journal, MirrorBuilder(config), log)
         self._copy_once = FinalTask(self._verify)
         self._ui_url = ""
@@ -115,7 +115,7 @@ class Start:
                 self._serving,
                 takes_writes=self._journal.state in PRIMARY_STATES,
                 signaled=migration.request_shutdown,
-                stopping=migration.end,
+                stopping=migration.prepare_shutdown,
             )
         exit_on_next_signal()
         if migration.restart_needed and not migration.shutdown_requested and status == 0:
@@ -163,12 +163,12 @@ class Start:
             self._open_controls(closing)
             self._show_choices()
             ports = () if self._options.once else self._choices.ports.values()
-            with reserved(ports), bar(lambda: copy_progress(migration.progress.as_dict())):
+            with reserved(ports), show_progress(lambda: copy_progress(migration.progress.as_dict())):
                 migration.prepare()
         except MigrateError:
             if self._is_new_directory and not self._given.data_dir and self._journal.get("cluster") is None:
                 closing.close()  # The source was never reached, so there is nothing to resume.
-                shutil.rmtree(self._journal.folder, ignore_errors=True)
+                shutil.rmtree(self._journal.state_dir, ignore_errors=True)
                 with suppress(OSError):
                     self._journal.data_dir.rmdir()
             raise
@@ -182,16 +182,16 @@ class Start:
         values = {"ports": ports or None, "once": self._options.once or None}
         is_changed = any(self._journal.get(name) != value for name, value in values.items())
         if is_changed or (self._log_file is not None and not self._journal.path.exists()):
-            self._journal.note(**values)
+            self._journal.save(**values)
         if self._log_file is not None:
-            self._log_file.open(self._journal.folder / terminal_output.LOG_FILE)
+            self._log_file.open(self._journal.state_dir / terminal_output.LOG_FILE)
 
     def _open_controls(self, closing: ExitStack) -> None:
         migration = self._migration
         handlers: dict[str, CommandHandler] = {"status": lambda _: build_status(migration), "stop": migration.stop}
         if not self._options.once:
             handlers |= {"verify": migration.verify, "cutover": migration.cutover, "rollback": migration.rollback}
-        control = ControlSocket(self._options.data_dir, handlers, migration.troubles)
+        control = ControlSocket(self._options.data_dir, handlers, migration.errors)
         closing.callback(control.close)
         migration.abort_copy = partial(terminate_after_close, control.close)
         if self._options.ui:
@@ -199,20 +199,20 @@ class Start:
             from pyetcd.migrate.ui.view_model import build_page_model
 
             model = build_page_model(migration, handlers)
-            site = WebServer(self._options.ui, model, self._journal.folder, migration.troubles)
+            site = WebServer(self._options.ui, model, self._journal.state_dir, migration.errors)
             closing.callback(site.close)
             self._ui_url = site.url
 
     def _show_choices(self) -> None:
-        data_dir, serves = self._choices.data_dir, ", ".join(self._options.serves)
+        data_dir, serves = self._choices.data_dir, ", ".join(self._options.client_urls)
         if not self._for_person:
-            self._log.info("mirror: starting the migration", data_dir=data_dir, client_urls=self._options.serves)
+            self._log.info("mirror: starting the migration", data_dir=data_dir, client_urls=self._options.client_urls)
         else:
             rows = [("Data directory", data_dir)]
             if not self._options.once:
                 rows += [("Client URL", serves), ("Peer URL", ", ".join(map(str, self._config.listen_peer_urls)))]
                 rows.append(
-                    ("Log", "" if self._log_file is None else str(self._journal.folder / terminal_output.LOG_FILE))
+                    ("Log", "" if self._log_file is None else str(self._journal.state_dir / terminal_output.LOG_FILE))
                 )
             action = "Resuming the migration from" if self._journal.get("cluster") else "Copying"
             terminal_output.say(f"{action} {', '.join(self._options.endpoints)}\n{table(rows)}")
@@ -225,7 +225,7 @@ class Start:
     # -- While the member runs --------------------------------------------------------------------------------------
 
     def _serving(self, member: MirrorControl) -> None:
-        self._migration.begin(member)
+        self._migration.start_replication(member)
         if self._options.once:
             self._copy_once.start(member)
         elif self._for_person or self._ui_url:
@@ -238,7 +238,7 @@ class Start:
         with suppress(*EXPECTED_ERRORS):  # The member is already stopping, or the log explains why it is not ready.
             self._migration.wait_until_serving()
             if self._for_person:
-                summary, serves = self._summary(summarize_data(member)), ", ".join(self._options.serves)
+                summary, serves = self._summary(summarize_data(member)), ", ".join(self._options.client_urls)
                 forwards = self._options.forward_writes and not summary["auth_enabled"]
                 state, data_dir = self._journal.state, self._options.data_dir
                 terminal_output.say(
@@ -248,7 +248,7 @@ class Start:
                 self._show_ui_url()
 
     def _verify(self, _: MirrorControl) -> dict[str, Any]:
-        with bar(lambda: verify_progress(build_status(self._migration))):
+        with show_progress(lambda: verify_progress(build_status(self._migration))):
             return verify_and_detach(self._migration)
 
     def _report_copy(self) -> int:
@@ -275,12 +275,12 @@ class Start:
         return 0 if passed else FAILED
 
 
-def _options(given: argparse.Namespace, choices: Choices, config: Config) -> Options:
+def _options(given: argparse.Namespace, choices: Choices, config: Config) -> MigrationOptions:
     data_dir = Path(choices.data_dir)
-    return Options(
+    return MigrationOptions(
         endpoints=tuple(split_endpoints(given.source)),
         name=config.name,
-        serves=tuple(map(str, config.advertise_client_urls)),
+        client_urls=tuple(map(str, config.advertise_client_urls)),
         data_dir=data_dir,
         access=access_from_args(given),
         max_rate=given.max_rate,
@@ -291,7 +291,7 @@ def _options(given: argparse.Namespace, choices: Choices, config: Config) -> Opt
         overwrite=given.overwrite,
         forward_writes=given.forward_writes,
         ui=given.ui,
-        afterwards=terminal_output.format_command(
+        start_command=terminal_output.format_command(
             ["pyetcd", f"--data-dir={data_dir.absolute()}", *choices.restart_flags]
         ),
     )

@@ -27,10 +27,10 @@ Known = Callable[[int, str], object]
 class SourceCluster(Protocol):
     """The interface through which a mirror asks the source cluster for its current revision."""
 
-    def latest(self, known: Known) -> None:
+    def request_revision(self, on_revision: Known) -> None:
         """Ask the source cluster for a revision that includes every write acknowledged so far.
 
-        ``known`` is a callback that receives the revision, or an error message if the request fails.
+        ``on_revision`` is a callback that receives the revision, or an error message if the request fails.
         """
 
 
@@ -67,7 +67,7 @@ class SourceReads:
     def _request_revision(self) -> None:
         reads, self._next = self._next, []
         self._requesting = True
-        self._source.latest(partial(self._loop.from_thread, self._known, reads))
+        self._source.request_revision(partial(self._loop.from_thread, self._known, reads))
 
     def _known(self, reads: list[Read], revision: int, problem: str) -> None:
         self._requesting = False

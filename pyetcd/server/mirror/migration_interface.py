@@ -81,7 +81,7 @@ class MirrorControl:
     def compact_revision(self) -> int:
         return self._member.store.compact_revision
 
-    def mirror(self, requests: Sequence[bytes]) -> list[str]:
+    def apply_changes(self, requests: Sequence[bytes]) -> list[str]:
         """Apply changes from the cluster that this member replicates (the source), with a single WAL write.
 
         The changes are on disk when this method returns.
@@ -149,7 +149,7 @@ class MirrorControl:
 
         return self._do(read)
 
-    def set_remaining(self, seconds: dict[int, float]) -> None:
+    def set_remaining_ttls(self, seconds: dict[int, float]) -> None:
         lessor = self._member.lessor
 
         def write() -> None:
@@ -205,10 +205,10 @@ class MirrorControl:
 
     # -- the fence --------------------------------------------------------------------------------------------------
 
-    def fence(self, state: str) -> None:
-        self._do(lambda: self._mirror.gate.set(WritePolicy(state)))
+    def set_write_policy(self, policy: str) -> None:
+        self._do(lambda: self._mirror.gate.set(WritePolicy(policy)))
 
-    def slow(self, per_second: float) -> None:
+    def throttle_writes(self, per_second: float) -> None:
 
         def pass_some(budget: float = 0.0) -> None:
             gate = self._mirror.gate
@@ -217,20 +217,20 @@ class MirrorControl:
                 gate.allow(int(budget))
                 self._loop.later(PACE_SECONDS, partial(pass_some, budget - int(budget)))
 
-        self.fence("slow")
+        self.set_write_policy("slow")
         self._do(pass_some)
 
-    def forward_to(self, outbound: Outbound) -> None:
-        self._mirror.forward_to(Forwarding(self._member, outbound, self._loop))
+    def forward_to(self, forwarder: Outbound) -> None:
+        self._mirror.forward_to(Forwarding(self._member, forwarder, self._loop))
 
-    def forwarded(self) -> int:
+    def poll_forwarded_requests(self) -> int:
         forwarding = self._mirror.forwarding
         if forwarding is None:
             return 0
         self._do(forwarding.end_waiting)
         return forwarding.under_way
 
-    def open(self, remaining: dict[int, float]) -> int:
+    def accept_writes(self, remaining: dict[int, float]) -> int:
 
         def take() -> int:
             if not self._mirror.takes_writes:
@@ -244,7 +244,7 @@ class MirrorControl:
 
         return self._do(take)
 
-    def close(self, state: str = "refuse") -> int:
+    def stop_writes(self, policy: str = "refuse") -> int:
         future: Future[int] = Future()
 
         def settled() -> None:
@@ -254,13 +254,13 @@ class MirrorControl:
                 future.set_result(self._member.store.revision)
 
         def close() -> None:
-            self._mirror.hand_over(WritePolicy(state))
+            self._mirror.hand_over(WritePolicy(policy))
             settled()
 
         self._do(close)
         return future.result(CALL_TIMEOUT)
 
-    def admit_others(self) -> None:
+    def allow_member_add(self) -> None:
         self._do(lambda: setattr(self._mirror, "admits_others", True))
 
     def stop(self) -> None:

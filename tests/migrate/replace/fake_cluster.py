@@ -16,7 +16,7 @@ def make_address(name: str, host: str = "10.0.0.1") -> MemberAddress:
 
 
 def member(id: int, at: MemberAddress, **facts: object) -> MemberView:
-    there = MemberView(id, at.name, at.peer_urls, at.client_urls, answers=True, applied=1000, version="3.7.1")
+    there = MemberView(id, at.name, at.peer_urls, at.client_urls, is_healthy=True, applied_index=1000, version="3.7.1")
     return replace(there, **facts)  # type: ignore[arg-type]
 
 
@@ -42,24 +42,26 @@ class FakeCluster:
             return "over"
         step = next_step(self.view, exchange)
         assert step is not None
-        if obstacle := step.obstacle(self.view, exchange):
+        if obstacle := step.blocker(self.view, exchange):
             return obstacle
-        self.acts.append(step.act.value)
-        self._do(step.act, exchange)
+        self.acts.append(step.action.value)
+        self._do(step.action, exchange)
         self._must_be_well()
         return ""
 
     def _do(self, act: Action, exchange: MemberPair) -> None:
         new = exchange.new_member(self.view)
         if act is Action.ADD:
-            learner = member(next(self._ids), exchange.joins, name="", is_learner=True, answers=False, applied=0)
+            learner = member(
+                next(self._ids), exchange.joins, name="", is_learner=True, is_healthy=False, applied_index=0
+            )
             self.view = replace(self.view, members=(*self.view.members, learner))
         elif act is Action.START and new:
-            self.change(new.id, name=exchange.joins.name, answers=True)
+            self.change(new.id, name=exchange.joins.name, is_healthy=True)
         elif act is Action.CATCH_UP and new:
-            self.change(new.id, applied=1000)
+            self.change(new.id, applied_index=1000)
         elif act is Action.PROMOTE and new:
-            assert new.applied == 1000, "promoted too early"
+            assert new.applied_index == 1000, "promoted too early"
             self.change(new.id, is_learner=False)
         elif act is Action.COMPARE:
             self.exchanges[self.exchanges.index(exchange)] = replace(exchange, compared=True)
@@ -74,7 +76,7 @@ class FakeCluster:
 
     def _must_be_well(self) -> None:
         assert sum(each.is_learner for each in self.view.members) <= 1, "more than one learner"
-        assert is_quorum(each.answers for each in self.view.voters), "no quorum"
+        assert is_quorum(each.is_healthy for each in self.view.voters), "no quorum"
 
     def change(self, id: int, **facts: object) -> None:
         members = [replace(each, **facts) if each.id == id else each for each in self.view.members]  # type: ignore[arg-type]
@@ -82,9 +84,9 @@ class FakeCluster:
 
     def fail(self, id: int) -> None:
         """Take a member down. If it was the leader, another member becomes the leader."""
-        self.change(id, answers=False)
+        self.change(id, is_healthy=False)
         if self.view.leader == id:
-            voters = [each.id for each in self.view.voters if each.answers]
+            voters = [each.id for each in self.view.voters if each.is_healthy]
             self.view = replace(self.view, leader=voters[0] if voters else 0)
 
     def finish(self, turns: int = 200) -> None:

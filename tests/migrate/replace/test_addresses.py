@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from pyetcd.migrate.replace.listen_addresses import parse_url_flag, with_addresses
+from pyetcd.migrate.replace.listen_addresses import parse_url_flag, with_listen_urls
 from pyetcd.migrate.replace.member_pairing import NO_ADDRESS
 from pyetcd.migrate.replace.membership_model import MemberPair, MemberView
 
@@ -46,7 +46,7 @@ def test_replacement_reads_the_listen_urls_of_old_members_from_member_command_li
         MemberPair(0, NO_ADDRESS, make_address("p")),
         MemberPair(0, make_address("b"), make_address("r")),
     ]
-    first, second, third = with_addresses(there, cluster("ap"), command_of)
+    first, second, third = with_listen_urls(there, cluster("ap"), command_of)
     assert first.old.listen_urls == ("http://127.0.0.1:1",)
     assert (second.old.peer_urls, second.old.listen_urls) == (("http://c:2380",), ("http://127.0.0.1:3",))
     assert third == there[2]

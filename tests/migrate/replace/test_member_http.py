@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from pyetcd.migrate.replace.member_http import clock_offset, command_of
+from pyetcd.migrate.replace.member_http import clock_offset, fetch_argv
 
 from pyetcd.remote_cluster.client import Access
 from pyetcd.testing import Etcd
@@ -23,4 +23,4 @@ def test_https_requests_to_a_member_accept_a_certificate_without_an_authority_ke
         access = Access(ca=str(etcd.tls_files[0]))
         (offset,) = eventually(lambda: [each for each in [clock_offset(etcd.url, access)] if each is not None])
         assert abs(offset) < 60
-        assert eventually(lambda: command_of(etcd.url, access))
+        assert eventually(lambda: fetch_argv(etcd.url, access))

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 from pyetcd.migrate.replace.membership_model import MemberPair
-from pyetcd.migrate.replace.state_file import ReplaceRecord
+from pyetcd.migrate.replace.state_file import ReplacementState
 from pyetcd.migrate.replace.status import action_names, summary
 from pyetcd.migrate.replace.steps import STEPS
-from pyetcd.migrate.replace.terminal_status import ReplacementRows
+from pyetcd.migrate.replace.terminal_status import ReplacementRenderer
 from rich.console import Console
 
 from tests.browser import Browser
@@ -28,7 +28,7 @@ def shown(status: dict[str, Any]) -> str:
     """Return the terminal view as plain text."""
     console = Console(width=120, no_color=True)
     with console.capture() as captured:
-        console.print(ReplacementRows().render(status))
+        console.print(ReplacementRenderer().render(status))
     return captured.get()
 
 
@@ -36,8 +36,8 @@ def test_terminal_view_shows_finished_steps_of_each_member() -> None:
     exchanges = [
         MemberPair(id, make_address(old), make_address(new)) for id, old, new in ((1, "a", "p"), (2, "b", "q"))
     ]
-    record, fake = ReplaceRecord(Path("replace.json"), exchanges=exchanges), FakeCluster(cluster("ab"), exchanges)
-    assert action_names("complete") == [each.act.value for each in STEPS]
+    record, fake = ReplacementState(Path("replace.json"), pairs=exchanges), FakeCluster(cluster("ab"), exchanges)
+    assert action_names("complete") == [each.action.value for each in STEPS]
     while "remove" not in fake.acts:
         fake.turn()
     lines = [each.rstrip() for each in shown(summary(record, fake.view)).splitlines()]

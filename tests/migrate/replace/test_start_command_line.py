@@ -12,7 +12,7 @@ from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.replace.launch import Launcher, fill_template, is_local_host
 from pyetcd.migrate.replace.member_pairing import NO_ADDRESS
 from pyetcd.migrate.replace.membership_model import MemberAddress, MemberPair
-from pyetcd.migrate.replace.start_command_line import Program, command_line, oldest_release
+from pyetcd.migrate.replace.start_command_line import ServerProgram, command_line, oldest_release
 
 from tests.migrate.replace.fake_cluster import cluster, make_address, member
 from tests.migrate.workload import until
@@ -24,9 +24,9 @@ COMES = MemberPair(0, NO_ADDRESS, PLACE)
 
 def test_command_line_has_all_flags_needed_to_join() -> None:
     view = cluster("ab")
-    new = member(0xABC, PLACE, name="", answers=False, version="")
+    new = member(0xABC, PLACE, name="", is_healthy=False, version="")
     view = replace(view, members=(*view.members, new))
-    words = command_line(Program(["etcd"], flags=["--cert-file=/etc/{name}@{host}.crt"]), COMES, view, "/data")
+    words = command_line(ServerProgram(["etcd"], flags=["--cert-file=/etc/{name}@{host}.crt"]), COMES, view, "/data")
     urls = ",".join(f"{each.name}={each.peer_urls[0]}" for each in view.members[:2])
     assert words == [
         "etcd",
@@ -46,9 +46,14 @@ def test_new_pyetcd_member_is_set_to_emulate_the_oldest_etcd_version_in_the_clus
     view = cluster("ab")
     view = replace(view, members=(view.members[0], replace(view.members[1], version="3.6.14", quota=9)))
     assert oldest_release(view.members) == "3.6"
-    assert command_line(Program(["x"]), COMES, view, "/d")[-2:] == ["--quota-backend-bytes=9", "--compat-release=3.6"]
-    assert command_line(Program(["x"], is_ours=False), COMES, view, "/d")[-1] == "--quota-backend-bytes=9"
-    assert command_line(Program(["x"]), replace(COMES, completes=True), view, "/d")[-1] == "--quota-backend-bytes=9"
+    assert command_line(ServerProgram(["x"]), COMES, view, "/d")[-2:] == [
+        "--quota-backend-bytes=9",
+        "--compat-release=3.6",
+    ]
+    assert command_line(ServerProgram(["x"], is_pyetcd=False), COMES, view, "/d")[-1] == "--quota-backend-bytes=9"
+    assert (
+        command_line(ServerProgram(["x"]), replace(COMES, completes=True), view, "/d")[-1] == "--quota-backend-bytes=9"
+    )
 
 
 @pytest.mark.parametrize(
@@ -65,14 +70,14 @@ def test_pyetcd_member_inherits_client_urls_of_old_member_on_same_host(
 ) -> None:
     """It inherits no other addresses, because other processes on that host may use them."""
     old = MemberAddress("a", (client_url,), ("https://10.0.0.4:3",), tuple(filter(None, listens.split(","))))
-    words = command_line(Program(["x"]), MemberPair(1, old, PLACE), cluster("ab"), "/d")
+    words = command_line(ServerProgram(["x"]), MemberPair(1, old, PLACE), cluster("ab"), "/d")
     assert words[-2:] == [f"--inherited-client-urls={inherited}", "--inherited-from=https://10.0.0.4:3"]
     elsewhere = replace(old, peer_urls=("https://10.0.0.5:3",))
     assert not any(
         "inherited" in each
-        for each in command_line(Program(["x"]), MemberPair(1, elsewhere, PLACE), cluster("ab"), "/d")
+        for each in command_line(ServerProgram(["x"]), MemberPair(1, elsewhere, PLACE), cluster("ab"), "/d")
     )
-    back = command_line(Program(["x"], is_ours=False), MemberPair(1, PLACE, old), cluster("ab"), "/d")
+    back = command_line(ServerProgram(["x"], is_pyetcd=False), MemberPair(1, PLACE, old), cluster("ab"), "/d")
     assert f"--listen-client-urls={inherited}" in back
 
 

@@ -13,7 +13,7 @@ from pyetcd.migrate.replace.state_file import (
     NAME,
     TO_PYETCD,
     TO_UPSTREAM,
-    ReplaceRecord,
+    ReplacementState,
     read_replacement,
     resolve_pairs,
 )
@@ -23,7 +23,7 @@ from tests.migrate.replace.fake_cluster import cluster, make_address
 
 def test_endpoint_that_is_not_recorded_in_the_state_file_is_rejected(tmp_path: Path) -> None:
     """A copy of a cluster has the same IDs, so a wrong address would cause the copy's members to be replaced."""
-    record = ReplaceRecord(tmp_path / NAME)
+    record = ReplacementState(tmp_path / NAME)
     named = "http://node-1:2379"
     assert record.resolve_endpoints([named]) == [named]
     record.record_addresses(cluster("ab"), [named])
@@ -42,7 +42,7 @@ def test_endpoint_that_is_not_recorded_in_the_state_file_is_rejected(tmp_path: P
 def test_learner_url_is_excluded_from_the_saved_cluster_endpoints(tmp_path: Path) -> None:
     """A learner does not serve the member list."""
     view = cluster("ab")
-    record = ReplaceRecord(tmp_path / NAME)
+    record = ReplacementState(tmp_path / NAME)
     record.record_addresses(replace(view, members=(replace(view.members[0], is_learner=True), view.members[1])))
     assert record.resolve_endpoints([]) == list(make_address("b").client_urls)
 
@@ -50,8 +50,8 @@ def test_learner_url_is_excluded_from_the_saved_cluster_endpoints(tmp_path: Path
 def test_replacement_after_a_rollback_reuses_the_recorded_member_addresses(tmp_path: Path) -> None:
     """The pairs are recorded so that the pyetcd members keep the addresses that they inherited."""
     there = [MemberPair(8, make_address("a"), make_address("p")), MemberPair(9, make_address("b"), make_address("r"))]
-    record, view = ReplaceRecord(tmp_path / NAME, TO_UPSTREAM), cluster("pr")
-    record.exchanges = reverse_pairs(view, there)
+    record, view = ReplacementState(tmp_path / NAME, TO_UPSTREAM), cluster("pr")
+    record.pairs = reverse_pairs(view, there)
     given = [f"{name}={make_address(name).client_urls[0]},{make_address(name).peer_urls[0]}" for name in "pr"]
     again = resolve_pairs(record, TO_PYETCD, view, given)
     assert [(each.old.name, each.joins.name, each.is_idle) for each in again] == [("a", "p", True), ("b", "r", True)]

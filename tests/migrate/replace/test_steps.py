@@ -63,19 +63,19 @@ def test_replacement_keeps_quorum_while_members_fail_and_return(seed: int) -> No
     fake = _fake(chance.choice([3, 5]))
     for _ in range(60):
         for each in fake.view.members:
-            if not each.answers and each.name and chance.random() < 0.5:
-                fake.change(each.id, answers=True)
+            if not each.is_healthy and each.name and chance.random() < 0.5:
+                fake.change(each.id, is_healthy=True)
         voters = fake.view.voters
-        if chance.random() < 0.3 and 2 * sum(each.answers for each in voters) > len(voters) + 2:
+        if chance.random() < 0.3 and 2 * sum(each.is_healthy for each in voters) > len(voters) + 2:
             fake.fail(chance.choice(voters).id)
         if chance.random() < 0.2:
             fake.exchanges = [replace(each, compared=False) for each in fake.exchanges]  # simulate a lost state file
         if chance.random() < 0.1:
-            fake.view = replace(fake.view, leader=chance.choice([each.id for each in voters if each.answers]))
+            fake.view = replace(fake.view, leader=chance.choice([each.id for each in voters if each.is_healthy]))
         fake.turn()
     for each in fake.view.members:
         if each.name:
-            fake.change(each.id, answers=True)
+            fake.change(each.id, is_healthy=True)
     fake.finish()
     assert all(name.startswith("p") for name in fake.names())
 
@@ -101,14 +101,14 @@ def test_member_is_not_removed_if_the_rest_would_lose_quorum() -> None:
     fake = _fake(3)
     while fake.turn() == "" and fake.acts[-1] != "compare":
         pass
-    fake.change(1, answers=False)  # a (the leader) and c go down, so only b and p0 respond
-    fake.change(3, answers=False)
+    fake.change(1, is_healthy=False)  # a (the leader) and c go down, so only b and p0 respond
+    fake.change(3, is_healthy=False)
     fake.view = replace(fake.view, leader=100)
     exchange = next(each for each in fake.exchanges if each.new_member(fake.view))
     step = next_step(fake.view, exchange)
-    assert step is not None and step.act is Action.REMOVE
+    assert step is not None and step.action is Action.REMOVE
     assert (
-        step.obstacle(fake.view, exchange)
+        step.blocker(fake.view, exchange)
         == "the cluster would lose quorum if b were removed; start the members that do not respond: a, c"
     )
 
@@ -117,7 +117,7 @@ def test_replacement_restarts_a_failed_new_member_before_it_continues() -> None:
     fake = _fake(3)
     while "remove" not in fake.acts:
         fake.turn()
-    fake.change(100, answers=False)
+    fake.change(100, is_healthy=False)
     fake.turn()
     assert fake.acts[-1] == "start"
 
@@ -163,6 +163,6 @@ def test_finalizing_a_replacement_fails_while_etcd_members_remain_or_a_member_is
     with pytest.raises(MigrateError, match="have not been replaced with pyetcd yet: a, c"):
         mark_for_completion(fake.view, fake.exchanges)
     fake = _over()
-    fake.change(fake.view.members[0].id, answers=False)
+    fake.change(fake.view.members[0].id, is_healthy=False)
     with pytest.raises(MigrateError, match="because these members do not respond"):
         mark_for_completion(fake.view, fake.exchanges)
