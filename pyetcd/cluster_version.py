@@ -35,7 +35,7 @@ class ClusterVersion(NamedTuple):
         return ClusterVersion(self.major, self.minor - 1)
 
 
-def parse_release(text: str) -> ClusterVersion:
+def parse_semver(text: str) -> ClusterVersion:
     """Return the major and minor parts of a semantic version. Raises ValueError for any other string."""
     found = _SEMANTIC.fullmatch(text)
     if found is None or any(int(number) >= _INT64 for number in found.group(1, 2, 3)):
@@ -50,7 +50,7 @@ def parse_target(text: str) -> ClusterVersion:
     """
     for written in (text, text + ".0"):
         with suppress(ValueError):
-            return parse_release(written)
+            return parse_semver(written)
     raise WrongDowngradeVersionFormat
 
 
@@ -87,21 +87,21 @@ NO_DOWNGRADE: Final = Downgrade()
 
 
 def next_version(
-    agreed: ClusterVersion | None, servers: ClusterVersion | None, job: Downgrade
+    current: ClusterVersion | None, lowest: ClusterVersion | None, downgrade: Downgrade
 ) -> ClusterVersion | None:
     """Return the cluster version that the leader should propose, or None if no change is needed.
 
     Args:
-        agreed: The current cluster version, or None if there is none yet.
-        servers: The lowest version among the members, or None if a member cannot be reached.
-        job: The current state of the cluster downgrade.
+        current: The current cluster version, or None if there is none yet.
+        lowest: The lowest version among the members, or None if a member cannot be reached.
+        downgrade: The current state of the cluster downgrade.
     """
-    if agreed is None:
-        return servers or FIRST_VERSION
-    if servers is None:
+    if current is None:
+        return lowest or FIRST_VERSION
+    if lowest is None:
         return None
-    if job.enabled:
-        target = parse_stored(job.target)
-        fits = target == agreed.downgrade_target and target == servers.downgrade_target
+    if downgrade.enabled:
+        target = parse_stored(downgrade.target)
+        fits = target == current.downgrade_target and target == lowest.downgrade_target
         return target if fits else None
-    return servers if agreed < servers and agreed.major == servers.major else None
+    return lowest if current < lowest and current.major == lowest.major else None

@@ -21,7 +21,7 @@ class Release(NamedTuple):
     """
 
     version: str
-    absent: frozenset[bytes] = frozenset()
+    missing_rpcs: frozenset[bytes] = frozenset()
     """Paths of the RPCs that this version lacks. They fail with Unimplemented."""
     keys_only_shows_lease: bool = False
     """Whether a keys_only read returns each key's lease ID.
@@ -31,7 +31,7 @@ class Release(NamedTuple):
     auth_status_needs_root: bool = False
     short_status: bool = False
     """Whether the Status response omits the fields storageVersion, dbSizeQuota and downgradeInfo."""
-    plain_hash: bool = False
+    omits_hash_revision: bool = False
     """Whether the HashKV response omits the field hash_revision."""
     unversioned_storage: bool = False
     """Whether /version and the Snapshot responses omit the storage version."""
@@ -50,17 +50,17 @@ RELEASES = {
     "3.7": Release("3.7.1"),
     "3.6": Release(
         "3.6.14",
-        absent=frozenset({RANGE_STREAM}),
+        missing_rpcs=frozenset({RANGE_STREAM}),
         keys_only_shows_lease=True,
         auth_status_needs_root=True,
     ),
     "3.5": Release(
         "3.5.33",
-        absent=frozenset({RANGE_STREAM}),
+        missing_rpcs=frozenset({RANGE_STREAM}),
         keys_only_shows_lease=True,
         auth_status_needs_root=True,
         short_status=True,
-        plain_hash=True,
+        omits_hash_revision=True,
         unversioned_storage=True,
         bare_maintenance_errors=True,
         root_without_permissions=True,

@@ -34,27 +34,27 @@ def read_key(path: str) -> bytes:
     )
 
 
-def derive_key(key: bytes, salt: bytes | None, owner: str, name: str) -> bytes:
+def derive_key(key: bytes, salt: bytes | None, owner_id: str, name: str) -> bytes:
     """Derive the encryption key for one file from the master key.
 
     Args:
         key: The master key.
-        owner: The ID of the backup archive or traffic recording that contains the file.
+        owner_id: The ID of the backup archive or traffic recording that contains the file.
         name: The name of the file.
     """
     from cryptography.hazmat.primitives.hashes import SHA256
     from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-    return HKDF(SHA256(), KEY_BYTES, salt, f"{owner}/{name}".encode()).derive(key)
+    return HKDF(SHA256(), KEY_BYTES, salt, f"{owner_id}/{name}".encode()).derive(key)
 
 
-def key_check(key: bytes, owner: str) -> str:
+def key_check(key: bytes, owner_id: str) -> str:
     """Return a fingerprint of ``key`` that is safe to store unencrypted.
 
-    ``owner`` is the ID of the backup archive or traffic recording that stores the fingerprint. A reader compares the
+    ``owner_id`` is the ID of the backup archive or traffic recording that stores the fingerprint. A reader compares the
     stored fingerprint with the fingerprint of its own key, to tell a wrong key from a corrupt file.
     """
-    return derive_key(key, None, owner, "key check").hex()
+    return derive_key(key, None, owner_id, "key check").hex()
 
 
 def _decode(content: bytes) -> str:

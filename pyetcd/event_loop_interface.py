@@ -55,7 +55,7 @@ INTERNAL_ERROR: Final = (13, "internal error")
 """The gRPC status for a request whose handler failed unexpectedly."""
 
 
-def for_call(call: WaitingCall | None, action: Callable[..., object]) -> Callable[..., None]:
+def abort_on_error(call: WaitingCall | None, action: Callable[..., object]) -> Callable[..., None]:
     """Return a wrapper around ``action`` that fails the request ``call`` if the action raises an exception.
 
     Without the wrapper, an exception in scheduled work would leave the client waiting forever. Use the wrapper whenever
@@ -77,7 +77,7 @@ def for_call(call: WaitingCall | None, action: Callable[..., object]) -> Callabl
 def run_in_slices(
     steps: Iterator[T | None],
     soon: Callable[[Callable[[], object]], object],
-    done: Callable[[T | EtcdError], object],
+    on_done: Callable[[T | EtcdError], object],
     call: WaitingCall | None = None,
 ) -> None:
     """Advance the iterator ``steps`` once per event loop iteration, until it yields a value other than None.
@@ -85,9 +85,9 @@ def run_in_slices(
     Args:
         steps: The work to do.
         soon: A function that schedules a callback for the next event loop iteration.
-        done: A callback that receives the first value other than None, or the EtcdError that the iterator raised.
+        on_done: A callback that receives the first value other than None, or the EtcdError that the iterator raised.
         call: The client request that the work belongs to. If the request ends before the work is finished, the
-            remaining steps are skipped and ``done`` is not called.
+            remaining steps are skipped and ``on_done`` is not called.
     """
     if call is not None and not call.open:
         return
@@ -97,6 +97,6 @@ def run_in_slices(
         result = error
         error.__traceback__ = error.__context__ = None  # A traceback would keep the request in a cycle with this frame.
     if result is None:
-        soon(for_call(call, partial(run_in_slices, steps, soon, done, call)))
+        soon(abort_on_error(call, partial(run_in_slices, steps, soon, on_done, call)))
     else:
-        done(result)
+        on_done(result)

@@ -12,12 +12,12 @@ _MACHINES: Final = {"x86_64": "amd64", "aarch64": "arm64"}
 _INTERPRETERS: Final = {"cpython": "CPython", "pypy": "PyPy"}
 
 
-def build() -> str:
+def build_label() -> str:
     """Return the string that pyetcd reports in place of etcd's Git commit."""
     return f"pyetcd {PYETCD_VERSION}"
 
 
-def runtime() -> str:
+def runtime_label() -> str:
     """Return the string that pyetcd reports in place of etcd's Go version.
 
     In the mypyc build, the string ends with ``compiled``.

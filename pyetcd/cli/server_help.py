@@ -6,7 +6,7 @@ from pyetcd.cli.command_table import SUMMARIES
 from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.operations.config.flags import FLAGS, Flag, Support
 from pyetcd.operations.config.urls import Url
-from pyetcd.version import build, go_arch, go_os, runtime
+from pyetcd.version import build_label, go_arch, go_os, runtime_label
 
 USAGE = """Usage:
   pyetcd [FLAGS]              Start the server
@@ -36,7 +36,10 @@ OTHER_GROUP = "Other"
 
 def version_text(release: str) -> str:
     """Return the four lines that ``etcd --version`` prints. Test frameworks parse the first line."""
-    return f"etcd Version: {release}\nGit SHA: {build()}\nGo Version: {runtime()}\nGo OS/Arch: {go_os()}/{go_arch()}\n"
+    return (
+        f"etcd Version: {release}\nGit SHA: {build_label()}\n"
+        f"Go Version: {runtime_label()}\nGo OS/Arch: {go_os()}/{go_arch()}\n"
+    )
 
 
 def overview_text() -> str:

@@ -8,7 +8,7 @@ from pyetcd.cli.build_info import find_commit
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.emulated_versions import RELEASES
 from pyetcd.operations.config.flags import FLAGS
-from pyetcd.version import PYETCD_VERSION, go_arch, go_os, runtime
+from pyetcd.version import PYETCD_VERSION, go_arch, go_os, runtime_label
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -17,7 +17,7 @@ def main(arguments: Sequence[str]) -> int:
     print(f"pyetcd {PYETCD_VERSION}")
     print(f"Commit: {find_commit() or 'unknown'}")
     print(f"Compatible with: etcd {RELEASES[str(FLAGS['compat-release'].default)].version}")
-    print(f"Python: {runtime()}")
+    print(f"Python: {runtime_label()}")
     print(f"Platform: {go_os()}/{go_arch()}")
     return 0
 

@@ -18,7 +18,7 @@ from pyetcd.consensus.raft.conf_change import ConfChange, encode_conf_change
 from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLarge, Stopped
-from pyetcd.event_loop_interface import WaitingCall, for_call
+from pyetcd.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.member.applier import Applier
 from pyetcd.member.commit_index_broadcast import CommitBroadcaster
 from pyetcd.member.constructor_arguments import Events, Limits, Loop, State, Wal
@@ -181,11 +181,11 @@ class Member:
         """
         refusal = self.availability.refusal
         if refusal is not None:
-            self.soon(for_call(call, partial(done, refusal)))
+            self.soon(abort_on_error(call, partial(done, refusal)))
             return
         data = entry_codec.encode(field, request, self.next_request_id(), caller)
         if len(data) > self.limits.max_request_bytes and field != MIRROR:
-            self.soon(for_call(call, partial(done, RequestTooLarge())))
+            self.soon(abort_on_error(call, partial(done, RequestTooLarge())))
             return
         proposal = Proposal(field, message, done, self._deadline or self._begin_turn(), caller, call)
         self.pending.add(proposal)

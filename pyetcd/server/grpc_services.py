@@ -114,7 +114,7 @@ def build_services(
         ElectionService(sessions),
         health,
     ]
-    router = _router(services, config.release.absent, lambda: member.leader != 0)
+    router = _router(services, config.release.missing_rpcs, lambda: member.leader != 0)
     observation = RequestObservers(config, log, member.durations, member.now, router.methods.values())
     router.intercept(Layer.OBSERVERS, observation.paths, observation.calls.intercept)
     kv.observer = observation.calls

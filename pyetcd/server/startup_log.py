@@ -17,7 +17,7 @@ from pyetcd.operations.config.feature_gates import format_gates
 from pyetcd.operations.logs.logger import Seconds
 from pyetcd.server.storage_usage import StorageUsage
 from pyetcd.state.mvcc.compaction import Compaction
-from pyetcd.version import build, go_arch, go_os, runtime
+from pyetcd.version import build_label, go_arch, go_os, runtime_label
 
 
 def starting_fields(config: Config, *, member_initialized: bool, initial_cluster: str) -> dict[str, Any]:
@@ -86,8 +86,8 @@ def _texts(urls: Iterable[object]) -> list[str]:
 def _program(config: Config) -> dict[str, Any]:
     return {
         "etcd-version": config.release.version,
-        "git-sha": build(),
-        "go-version": runtime(),
+        "git-sha": build_label(),
+        "go-version": runtime_label(),
         "go-os": go_os(),
         "go-arch": go_arch(),
         "max-cpu-set": len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count(),

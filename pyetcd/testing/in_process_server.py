@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Self, TypeVar
 
 from pyetcd.launch.ports import free_port
-from pyetcd.lease_expiry_hooks import ended
+from pyetcd.lease_expiry_hooks import expired_leases
 from pyetcd.operations.config.config import Config
 from pyetcd.server.bootstrap import open_member
 from pyetcd.testing.background_loop import BackgroundLoop
@@ -130,7 +130,7 @@ class Etcd(AnyEtcd):
             raise RuntimeError("the server is running already")
         self._loop = BackgroundLoop(f"etcd {self.endpoint}")
         running.add(self)
-        ended.look_seconds = POLL_SECONDS
+        expired_leases.poll_seconds = POLL_SECONDS
         with self._stopped_on_failure():
             self._member = self._run(launch(self._config, self._log, self._load, self._crashed, self._loop.reactor))
             self._ready = self._loop.submit(self._member.serve())

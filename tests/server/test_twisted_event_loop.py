@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from twisted.internet.testing import MemoryReactorClock
 
-from pyetcd.event_loop_interface import for_call
+from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.storage.worker_thread import ThreadWorker
 from tests.api.rpc.recorded_call import RecordedCall
@@ -41,7 +41,7 @@ WAYS: dict[str, Callable[[ServerLoop, Callable[..., object]], object]] = {
 def test_exception_in_a_scheduled_callback_fails_the_request_and_is_reported_once(way: str) -> None:
     reactor, errors, call = Reactor(), [], RecordedCall(None)  # type: ignore[var-annotated]
     loop = ServerLoop(reactor, errors.append)
-    WAYS[way](loop, for_call(call, fail))
+    WAYS[way](loop, abort_on_error(call, fail))
     assert call.open
     reactor.advance(1)
     assert call.status == (13, "internal error") and call.ends == 1

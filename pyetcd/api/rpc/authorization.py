@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyetcd.api.rpc.errors import check_or_fail, status
 from pyetcd.errors import AuthOldRevision, EtcdError, InvalidAuthToken, UserEmpty
-from pyetcd.event_loop_interface import for_call
+from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.state.auth.caller_identity import ANONYMOUS, Caller
 from pyetcd.state.auth.store import ROOT, AuthStore
 
@@ -190,7 +190,7 @@ class Guard:
             try:
                 caller = self.caller(call)
             except EtcdError as error:
-                self.member.soon(for_call(call, partial(done, error)))
+                self.member.soon(abort_on_error(call, partial(done, error)))
                 return
         self.member.propose(field, request, message, done, caller, call)
 

@@ -22,7 +22,7 @@ from pyetcd.errors import (
     SingleVoterOnly,
     UnhealthyCluster,
 )
-from pyetcd.event_loop_interface import for_call
+from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Done, Result
 from pyetcd.pb import rpc_pb2 as rpc
@@ -98,7 +98,7 @@ class ClusterService:
         except EtcdError as error:
             fail(call, error)
             return
-        self.member.peers.welcome(for_call(call, partial(self._propose_addition, call, new)))
+        self.member.peers.welcome(abort_on_error(call, partial(self._propose_addition, call, new)))
 
     def _propose_addition(self, call: Call, new: MemberInfo) -> None:
         """Propose adding the member ``new`` to the cluster.
@@ -177,7 +177,7 @@ class ClusterService:
         promote(self.member, r.ID, partial(self._answer, call), call, strict=self.strict, authorization=_token(call))
 
     def _propose(self, call: Call, change: ConfChange, done: Done | None = None) -> None:
-        self.member.propose_conf_change(change, for_call(call, done or partial(self._answer, call)))
+        self.member.propose_conf_change(change, abort_on_error(call, done or partial(self._answer, call)))
 
     def _answer(self, call: Call, result: Result) -> None:
         if isinstance(result, MembershipResult):

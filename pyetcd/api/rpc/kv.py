@@ -16,7 +16,7 @@ from pyetcd.api.rpc.quota import fits_quota
 from pyetcd.api.rpc.range_stream import range_stream
 from pyetcd.api.rpc.request_validation import check_delete, check_put, check_range, check_txn
 from pyetcd.errors import Compacted, EtcdError, NoLeader
-from pyetcd.event_loop_interface import for_call, run_in_slices
+from pyetcd.event_loop_interface import abort_on_error, run_in_slices
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.latency_metrics import SAMPLE, TRACE_THRESHOLD
 from pyetcd.member.lifecycle import Phase
@@ -300,7 +300,7 @@ class KVService:
         if isinstance(result, EtcdError) and not isinstance(result, Compacted):
             fail(call, result)
         else:
-            self.compactor.when_idle(for_call(call, partial(self._answer_compacted, call, result)))
+            self.compactor.when_idle(abort_on_error(call, partial(self._answer_compacted, call, result)))
 
     def _answer_compacted(self, call: Call, result: Result) -> None:
         self._answer(call, self.compactor.failure or result)

@@ -20,7 +20,7 @@ from pyetcd.errors import (
     PermissionDenied,
     UserEmpty,
 )
-from pyetcd.event_loop_interface import WaitingCall, for_call
+from pyetcd.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.member.peer_interface import Reply
 from pyetcd.member.proposal import Done, Result
@@ -68,7 +68,7 @@ def promote(member: Member, id: int, done: Done, call: WaitingCall, *, strict: b
     """
     if member.leader != member.id:
         headers = {"Authorization": authorization} if authorization else {}
-        on_response = for_call(call, lambda reply: done(_result(reply)))
+        on_response = abort_on_error(call, lambda reply: done(_result(reply)))
         member.peers.ask_leader(f"/members/promote/{id}", b"", on_response, headers)
     elif id in member.membership.members:
         _promote_at_leader(member, id, done, call, strict, None)
@@ -86,7 +86,7 @@ def _promote_at_leader(
     except EtcdError as error:
         _end(member, done, error)
     else:
-        member.propose_conf_change(membership_changes.promotion(id), for_call(call, partial(_end, member, done)))
+        member.propose_conf_change(membership_changes.promotion(id), abort_on_error(call, partial(_end, member, done)))
 
 
 def _end(member: Member, done: Done, result: Result) -> None:

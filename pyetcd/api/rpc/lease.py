@@ -18,7 +18,7 @@ from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
 from pyetcd.api.rpc.proposal_result import answer
 from pyetcd.api.rpc.quota import fits_quota
 from pyetcd.errors import EtcdError, NotPrimaryLessor
-from pyetcd.event_loop_interface import for_call
+from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
@@ -143,7 +143,7 @@ class LeaseService:
         self._answer_time_to_live(call, response)
 
     def _forward_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest) -> None:
-        self.leader.time_to_live(r, for_call(call, partial(self._answer_time_to_live, call)))
+        self.leader.time_to_live(r, abort_on_error(call, partial(self._answer_time_to_live, call)))
 
     def _answer_time_to_live(self, call: Call, response: rpc.LeaseTimeToLiveResponse | EtcdError) -> None:
         if isinstance(response, EtcdError):
@@ -270,7 +270,7 @@ class KeepAliveSession:
             self._service.guard.check_renewal(self.call, id)
 
     def _forward(self, id: int) -> None:
-        self._service.leader.renew(id, for_call(self.call, self._renewed))
+        self._service.leader.renew(id, abort_on_error(self.call, self._renewed))
 
     def _renewed_here(self, ttl: int | EtcdError) -> None:
         """Handle the result of a renewal that this member could not complete immediately.

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final
 
 from pyetcd.errors import EtcdError, NotPrimaryLessor
-from pyetcd.event_loop_interface import WaitingCall, for_call
+from pyetcd.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
 from pyetcd.pb import rpc_pb2 as rpc
@@ -84,7 +84,7 @@ class Renewal:
             return ttl
         else:
             # The lease has expired. Wait until the lease is revoked or this member loses leadership.
-            lessor.when_settled(id, partial(member.soon, for_call(self._call, self._settled)))
+            lessor.when_settled(id, partial(member.soon, abort_on_error(self._call, self._settled)))
         return LATER
 
     def start_when_current(self) -> int:
@@ -118,7 +118,7 @@ class Renewal:
         request = rpc.LeaseCheckpointRequest(checkpoints=[rpc.LeaseCheckpoint(ID=self._id, remaining_TTL=0)])
         cleared = partial(self._checkpoint_cleared, self._member.lessor.checkpoint_serial)
         self._member.propose_as_leader(
-            "lease_checkpoint", request.SerializeToString(), request, for_call(self._call, cleared)
+            "lease_checkpoint", request.SerializeToString(), request, abort_on_error(self._call, cleared)
         )
 
     def _checkpoint_cleared(self, serial: int, result: Result) -> None:

@@ -13,7 +13,7 @@ from pyetcd.api.rpc.proposal_result import answer
 from pyetcd.api.rpc.snapshot import Rows, SnapshotStream
 from pyetcd.emulated_versions import CURRENT, Release
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop_interface import for_call, run_in_slices
+from pyetcd.event_loop_interface import abort_on_error, run_in_slices
 from pyetcd.latency_histogram import Histogram
 from pyetcd.member.member import Member
 from pyetcd.member.version_monitor import STORAGE_VERSION
@@ -162,7 +162,7 @@ class MaintenanceService:
 
     def _answer_hash_kv(self, revision: int, call: Call, result: HashResult) -> None:
         response = rpc.HashKVResponse(hash=result.hash, compact_revision=result.compact_revision)
-        if not self.release.plain_hash:
+        if not self.release.omits_hash_revision:
             response.hash_revision = result.hash_revision
         revision = max(revision, result.hash_revision)  # A snapshot may have restarted the hash at a later revision.
         call.reply(self.member.header(revision) + response.SerializeToString())
@@ -220,7 +220,7 @@ class MaintenanceService:
         if decode(call, rpc.DefragmentRequest, body) is not None and self._admits_root(call):
             self.durations.defragmenting = True
             self._pause(True)
-            self.space.defragment(for_call(call, partial(self._answer_defragment, call, self.member.now())))
+            self.space.defragment(abort_on_error(call, partial(self._answer_defragment, call, self.member.now())))
 
     def _answer_defragment(self, call: Call, start_time: float, error: BaseException | None) -> None:
         self.durations.defragmenting = False

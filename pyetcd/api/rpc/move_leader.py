@@ -9,7 +9,7 @@ from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import BadLeaderTransferee, NotLeader
-from pyetcd.event_loop_interface import for_call
+from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.call_interface import Call
@@ -52,4 +52,4 @@ class LeadershipService:
         if self.member.leader == target:
             call.reply(b"")
         elif call.open:
-            self.member.later(POLL_SECONDS, for_call(call, partial(self._answer_when_leading, call, target)))
+            self.member.later(POLL_SECONDS, abort_on_error(call, partial(self._answer_when_leading, call, target)))

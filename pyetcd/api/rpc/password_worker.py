@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from pyetcd.errors import EtcdError, Stopped, TooManyRequests
-from pyetcd.event_loop_interface import for_call
+from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.state.auth.passwords import SALT_BYTES, allowed_cost, hash_password, is_password
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ class PasswordWorker:
             if call.open and not self._stopped:
                 results.append(work())
 
-        self._worker.submit(job, for_call(call, partial(self._finish, results, done)))
+        self._worker.submit(job, abort_on_error(call, partial(self._finish, results, done)))
 
     def _finish(self, results: list[T], done: Callable[[T | EtcdError], object], error: BaseException | None) -> None:
         self._waiting -= 1

@@ -11,7 +11,7 @@ from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.request_validation import check_range
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop_interface import for_call
+from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.kv import query
@@ -167,7 +167,7 @@ class Chunks:
         send(self.call, chunk)
         self.adjust(len(chunk))
         if self.call.pending < PENDING_BYTES:
-            self.member.soon(for_call(self.call, self.resume))
+            self.member.soon(abort_on_error(self.call, self.resume))
 
     def finish(self, chunk: bytes, more: bool) -> None:
         """Send the last message, which has the ``header``, ``more`` and ``count`` fields."""

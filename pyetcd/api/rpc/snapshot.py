@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop_interface import for_call
+from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.page import Row
@@ -77,7 +77,7 @@ class SnapshotStream:
         elif self.call.pending >= PENDING_BYTES:
             self._waiting = True
         else:
-            self.soon(for_call(self.call, self.step))
+            self.soon(abort_on_error(self.call, self.step))
 
     def _slice(self, source: Iterator[bytes | None]) -> bool:
         """Send as many snapshot messages as fit in one event loop iteration. Return True after the last message."""

@@ -9,7 +9,7 @@ from typing import Final
 
 from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import status
-from pyetcd.event_loop_interface import INTERNAL_ERROR, for_call
+from pyetcd.event_loop_interface import INTERNAL_ERROR, abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.watch.stream import WatchStream
@@ -198,7 +198,7 @@ class WatchSession:
         passed = (self._service.member.now() - self._opened) / self._interval
         # A timer can fire slightly early, and the same tick must not be scheduled twice.
         left = floor(passed + 0.01) + 1 - passed
-        self._cancel_tick = self._service.member.later(left * self._interval, for_call(self.call, self._tick))
+        self._cancel_tick = self._service.member.later(left * self._interval, abort_on_error(self.call, self._tick))
 
     def _tick(self) -> None:
         self._cancel_tick = None

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from pyetcd import errors
-from pyetcd.lease_expiry_hooks import ended
+from pyetcd.lease_expiry_hooks import expired_leases
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .argument_validation import validate_int
@@ -102,11 +102,11 @@ class Grant:
 
     async def _sleep(self, seconds: float) -> None:
         """Sleep for ``seconds``. Return early if a test expires the lease by advancing an in-process server's clock."""
-        while seconds > 0 and self.id not in ended.ids:
-            step = min(seconds, ended.look_seconds)
+        while seconds > 0 and self.id not in expired_leases.ids:
+            step = min(seconds, expired_leases.poll_seconds)
             await self._session.transport.pause(step)
             seconds -= step
-        ended.ids.discard(self.id)
+        expired_leases.ids.discard(self.id)
 
     async def _renew_in_time(self) -> None:
         """Renew the lease, and retry after failures until the lease expires.

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
-from pyetcd.cluster_version import ClusterVersion, parse_release
+from pyetcd.cluster_version import ClusterVersion, parse_semver
 
 MIN_CLUSTER_VERSION = "3.0.0"
 _DEFAULT_VERSION = "2.0.0"
@@ -70,9 +70,9 @@ class MemberIdentity(NamedTuple):
         Return None if the headers are acceptable, and otherwise the error response to send. Raises ValueError if a
         version header is malformed. The caller should then close the connection, as etcd does.
         """
-        server = parse_release(headers.get("x-server-version") or _DEFAULT_VERSION)
-        minimum = parse_release(headers.get("x-min-cluster-version") or _DEFAULT_VERSION)
-        if server < parse_release(MIN_CLUSTER_VERSION) or minimum > parse_release(self.release):
+        server = parse_semver(headers.get("x-server-version") or _DEFAULT_VERSION)
+        minimum = parse_semver(headers.get("x-min-cluster-version") or _DEFAULT_VERSION)
+        if server < parse_semver(MIN_CLUSTER_VERSION) or minimum > parse_semver(self.release):
             return INCOMPATIBLE
         return None if headers.get("x-etcd-cluster-id") == f"{self.cluster_id:x}" else OTHER_CLUSTER
 
@@ -82,7 +82,7 @@ def supports_streams(headers: Mapping[str, str]) -> bool:
 
     Raises ValueError if the version header is malformed.
     """
-    return parse_release(headers.get("x-server-version") or _DEFAULT_VERSION) >= _FIRST_WITH_STREAMS
+    return parse_semver(headers.get("x-server-version") or _DEFAULT_VERSION) >= _FIRST_WITH_STREAMS
 
 
 def parse_sender(headers: Mapping[str, str]) -> tuple[int, tuple[str, ...]] | None:

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from pyetcd.cluster_version import FIRST_VERSION, ClusterVersion, parse_release
+from pyetcd.cluster_version import FIRST_VERSION, ClusterVersion, parse_semver
 from pyetcd.errors import ConfigError
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import Resolver, parse_initial_cluster, resolve_host, same_urls
@@ -141,7 +141,7 @@ def _check_versions(config: Config, members: Sequence[MemberInfo], context: Clie
     The cluster version must not be newer than this server's version. During a downgrade, this server must have the
     downgrade's target version.
     """
-    own = parse_release(config.release.version)
+    own = parse_semver(config.release.version)
     versions = list(filter(None, run_concurrently(partial(_fetch_version, member, context) for member in members)))
     above = ClusterVersion(own.major, own.minor + 1)
     lowest, highest = (above, above) if _is_downgrading(members, context) else (FIRST_VERSION, own)
@@ -153,7 +153,7 @@ def _fetch_version(member: MemberInfo, context: ClientContexts) -> ClusterVersio
     """Return the cluster version that a member reports, or None if the member does not respond."""
     for url in member.peer_urls:
         try:
-            return parse_release(str(get_json(url, "/version", context, _REQUEST_TIMEOUT)[1]["etcdcluster"]))
+            return parse_semver(str(get_json(url, "/version", context, _REQUEST_TIMEOUT)[1]["etcdcluster"]))
         except REQUEST_ERRORS:
             continue
     return None

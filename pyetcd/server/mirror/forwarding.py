@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Protocol
 from pyetcd.api.rpc.concurrency.internal_client import WAITS_FOR_OTHERS
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import Fenced
-from pyetcd.event_loop_interface import for_call
+from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.server.mirror.linearizable_reads import SourceCluster, SourceReads
@@ -64,7 +64,7 @@ class Forwarding:
         if self.member.auth.enabled:
             fail(call, Fenced())
             return
-        on_response = for_call(call, partial(self._answered, call))
+        on_response = abort_on_error(call, partial(self._answered, call))
         cancel = self.outbound.send(path.decode(), message, partial(self._loop.from_thread, on_response))
         self._in_flight[call] = (path, cancel)
         call.on_cancel = cancel
@@ -103,7 +103,7 @@ class Forwarding:
             call.fail(code, text)
             return
         revision = rpc.PutResponse.FromString(body).header.revision  # the header is the same field in all responses
-        self.when(revision, for_call(call, partial(self._reply, call, revision, body)))
+        self.when(revision, abort_on_error(call, partial(self._reply, call, revision, body)))
 
     def _reply(self, call: Call, revision: int, body: bytes) -> None:
         call.reply(self.member.header(revision) + without_header(body))
@@ -160,7 +160,7 @@ class KeepAlives:
             return
         if self._queue:
             self._busy = True
-            self._forwarding.send_renewal(self._path, self._queue.popleft(), for_call(self.call, self._answered))
+            self._forwarding.send_renewal(self._path, self._queue.popleft(), abort_on_error(self.call, self._answered))
         elif self._ended:
             self.end(Code.OK)
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import deferLater
 
-from pyetcd.cluster_version import ClusterVersion, parse_release
+from pyetcd.cluster_version import ClusterVersion, parse_semver
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.consensus.rafthttp.http_client import HTTPResponse
 from pyetcd.consensus.rafthttp.task_group import TaskGroup, gather, with_timeout
@@ -145,7 +145,7 @@ class PeerCalls:
     async def _fetch_release(self, member: int) -> ClusterVersion | None:
         try:
             response = await self.ask(member, "GET", "/version")
-            return parse_release(json.loads(response.body)["etcdserver"])
+            return parse_semver(json.loads(response.body)["etcdserver"])
         except (OSError, ValueError, LookupError, TypeError) as error:
             self._log.warn("failed to get version", remote_member_id=f"{member:x}", error=str(error))
             return None

@@ -18,7 +18,7 @@ from pyetcd.operations.metrics.go_runtime import RuntimeCollector
 from pyetcd.operations.metrics.peer_collector import PeerCollector
 from pyetcd.operations.metrics.v2_store_metrics import MembershipCopies
 from pyetcd.server.member_builder import MemberParts
-from pyetcd.version import runtime
+from pyetcd.version import runtime_label
 
 
 def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None], counters: HealthCounters) -> Metrics:
@@ -45,7 +45,7 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
         server_collectors.ServerCollector(
             parts.status,
             version=config.release.version,
-            interpreter=runtime(),
+            interpreter=runtime_label(),
             quota_bytes=config.quota_bytes,
             gates=feature_gates.stages(dict(config.feature_gates)),
         ),
@@ -54,7 +54,7 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
         PeerCollector(member.id, partial(_peers, parts, transport), partial(_refused_snapshots, parts, transport)),
         duration_collectors.DurationCollector(member.durations),
         duration_collectors.CompactionCollector(parts.compactions),
-        RuntimeCollector(runtime()),
+        RuntimeCollector(runtime_label()),
         *services.observation.collectors(),
         server_collectors.HealthCollector(counters),
     )

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Collection
 
 from pyetcd.errors import LeaseNotFound
-from pyetcd.lease_expiry_hooks import ended
+from pyetcd.lease_expiry_hooks import expired_leases
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.state.lease.lease import LeaseState
@@ -28,7 +28,7 @@ async def tell_ended(embedded: EmbeddedMember, leases: Collection[int]) -> None:
     """Notify clients immediately that ``leases`` have expired, instead of at their next renewal."""
     embedded.renewals.tell_ended(leases)
     # pyetcd clients in this process poll this set while they keep a lease alive.
-    ended.ids.update(leases)
+    expired_leases.ids.update(leases)
 
 
 async def _revoke(parts: MemberParts, lease: int) -> None:

@@ -9,7 +9,7 @@ from pyetcd.api.http.json_gateway.scanner import Scanner
 from pyetcd.api.http.json_gateway.statuses import StatusError
 from pyetcd.api.http.json_gateway.value_reader import Outcome, ValueReader
 from pyetcd.api.http.response_writer import ResponseWriter
-from pyetcd.event_loop_interface import EventLoop, for_call
+from pyetcd.event_loop_interface import EventLoop, abort_on_error
 from pyetcd.transport.http2.grpc_method import Code
 
 UNREAD = 256 << 10
@@ -81,7 +81,7 @@ class SingleBody(RequestBody):
             value = self._scanner.next()
             if value is None:
                 return
-            outcome = self._values.read(value, self._schema, for_call(self.call, self._take))
+            outcome = self._values.read(value, self._schema, abort_on_error(self.call, self._take))
         except ValueError as problem:
             outcome = ValueError(str(problem))  # The original's traceback would form a reference cycle.
         self._found = True
@@ -132,7 +132,7 @@ class StreamBody(RequestBody):
                     if self._complete:
                         self._half_close()
                     return
-                outcome = self._values.read(value, self._schema, for_call(self.call, self._read_later))
+                outcome = self._values.read(value, self._schema, abort_on_error(self.call, self._read_later))
             except ValueError as problem:
                 outcome = ValueError(str(problem))  # The original's traceback would form a reference cycle.
             if outcome is None:
@@ -172,14 +172,14 @@ class BodyFeeder:
 
     def run(self) -> None:
         if self._writer.pending > _MAX_UNREAD_RESPONSE_BYTES:
-            self._loop.later(_RETRY_SECONDS, for_call(self.call, self.run))
+            self._loop.later(_RETRY_SECONDS, abort_on_error(self.call, self.run))
             return
         start, self._at = self._at, self._at + _PIECE
         self._request_body.feed(self._body[start : self._at])
         if self._at >= len(self._body):
             self._request_body.end()
         elif self._request_body.open:
-            self._loop.soon(for_call(self.call, self.run))
+            self._loop.soon(abort_on_error(self.call, self.run))
 
 
 def leave_unread(writer: ResponseWriter, size: int) -> None:

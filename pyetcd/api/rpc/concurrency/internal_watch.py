@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.event_loop_interface import for_call
+from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.watch.stream import WatchStream
@@ -70,7 +70,7 @@ class InternalWatch:
 
     def send_many(self, bodies: list[bytes]) -> None:
         if not self._inbox:
-            self._member.soon(for_call(self._call, self._deliver_inbox))
+            self._member.soon(abort_on_error(self._call, self._deliver_inbox))
         self._inbox += bodies
 
     def send_pieces(self, pieces: list[bytes]) -> None:
