@@ -89,7 +89,7 @@ class Call:
         assert body
 
 
-@pytest.mark.parametrize("way", ["range", "range_in_full"], ids=["fast", "plain"])
+@pytest.mark.parametrize("way", ["range", "range_general"], ids=["fast", "plain"])
 def test_benchmark_single_key_range_request(benchmark: Any, way: str) -> None:
     benchmark.group = "range_of_one_key"
     world = World()

@@ -34,9 +34,9 @@ def health_handlers(status: StatusSource, counters: HealthCounters, log: LineLog
     """Return the HTTP handlers by path: /health, /livez, /readyz, and a separate path for each individual check."""
     handlers: dict[str, Handler] = {"/health": _Health(status, counters, log)}
     for kind, names in ENDPOINTS.items():
-        handlers[f"/{kind}"] = _Checks(status, counters, log, kind, names, whole=True)
+        handlers[f"/{kind}"] = _Checks(status, counters, log, kind, names, is_aggregate=True)
         for name in names:
-            handlers[f"/{kind}/{name}"] = _Checks(status, counters, log, kind, (name,), whole=False)
+            handlers[f"/{kind}/{name}"] = _Checks(status, counters, log, kind, (name,), is_aggregate=False)
     return handlers
 
 
@@ -59,7 +59,7 @@ class _Health:
             reason = "RAFT NO LEADER"
             self._log.warn("serving /health false; no leader")
         if reason:
-            self._answer(reason, done)
+            self._respond(reason, done)
         else:
             self._status.check_read(not serializable, lambda error: self._read(error, done))
 
@@ -73,9 +73,9 @@ class _Health:
     def _read(self, error: str | None, done: Done) -> None:
         if error is not None:
             self._log.warn("serving /health false; Range fails", error=error)
-        self._answer("" if error is None else f"RANGE ERROR:{error}", done)
+        self._respond("" if error is None else f"RANGE ERROR:{error}", done)
 
-    def _answer(self, reason: str, done: Done) -> None:
+    def _respond(self, reason: str, done: Done) -> None:
         body = json.dumps({"health": "false" if reason else "true", "reason": reason}, separators=(",", ":"))
         if reason:
             self._counters.failures += 1
@@ -83,7 +83,7 @@ class _Health:
             done(http_error(503, body))
         else:
             self._counters.successes += 1
-            done(Response(200, body.encode(), found_type=TEXT))
+            done(Response(200, body.encode(), sniffed_type=TEXT))
 
 
 class _Checks:
@@ -96,31 +96,31 @@ class _Checks:
         log: LineLog,
         kind: str,
         names: tuple[str, ...],
-        whole: bool,
+        is_aggregate: bool,
     ) -> None:
         self._status = status
         self._counters = counters
         self._log = log
         self._kind = kind
         self._names = names
-        self._whole = whole
-        self._path = f"/{kind}" if whole else f"/{kind}/{names[0]}"
+        self._is_aggregate = is_aggregate
+        self._path = f"/{kind}" if is_aggregate else f"/{kind}/{names[0]}"
 
     def __call__(self, request: Request, done: Done) -> None:
         if request.method != "GET":
             done(method_not_allowed())
             self._log.warn("Health request error", path=self._path, status_code=405)
             return
-        names = self._wanted(request)
+        names = self._selected_checks(request)
         verbose = bool(request.values("verbose"))
-        self._run(names, [], lambda results: self._answer(results, verbose, done))
+        self._run(names, [], lambda results: self._respond(results, verbose, done))
 
-    def _wanted(self, request: Request) -> tuple[str, ...]:
+    def _selected_checks(self, request: Request) -> tuple[str, ...]:
         """Return the health checks to run, omitting the checks that the request excludes.
 
         If the request excludes a check that does not exist, a warning is logged and the request continues.
         """
-        if not self._whole:
+        if not self._is_aggregate:
             return self._names
         excluded = {name for name in request.values("exclude") if name}
         missing = sorted(excluded.difference(self._names))
@@ -145,7 +145,7 @@ class _Checks:
 
         CHECKS[names[0]](self._status, checked)
 
-    def _answer(self, results: list[tuple[str, str | None]], verbose: bool, done: Done) -> None:
+    def _respond(self, results: list[tuple[str, str | None]], verbose: bool, done: Done) -> None:
         lines = "".join(
             f"[+]{name} ok\n" if error is None else f"[-]{name} failed: {error}\n" for name, error in results
         )

@@ -45,10 +45,10 @@ class GatewayChannel(http.HTTPChannel):
     def __init__(self, router: HTTPRouter) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
         self.router = router
-        self.refused = self._ended = False
+        self.rejected = self._ended = False
         self._lingers = False
         self._folded = 0
-        self._upgraded: Upgraded | None = None
+        self._upgraded: UpgradedConnection | None = None
         self._gathered: list[bytes] | None = None
 
     def resetTimeout(self) -> None:
@@ -64,14 +64,14 @@ class GatewayChannel(http.HTTPChannel):
         """
         self._folded = self._folded + 1 if line[:1] in (b" ", b"\t") else 0
         if self._folded > _MAX_FOLDED_LINES:
-            self.refuse(431)
-        if not self.refused:
+            self.reject(431)
+        if not self.rejected:
             super().lineReceived(line.removesuffix(b"\r"))  # type: ignore[no-untyped-call]
 
     def dataReceived(self, data: bytes) -> None:
         if self._upgraded is not None:
             self._upgraded.receiver.received(data)
-        elif not self.refused:
+        elif not self.rejected:
             super().dataReceived(data)  # type: ignore[no-untyped-call]
 
     def headerReceived(self, line: bytes) -> bool:
@@ -79,17 +79,17 @@ class GatewayChannel(http.HTTPChannel):
         name, _, value = line.partition(b":")
         known, value = name.lower(), value.strip(b" \t")
         if b" " in name:
-            self.refuse(400, "invalid header name")
+            self.reject(400, "invalid header name")
         elif known == b"transfer-encoding" and value.lower() != b"chunked":
-            self.refuse(501)
+            self.reject(501)
         elif _CONTROL.search(value):
-            self.refuse(400)
+            self.reject(400)
         elif known == b"content-length" and value in self.requests[-1].requestHeaders.getRawHeaders(known, ()):
             return True  # a duplicate with the same value
         try:
-            return not self.refused and bool(super().headerReceived(line))  # type: ignore[no-untyped-call]
+            return not self.rejected and bool(super().headerReceived(line))  # type: ignore[no-untyped-call]
         except ValueError:  # a Content-Length with more digits than int() accepts
-            self.refuse(400)
+            self.reject(400)
             return False
 
     def rawDataReceived(self, data: bytes) -> None:
@@ -118,7 +118,7 @@ class GatewayChannel(http.HTTPChannel):
         This method breaks Twisted's reference cycles, so that the body of an interrupted request is freed immediately.
         """
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
-        self.refused = True
+        self.rejected = True
         self.requests = []
         if self._upgraded is not None:
             self._upgraded.detach()
@@ -138,7 +138,7 @@ class GatewayChannel(http.HTTPChannel):
         path: bytes = self._path  # type: ignore[assignment]
         return command.decode("latin-1"), path.decode("latin-1")
 
-    def answer_early(self) -> None:
+    def respond_early(self) -> None:
         """Pass a request to the router without waiting for its body, because no handler would use the body.
 
         The connection closes after the response.
@@ -162,12 +162,12 @@ class GatewayChannel(http.HTTPChannel):
             super().loseConnection()  # type: ignore[no-untyped-call]
             return
         self._lingers = False
-        self.refused = True
+        self.rejected = True
         transport.loseWriteConnection()
         self.callLater(_LINGER, self.loseConnection)  # type: ignore[no-untyped-call]
 
     def _send100Continue(self) -> None:
-        if self.length != 0 and not self.requests[-1].answer_without_body():
+        if self.length != 0 and not self.requests[-1].respond_before_body():
             super()._send100Continue()  # type: ignore[no-untyped-call]
 
     @property
@@ -178,18 +178,18 @@ class GatewayChannel(http.HTTPChannel):
     def abort(self) -> None:
         self.transport.abortConnection()  # type: ignore[union-attr]
 
-    def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> Upgraded:
+    def upgrade(self, raw_headers: bytes, receiver: UpgradeReceiver) -> UpgradedConnection:
         """Switch the connection from HTTP to another protocol.
 
-        This method sends ``head``, which is the status line and the headers of the response. All further input goes to
-        ``receiver`` instead of the HTTP parser. As in Go, the connection is aborted if the client has sent data after
-        its request without waiting for this response.
+        This method sends ``raw_headers``, which is the status line and the headers of the response. All further input
+        goes to ``receiver`` instead of the HTTP parser. As in Go, the connection is aborted if the client has sent data
+        after its request without waiting for this response.
         """
-        self._upgraded = Upgraded(self, receiver)
+        self._upgraded = UpgradedConnection(self, receiver)
         if self._buffer:
             self.abort()
         else:
-            self.transport.write(head)  # type: ignore[union-attr,call-arg,misc]
+            self.transport.write(raw_headers)  # type: ignore[union-attr,call-arg,misc]
         return self._upgraded
 
     def checkPersistence(self, request: http.Request, version: bytes) -> bool:
@@ -232,22 +232,22 @@ class GatewayChannel(http.HTTPChannel):
             gathered, self._gathered = self._gathered, None
             self.writeSequence(gathered)
 
-    def refuse(self, code: int, reason: str = "") -> None:
+    def reject(self, code: int, reason: str = "") -> None:
         """Reject a malformed request and close the connection. Further input is ignored."""
-        if self.refused:
+        if self.rejected:
             return
-        self.refused = self._lingers = True
+        self.rejected = self._lingers = True
         self.transport.write(error_response(code, reason))  # type: ignore[union-attr,call-arg,misc]
         self.loseConnection()
 
     def _respondToBadRequestAndDisconnect(self) -> None:
-        self.refuse(400)
+        self.reject(400)
 
     def lineLengthExceeded(self, line: bytes) -> None:
-        self.refuse(431)
+        self.reject(431)
 
 
-class Upgraded:
+class UpgradedConnection:
     """A client connection that has switched from HTTP to another protocol, such as WebSocket.
 
     If the client stops reading the server's output, the server stops reading the client's input until the client

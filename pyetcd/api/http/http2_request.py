@@ -41,13 +41,13 @@ class StreamResponseWriter:
         self._plain = plain
         self._extra: dict[str, str] = {}
         self._finished = self._dispatched = False
-        self._read_head()
+        self._read_headers()
         self._body = bytearray()  # the body can arrive one byte at a time
         self._size = 0
-        self._wanted = router.body_limit(self._method, self._target)
-        plain.call.on_cancel = self._gone
+        self._body_limit = router.body_limit(self._method, self._target)
+        plain.call.on_cancel = self._disconnected
 
-    def _read_head(self) -> None:
+    def _read_headers(self) -> None:
         self._headers: dict[str, str] = {}
         for name, value in self._plain.fields:
             self._headers.setdefault(name.decode("latin-1"), value.decode("latin-1"))
@@ -64,14 +64,14 @@ class StreamResponseWriter:
         if self._dispatched:
             return
         self._size += len(piece)
-        if self._size <= self._wanted:
+        if self._size <= self._body_limit:
             self._body += piece
-        elif self._size > max(_UNREAD, self._wanted):
+        elif self._size > max(_UNREAD, self._body_limit):
             self._dispatch(None)
 
     def ended(self) -> None:
         if not self._dispatched:
-            self._dispatch(None if self._size > self._wanted > 0 else bytes(self._body))
+            self._dispatch(None if self._size > self._body_limit > 0 else bytes(self._body))
 
     def _dispatch(self, body: bytes | None) -> None:
         self._dispatched = True
@@ -79,9 +79,9 @@ class StreamResponseWriter:
         try:
             self._router.handle(self._method, self._target, self._headers, self, body)
         except BadTarget:
-            self.answer(Response(400))
+            self.respond(Response(400))
 
-    def _gone(self) -> None:
+    def _disconnected(self) -> None:
         self.lost = True
         on_lost, self.on_lost = self.on_lost, None
         if on_lost is not None:
@@ -111,22 +111,22 @@ class StreamResponseWriter:
     def close_after(self) -> None:
         """Ignore the request to close the connection after the response, because other streams share the connection."""
 
-    def answer(self, answer: Response) -> None:
+    def respond(self, response: Response) -> None:
         if self._finished:
             return
         self._finished = True
-        if answer is HANG_UP:
+        if response is HANG_UP:
             self.abort()
             return
-        known = len(answer.body) <= _BUFFERED and "Content-Length" not in answer.headers
-        bodiless = not answer.body or self._method == "HEAD"
-        self._head(answer, len(answer.body) if known else None, last=bodiless)
+        known = len(response.body) <= _BUFFERED and "Content-Length" not in response.headers
+        bodiless = not response.body or self._method == "HEAD"
+        self._send_headers(response, len(response.body) if known else None, last=bodiless)
         if not bodiless:
-            self._plain.write(answer.body)
+            self._plain.write(response.body)
             self._plain.end()
 
     def begin(self, code: int, headers: dict[str, str]) -> None:
-        self._head(Response(code, headers=headers), None, last=False)
+        self._send_headers(Response(code, headers=headers), None, last=False)
 
     def write(self, piece: bytes) -> None:
         self._plain.write(piece)
@@ -138,20 +138,20 @@ class StreamResponseWriter:
     def abort(self) -> None:
         self._plain.reset()
 
-    def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
+    def upgrade(self, raw_headers: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
         raise NotImplementedError("HTTP/2 does not support protocol upgrades")
 
-    def _head(self, answer: Response, length: int | None, *, last: bool) -> None:
+    def _send_headers(self, response: Response, length: int | None, *, last: bool) -> None:
         """Send the response headers in Go's order: the handler's headers in sorted order, and then Content-Type,
         Content-Length and Date.
         """
-        lines: list[tuple[str, str]] = sorted({**answer.headers, **self._extra}.items())
-        if answer.found_type:
-            lines.append(("content-type", answer.found_type))
+        lines: list[tuple[str, str]] = sorted({**response.headers, **self._extra}.items())
+        if response.sniffed_type:
+            lines.append(("content-type", response.sniffed_type))
         if length is not None:
             lines.append(("content-length", str(length)))
         lines.append(("date", email.utils.formatdate(usegmt=True)))
-        self._plain.head(answer.code, _fields(lines), last=last)
+        self._plain.head(response.code, _fields(lines), last=last)
 
 
 def _fields(lines: Iterable[tuple[str, str]]) -> list[tuple[bytes, bytes]]:

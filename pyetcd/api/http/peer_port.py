@@ -32,9 +32,9 @@ from pyetcd.api.http.response_writer import (
 from pyetcd.api.http.router import HTTPRouter, version_handler
 from pyetcd.api.http.status_source import StatusSource
 from pyetcd.api.http.twisted_site import GatewayFactory
-from pyetcd.api.rpc.authorization import caller_with
+from pyetcd.api.rpc.authorization import caller_for_token
 from pyetcd.api.rpc.errors import status
-from pyetcd.api.rpc.learner_promotion import count_rejection, promote, reason
+from pyetcd.api.rpc.learner_promotion import count_rejection, promote, rejection_reason
 from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
 from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
 from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, MemberIdentity, Refusal
@@ -100,7 +100,7 @@ def peer_site(
     if transport is not None:
         handlers |= {"/raft": RaftMessages(transport), "/raft/snapshot": RaftSnapshots(transport)}
         trees["/raft/stream/"] = RaftStreams(transport)
-    return GatewayFactory(HTTPRouter(handlers, prefixes=trees, log=log, controlled=False), reactor=reactor)
+    return GatewayFactory(HTTPRouter(handlers, prefixes=trees, log=log, access_control=False), reactor=reactor)
 
 
 class WithBody:
@@ -133,7 +133,7 @@ class _PrefixRoute:
         return 0
 
     def __call__(self, request: Request, writer: ResponseWriter) -> None:
-        self._handler(request, writer.answer)
+        self._handler(request, writer.respond)
 
 
 def _check_method(method: str, done: Done, request: Request) -> bool:
@@ -143,7 +143,7 @@ def _check_method(method: str, done: Done, request: Request) -> bool:
     return False
 
 
-def _posted(kind: type[M], request: Request, done: Done) -> M | None:
+def _decode_post(kind: type[M], request: Request, done: Done) -> M | None:
     """Decode the body of a POST request as a protobuf message of class ``kind``, and return the message.
 
     If the request is invalid, pass an HTTP error response to ``done`` and return None.
@@ -219,20 +219,20 @@ class PeerHandlers:
             count_rejection(self._member, error)
             done(Response(500, _INTERNAL_ERROR, {"Content-Type": _JSON, **self._cluster}))
         else:
-            answer = partial(self._answer_promotion, done)
-            promote(self._member, id, answer, WaitingRequest(done), strict=self._strict, authorization=token or "")
+            respond = partial(self._respond_promotion, done)
+            promote(self._member, id, respond, WaitingRequest(done), strict=self._strict, authorization=token or "")
 
     def _check_root(self, token: str | None) -> None:
         """Raise an EtcdError unless the forwarded token belongs to a user with the ``root`` role."""
         auth = self._member.auth
         if auth.enabled:
-            auth.check_root(None if token is None else caller_with(token.encode("latin-1"), auth))
+            auth.check_root(None if token is None else caller_for_token(token.encode("latin-1"), auth))
 
-    def _answer_promotion(self, done: Done, result: Result) -> None:
+    def _respond_promotion(self, done: Done, result: Result) -> None:
         if isinstance(result, MembershipResult):
             done(self._list(result.members))
         elif isinstance(result, (MemberNotFound, MemberNotLearner, LearnerNotReady)):
-            done(self._error_response(404 if isinstance(result, MemberNotFound) else 412, reason(result)))
+            done(self._error_response(404 if isinstance(result, MemberNotFound) else 412, rejection_reason(result)))
         else:
             done(Response(500, _INTERNAL_ERROR, {"Content-Type": _JSON, **self._cluster}))
 
@@ -263,10 +263,10 @@ class PeerHandlers:
             done(http_error(400, _BAD_REQUEST))
             return
         store = self._member.store
-        answer = partial(self._answer_hash, store.revision, done)
-        run_in_slices(store.hash_kv_steps(revision), self._member.soon, answer, WaitingRequest(done))
+        respond = partial(self._respond_hash, store.revision, done)
+        run_in_slices(store.hash_kv_steps(revision), self._member.soon, respond, WaitingRequest(done))
 
-    def _answer_hash(self, current: int, done: Done, result: HashResult | EtcdError) -> None:
+    def _respond_hash(self, current: int, done: Done, result: HashResult | EtcdError) -> None:
         """Respond to a peer's hash request. ``current`` is the store's revision at the time the request arrived."""
         if isinstance(result, EtcdError):
             done(http_error(400, status(result)[1].removeprefix("etcdserver: ")))
@@ -283,25 +283,25 @@ class PeerHandlers:
     # -- leases ----------------------------------------------------------------------------------------------------
 
     def renew(self, request: Request, done: Done) -> None:
-        parsed = _posted(rpc.LeaseKeepAliveRequest, request, done)
+        parsed = _decode_post(rpc.LeaseKeepAliveRequest, request, done)
         if parsed is None:
             return
-        member, answer = self._member, partial(self._answer_renewal, parsed.ID, done)
+        member, respond = self._member, partial(self._respond_renewal, parsed.ID, done)
         try:
             if member.applier.has_waiting_revoke(parsed.ID):  # the follower may have acknowledged the revocation
-                ttl = Renewal(member, parsed.ID, answer, WaitingRequest(done)).start_when_current()
+                ttl = Renewal(member, parsed.ID, respond, WaitingRequest(done)).start_when_caught_up()
             else:
                 ttl = (
                     renew_immediately(member, parsed.ID)
-                    or Renewal(member, parsed.ID, answer, WaitingRequest(done)).start()
+                    or Renewal(member, parsed.ID, respond, WaitingRequest(done)).start()
                 )
         except NotPrimaryLessor as error:
-            answer(error)
+            respond(error)
             return
         if ttl != LATER:
-            answer(ttl)
+            respond(ttl)
 
-    def _answer_renewal(self, id: int, done: Done, ttl: int | EtcdError) -> None:
+    def _respond_renewal(self, id: int, done: Done, ttl: int | EtcdError) -> None:
         if isinstance(ttl, EtcdError):
             done(_lease_error(400, ttl))
         elif ttl == 0:
@@ -311,19 +311,19 @@ class PeerHandlers:
             done(Response(200, body, {"Content-Type": "application/protobuf"}))
 
     def time_to_live(self, request: Request, done: Done) -> None:
-        parsed_request = _posted(leases.LeaseInternalRequest, request, done)
+        parsed_request = _decode_post(leases.LeaseInternalRequest, request, done)
         if parsed_request is None:
             return
         leadership = self._member.leadership
-        answer = partial(self._answer_time_to_live, parsed_request.LeaseTimeToLiveRequest, done)
+        respond = partial(self._respond_time_to_live, parsed_request.LeaseTimeToLiveRequest, done)
         if not leadership.is_primary:
-            answer(NotPrimaryLessor())
+            respond(NotPrimaryLessor())
         elif leadership.is_current():
-            answer(None)
+            respond(None)
         else:
-            leadership.when_current(answer, WaitingRequest(done))
+            leadership.when_current(respond, WaitingRequest(done))
 
-    def _answer_time_to_live(self, parsed: rpc.LeaseTimeToLiveRequest, done: Done, error: EtcdError | None) -> None:
+    def _respond_time_to_live(self, parsed: rpc.LeaseTimeToLiveRequest, done: Done, error: EtcdError | None) -> None:
         if error is not None:
             done(_lease_error(500, error))
             return
@@ -332,14 +332,14 @@ class PeerHandlers:
             done(http_error(404, "lease not found"))
             return
         granted, remaining, keys = found
-        answer = leases.LeaseInternalResponse()
-        answer.LeaseTimeToLiveResponse.header.SetInParent()
-        answer.LeaseTimeToLiveResponse.MergeFrom(
+        response = leases.LeaseInternalResponse()
+        response.LeaseTimeToLiveResponse.header.SetInParent()
+        response.LeaseTimeToLiveResponse.MergeFrom(
             rpc.LeaseTimeToLiveResponse(ID=parsed.ID, TTL=remaining, grantedTTL=granted)
         )
         if parsed.keys:
-            answer.LeaseTimeToLiveResponse.keys.extend(keys)
-        done(Response(200, answer.SerializeToString(), {"Content-Type": "application/protobuf"}))
+            response.LeaseTimeToLiveResponse.keys.extend(keys)
+        done(Response(200, response.SerializeToString(), {"Content-Type": "application/protobuf"}))
 
     # -- raft ------------------------------------------------------------------------------------------------------
 
@@ -358,17 +358,17 @@ class PeerHandlers:
 
     def _single_node_rejection(self, request: Request) -> Refusal:
         """Return the error that rejects a Raft request when this member is a single node without peers."""
-        own = MemberIdentity(self._member.id, self._member.membership.cluster_id, self._version, ())
+        identity = MemberIdentity(self._member.id, self._member.membership.cluster_id, self._version, ())
         with suppress(ValueError):  # an invalid version
-            if own.check_request(request.headers) == OTHER_CLUSTER:
-                self._mismatches.rejected(own, request.headers)
+            if identity.check_request(request.headers) == OTHER_CLUSTER:
+                self._mismatches.rejected(identity, request.headers)
                 return OTHER_CLUSTER
         return INCOMPATIBLE
 
     def probing(self, _request: Request, done: Done) -> None:
         """Respond with the current time, which the peer uses to measure clock drift."""
         now = datetime.now(UTC).isoformat().replace("+00:00", "Z")
-        done(Response(200, go_json({"OK": True, "Now": now}) + b"\n", found_type=TEXT))
+        done(Response(200, go_json({"OK": True, "Now": now}) + b"\n", sniffed_type=TEXT))
 
     def _error_response(self, code: int, text: str, **headers: str) -> Response:
         return http_error(code, text, **self._cluster, **headers)

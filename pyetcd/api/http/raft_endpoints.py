@@ -22,16 +22,16 @@ from pyetcd.consensus.rafthttp.incoming_snapshot import IncomingSnapshot
 from pyetcd.consensus.rafthttp.transport import Transport
 
 
-def _taken(own: MemberIdentity, refusal: Refusal | None) -> Response:
-    return Response(204, headers=_cluster(own)) if refusal is None else _error_response(own, refusal)
+def _delivery_response(identity: MemberIdentity, rejection: Refusal | None) -> Response:
+    return Response(204, headers=_cluster(identity)) if rejection is None else _error_response(identity, rejection)
 
 
-def _error_response(own: MemberIdentity, refusal: Refusal, **headers: str) -> Response:
-    return http_error(refusal.status, refusal.text, **_cluster(own), **headers)
+def _error_response(identity: MemberIdentity, rejection: Refusal, **headers: str) -> Response:
+    return http_error(rejection.status, rejection.text, **_cluster(identity), **headers)
 
 
-def _cluster(own: MemberIdentity) -> dict[str, str]:
-    return {"X-Etcd-Cluster-Id": f"{own.cluster_id:x}"}
+def _cluster(identity: MemberIdentity) -> dict[str, str]:
+    return {"X-Etcd-Cluster-Id": f"{identity.cluster_id:x}"}
 
 
 class RaftMessages:
@@ -47,13 +47,13 @@ class RaftMessages:
             done(method_not_allowed("POST"))
             return
         try:
-            refusal = self._transport.validate_message(request.headers)
+            rejection = self._transport.validate_message(request.headers)
         except ValueError:
             done(HANG_UP)
             return
-        done(_taken(self._transport.own, refusal or self._take(request.body)))
+        done(_delivery_response(self._transport.own, rejection or self._receive(request.body)))
 
-    def _take(self, body: bytes | None) -> Refusal | None:
+    def _receive(self, body: bytes | None) -> Refusal | None:
         return Refusal(400, "error reading raft message") if body is None else self._transport.take_message(body)
 
 
@@ -82,14 +82,14 @@ class RaftSnapshots:
 class _SnapshotUpload:
     """Receives the body of an incoming snapshot as a stream. Implements Upload."""
 
-    def __init__(self, incoming: IncomingSnapshot, own: MemberIdentity) -> None:
+    def __init__(self, incoming: IncomingSnapshot, identity: MemberIdentity) -> None:
         self.feed = incoming.feed
         self.lost = incoming.lost
         self._end = incoming.end
-        self._own = own
+        self._identity = identity
 
     def end(self, done: Done) -> None:
-        self._end(lambda refusal: done(_taken(self._own, refusal)))
+        self._end(lambda rejection: done(_delivery_response(self._identity, rejection)))
 
 
 class RaftStreams:
@@ -103,24 +103,24 @@ class RaftStreams:
 
     def __call__(self, request: Request, writer: ResponseWriter) -> None:
         if request.method != "GET":
-            writer.answer(method_not_allowed("GET"))
+            writer.respond(method_not_allowed("GET"))
             return
         try:
             validated = self._transport.validate_stream(request.path, request.headers)
         except ValueError:
-            writer.answer(HANG_UP)
+            writer.respond(HANG_UP)
             return
-        own = self._transport.own
+        identity = self._transport.own
         if isinstance(validated, Refusal):
-            writer.answer(_error_response(own, validated, **{"X-Server-Version": own.release}))
+            writer.respond(_error_response(identity, validated, **{"X-Server-Version": identity.release}))
             return
-        stream = self._transport.open_stream(validated, writer.upgrade(_stream_head(own), _DiscardInput()))
+        stream = self._transport.open_stream(validated, writer.upgrade(_stream_headers(identity), _DiscardInput()))
         writer.on_lost = partial(self._transport.close_stream, validated, stream)
 
 
-def _stream_head(own: MemberIdentity) -> bytes:
+def _stream_headers(identity: MemberIdentity) -> bytes:
     date = datetimeToString().decode()
-    headers = {**_cluster(own), "X-Server-Version": own.release, "Date": date, "Transfer-Encoding": "chunked"}
+    headers = {**_cluster(identity), "X-Server-Version": identity.release, "Date": date, "Transfer-Encoding": "chunked"}
     lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
     return f"HTTP/1.1 200 OK\r\n{lines}\r\n".encode()
 
@@ -135,4 +135,4 @@ class _DiscardInput:
 
     def drained(self) -> None: ...
 
-    def gone(self) -> None: ...
+    def disconnected(self) -> None: ...

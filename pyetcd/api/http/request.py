@@ -37,7 +37,7 @@ class GatewayRequest(http.Request):
     on_drain: Callable[[], object] | None = None
     on_end: Callable[[], object] | None = None
     _size = 0
-    _wanted = 0
+    _body_limit = 0
     _early = False
     _upload: response_writer.Upload | None = None
 
@@ -48,23 +48,23 @@ class GatewayRequest(http.Request):
         self._extra: dict[str, str] = {}
         self._write_buffer: WriteBuffer | None = None
         command, target = self.channel.request_line()
-        self._wanted = self.channel.router.body_limit(command, target)
+        self._body_limit = self.channel.router.body_limit(command, target)
         begin_upload = self.channel.router.upload(target)
         self._upload = None if begin_upload is None else begin_upload(command, self._headers())
         if self._upload is not None:
             self.on_lost = self._upload.lost
 
     def handleContentChunk(self, data: bytes) -> None:
-        if self._early or self.channel.refused:
+        if self._early or self.channel.rejected:
             return
         if self._upload is not None:
             if not self._upload.feed(data, self._resume_reading):
                 self.channel.transport.pauseProducing()  # type: ignore[union-attr]
             return
         self._size += len(data)
-        if self._size <= self._wanted:
+        if self._size <= self._body_limit:
             self._body += data
-        elif self._size > max(_BODY_LIMIT, self._wanted):
+        elif self._size > max(_BODY_LIMIT, self._body_limit):
             self._too_large()
 
     def _resume_reading(self) -> None:
@@ -75,16 +75,16 @@ class GatewayRequest(http.Request):
         """Respond immediately to a request whose body is too large, and discard the rest of the body."""
         self._body.clear()
         self._early = True
-        self.channel.answer_early()
+        self.channel.respond_early()
 
-    def answer_without_body(self) -> bool:
+    def respond_before_body(self) -> bool:
         """If no handler needs the request body, send the final response now instead of 100 Continue.
 
         Return whether a response was sent.
         """
-        self._early = not self._wanted and self._upload is None
+        self._early = not self._body_limit and self._upload is None
         if self._early:
-            self.channel.answer_early()
+            self.channel.respond_early()
         return self._early
 
     def connectionLost(self, reason: Any) -> None:
@@ -114,7 +114,7 @@ class GatewayRequest(http.Request):
             self.on_end()
 
     def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
-        if not self.channel.refused:
+        if not self.channel.rejected:
             self.dispatch_to_router(command, path, version)
 
     def dispatch_to_router(self, command: bytes, path: bytes, version: bytes) -> None:
@@ -124,25 +124,25 @@ class GatewayRequest(http.Request):
         headers = self._headers()
         error_text = self._host_error(headers)
         if error_text is not None:
-            self.channel.refuse(400, error_text)
+            self.channel.reject(400, error_text)
             return
         if headers.get("expect", "100-continue").lower() != "100-continue":
-            self.answer(Response(417, headers={"Connection": "close"}, close=True))
+            self.respond(Response(417, headers={"Connection": "close"}, close=True))
             return
         method, target = command.decode("latin-1"), path.decode("latin-1")
         if (method, target) == ("OPTIONS", "*"):
-            self.answer(Response(200, headers={"Content-Length": "0"}))
+            self.respond(Response(200, headers={"Content-Length": "0"}))
             return
         if self._upload is not None:
             self.on_lost = None
-            self._upload.end(self.answer)
+            self._upload.end(self.respond)
             return
-        body = None if self._size > self._wanted > 0 else bytes(self._body)
+        body = None if self._size > self._body_limit > 0 else bytes(self._body)
         self._body.clear()
         try:
             self.channel.router.handle(method, target, headers, self, body)
         except BadTarget:
-            self.channel.refuse(400)
+            self.channel.reject(400)
 
     def _headers(self) -> dict[str, str]:
         return {
@@ -174,24 +174,24 @@ class GatewayRequest(http.Request):
     def close_after(self) -> None:
         self.channel.persistent = False
 
-    def answer(self, answer: Response) -> None:
+    def respond(self, response: Response) -> None:
         if self.lost or self.finished:
             return
-        if answer is HANG_UP:
+        if response is HANG_UP:
             self.abort()
             return
         self.on_lost = None
-        known = self._knows_length(answer)
-        has_length = known and "Content-Length" not in answer.headers and answer.code != 204
-        self._head(answer, len(answer.body) if has_length else None, known)
-        with self.channel.buffered_writes() if len(answer.body) <= _JOINED else nullcontext():
-            self.write_now(answer.body)
+        length_known = self._knows_length(response)
+        has_length = length_known and "Content-Length" not in response.headers and response.code != 204
+        self._set_headers(response, len(response.body) if has_length else None, length_known)
+        with self.channel.buffered_writes() if len(response.body) <= _JOINED else nullcontext():
+            self.write_now(response.body)
         self.finish()  # type: ignore[no-untyped-call]
 
     def begin(self, code: int, headers: dict[str, str]) -> None:
         if self.lost:
             return
-        self._head(Response(code, headers=headers), None, False)
+        self._set_headers(Response(code, headers=headers), None, False)
         self._write_buffer = WriteBuffer(self.write_now, self.channel.full, self._drained)
         self.channel.registerProducer(self._write_buffer, True)  # type: ignore[no-untyped-call]
 
@@ -207,8 +207,8 @@ class GatewayRequest(http.Request):
         if not self.lost:
             self.channel.abort()
 
-    def upgrade(self, head: bytes, receiver: response_writer.UpgradeReceiver) -> response_writer.UpgradeChannel:
-        return self.channel.upgrade(head, receiver)
+    def upgrade(self, raw_headers: bytes, receiver: response_writer.UpgradeReceiver) -> response_writer.UpgradeChannel:
+        return self.channel.upgrade(raw_headers, receiver)
 
     def write_now(self, data: bytes) -> None:
         if not self.lost:
@@ -229,42 +229,42 @@ class GatewayRequest(http.Request):
         self.channel.unregisterProducer()  # type: ignore[no-untyped-call]
         self.finish()  # type: ignore[no-untyped-call]
 
-    def _head(self, answer: Response, length: int | None, known: bool) -> None:
+    def _set_headers(self, response: Response, length: int | None, length_known: bool) -> None:
         """Set the response headers in Go's order: the handler's headers in sorted order, and then Date, Content-Length,
         Content-Type and Connection.
         """
-        lines = sorted({**answer.headers, **self._extra}.items())
+        lines = sorted({**response.headers, **self._extra}.items())
         lines.append(("Date", http.datetimeToString().decode()))
         if length is not None:
             lines.append(("Content-Length", str(length)))
-        if answer.found_type:
-            lines.append(("Content-Type", answer.found_type))
-        connection = self._connection(answer, known)
+        if response.sniffed_type:
+            lines.append(("Content-Type", response.sniffed_type))
+        connection = self._connection_header(response, length_known)
         if connection:
             lines.append(("Connection", connection))
         for name, value in lines:
             self.responseHeaders.addRawHeader(name.encode(), value.encode("latin-1", "replace"))
-        self.setResponseCode(answer.code, REASONS[answer.code].encode())
+        self.setResponseCode(response.code, REASONS[response.code].encode())
 
-    def _knows_length(self, answer: Response) -> bool:
-        if len(answer.body) > _BUFFERED:
+    def _knows_length(self, response: Response) -> bool:
+        if len(response.body) > _BUFFERED:
             return False
-        return self.method != b"HEAD" or bool(answer.body)
+        return self.method != b"HEAD" or bool(response.body)
 
-    def _connection(self, answer: Response, known: bool) -> str:
+    def _connection_header(self, response: Response, length_known: bool) -> str:
         """Return the value of a response's Connection header, or "" to omit the header.
 
         This method also decides whether the connection stays open after the response.
 
         Args:
-            answer: The response that is about to be sent.
-            known: Whether the client can find the end of the response without waiting for the connection to close. If
-                false, an HTTP/1.0 connection is closed.
+            response: The response that is about to be sent.
+            length_known: Whether the client can find the end of the response without waiting for the connection to
+                close. If false, an HTTP/1.0 connection is closed.
         """
-        if answer.close:
+        if response.close:
             self.channel.persistent = False
             return ""
         if self.clientproto == b"HTTP/1.0":
-            self.channel.persistent = self.channel.persistent and known
+            self.channel.persistent = self.channel.persistent and length_known
             return "keep-alive" if self.channel.persistent else ""
         return "" if self.channel.persistent else "close"

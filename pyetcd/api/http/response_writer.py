@@ -61,14 +61,14 @@ class Response:
 
     Attributes:
         headers: The headers that the handler sets. They are sent in sorted order.
-        found_type: The Content-Type that Go's HTTP server would guess from the body, or "". If set, this header is sent
-            after ``headers``.
+        sniffed_type: The Content-Type that Go's HTTP server would guess from the body, or "". If set, this header is
+            sent after ``headers``.
     """
 
     code: int
     body: bytes = b""
     headers: dict[str, str] = field(default_factory=dict)
-    found_type: str = ""
+    sniffed_type: str = ""
     close: bool = False
 
 
@@ -128,7 +128,7 @@ class ResponseWriter(Protocol):
     def add_headers(self, headers: dict[str, str]) -> None:
         """Add headers that will be sent with any response to this request."""
 
-    def answer(self, answer: Response) -> object: ...
+    def respond(self, response: Response) -> object: ...
 
     def begin(self, code: int, headers: dict[str, str]) -> None: ...
 
@@ -143,8 +143,8 @@ class ResponseWriter(Protocol):
     def close_after(self) -> None:
         """Close the connection after the response. Call this before the response begins."""
 
-    def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
-        """Send the response header ``head``, and then switch from HTTP to a bidirectional byte stream."""
+    def upgrade(self, raw_headers: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
+        """Send the response header ``raw_headers``, and then switch from HTTP to a bidirectional byte stream."""
 
 
 class UpgradeReceiver(Protocol):
@@ -155,7 +155,7 @@ class UpgradeReceiver(Protocol):
     def drained(self) -> None:
         """Called when all pending output has been sent."""
 
-    def gone(self) -> None: ...
+    def disconnected(self) -> None: ...
 
 
 class UpgradeChannel(Protocol):

@@ -84,7 +84,7 @@ class HTTPRouter:
         certificate_names_used: A function that returns whether the server identifies users by the common name in their
             client certificates. If so, the router rejects JSON gateway requests whose certificate has a common name,
             because the gateway cannot authenticate a user by that name.
-        controlled: Whether the router checks the Host header, adds CORS headers and responds to OPTIONS requests
+        access_control: Whether the router checks the Host header, adds CORS headers and responds to OPTIONS requests
             itself. This is false for the metrics port and the peer port.
     """
 
@@ -97,10 +97,10 @@ class HTTPRouter:
         host_whitelist: Collection[str] = ("*",),
         log: LineLog,
         certificate_names_used: Callable[[], bool] = lambda: False,
-        controlled: bool = True,
+        access_control: bool = True,
     ) -> None:
         self._certificate_names_used = certificate_names_used
-        self._controlled = controlled
+        self._access_control = access_control
         self._exact = {url_paths.segments(path): handler for path, handler in handlers.items()}
         self._prefixes = {url_paths.segments(path)[:-1]: handler for path, handler in (prefixes or {}).items()}
         self._origins = frozenset(cors)
@@ -110,14 +110,14 @@ class HTTPRouter:
     def body_limit(self, method: str, target: str) -> int:
         """Return the maximum number of body bytes that the handler of this request accepts."""
         try:
-            written, _ = _current(target)
+            written, _ = _path_and_query(target)
         except url_paths.BadTarget:
             return 0
         parts = url_paths.segments(written)
         if parts in self._exact:
             limit: int = getattr(self._exact[parts], "body_limit", 0)
             return limit
-        tree = self._tree(parts)
+        tree = self._prefix_handler(parts)
         return 0 if tree is None else tree.body_limit(method, url_paths.unescape(written))
 
     def upload(self, target: str) -> BeginUpload | None:
@@ -135,10 +135,10 @@ class HTTPRouter:
 
         Raises BadTarget if the target is invalid.
         """
-        if self._controlled:
-            refusal = self._rejection(target, headers, writer.peer)
-            if refusal is not None:
-                writer.answer(refusal)
+        if self._access_control:
+            rejection = self._rejection(target, headers, writer.peer)
+            if rejection is not None:
+                writer.respond(rejection)
                 return
             writer.add_headers(self._cors(headers.get("origin", "")))
         self._dispatch(method, target, headers, writer, body)
@@ -152,7 +152,7 @@ class HTTPRouter:
         """
         if isinstance(peer, SecurePeer):
             named = peer.common_name and self._certificate_names_used()
-            ignored = named and url_paths.unescape(_current(target)[0]).startswith(_NEW_PREFIX)
+            ignored = named and url_paths.unescape(_path_and_query(target)[0]).startswith(_NEW_PREFIX)
             return http_error(400, _NAME_IGNORED) if ignored else None
         host = hostname(url_paths.authority(target) or headers.get("host", ""))
         if self._host_allowed(host):
@@ -164,14 +164,14 @@ class HTTPRouter:
         self, method: str, target: str, headers: dict[str, str], writer: ResponseWriter, body: bytes | None
     ) -> None:
         if target == "*":
-            writer.answer(Response(400, headers={"Connection": "close"}, close=True))
+            writer.respond(Response(400, headers={"Connection": "close"}, close=True))
             return
         if method == "CONNECT" and not target.startswith("/"):
             target = "/" + target
-        written, query = _current(target)
+        written, query = _path_and_query(target)
         request = Request(method, url_paths.unescape(written), query, headers, body)
-        if method == "OPTIONS" and self._controlled:
-            writer.answer(Response(200))
+        if method == "OPTIONS" and self._access_control:
+            writer.respond(Response(200))
             return
         # CONNECT requests a tunnel to another server, so its path is not cleaned.
         cleaned = written if method == "CONNECT" else url_paths.clean(written)
@@ -179,21 +179,21 @@ class HTTPRouter:
         if parts in self._prefixes:
             path = request.path if method == "CONNECT" else url_paths.clean(request.path)
             location = url_paths.redirect_location(path + "/", query)
-            writer.answer(redirect(request, location))
+            writer.respond(redirect(request, location))
         elif cleaned != written:
-            writer.answer(redirect(request, url_paths.redirect_location(cleaned, query)))
+            writer.respond(redirect(request, url_paths.redirect_location(cleaned, query)))
         else:
             self._call_handler(parts, request, writer)
 
     def _call_handler(self, parts: tuple[str, ...], request: Request, writer: ResponseWriter) -> None:
         handler = self._exact.get(parts)
-        tree = None if handler is not None else self._tree(parts)
+        tree = None if handler is not None else self._prefix_handler(parts)
         if tree is not None:
             tree(request, writer)
         else:
-            (handler or _missing)(request, writer.answer)
+            (handler or _missing)(request, writer.respond)
 
-    def _tree(self, parts: tuple[str, ...]) -> PrefixHandler | None:
+    def _prefix_handler(self, parts: tuple[str, ...]) -> PrefixHandler | None:
         for prefix, tree in self._prefixes.items():
             if len(parts) > len(prefix) and parts[: len(prefix)] == prefix:
                 return tree
@@ -208,7 +208,7 @@ class HTTPRouter:
         return {**_CORS, "Access-Control-Allow-Origin": origin} if origin in self._origins else {}
 
 
-def _current(target: str) -> tuple[str, str]:
+def _path_and_query(target: str) -> tuple[str, str]:
     """Return the escaped path and the query of an HTTP request target.
 
     The legacy prefix /v3beta/ is replaced with /v3/.

@@ -35,12 +35,12 @@ class WriteBuffer:
         else:
             self._write(piece)
 
-    def end(self, then: Callable[[], object]) -> None:
-        """Call the callback ``then`` after the last chunk has been written."""
+    def end(self, on_done: Callable[[], object]) -> None:
+        """Call the callback ``on_done`` after the last chunk has been written."""
         if self._waiting:
-            self._at_end = then
+            self._at_end = on_done
         else:
-            then()
+            on_done()
 
     def pauseProducing(self) -> None:
         self._full = True
@@ -55,8 +55,8 @@ class WriteBuffer:
         if self._waiting:
             return
         if self._at_end is not None:
-            then, self._at_end = self._at_end, None
-            then()
+            on_done, self._at_end = self._at_end, None
+            on_done()
         elif not self._full:
             self._drained()
 

@@ -14,7 +14,7 @@ from google.protobuf.message import Message
 
 from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import fail
-from pyetcd.api.rpc.proposal_result import answer
+from pyetcd.api.rpc.proposal_result import send_result
 from pyetcd.emulated_versions import CURRENT, Release
 from pyetcd.errors import AuthFailed, EtcdError
 from pyetcd.pb import raft_internal_pb2 as internal
@@ -61,11 +61,13 @@ class AuthService:
         self.member = guard.member
         self.auth = guard.auth
         self.passwords = passwords
-        self._answer = partial(answer, guard.member)
+        self._respond = partial(send_result, guard.member)
 
     def methods(self) -> list[Method]:
         """Return the service's RPCs."""
-        plain = [Method(PREFIX + name, Kind.UNARY, partial(self.plain, *entry)) for name, entry in PLAIN.items()]
+        plain = [
+            Method(PREFIX + name, Kind.UNARY, partial(self.propose_unchanged, *entry)) for name, entry in PLAIN.items()
+        ]
         return [
             *plain,
             Method(PREFIX + b"Authenticate", Kind.UNARY, self.authenticate),
@@ -73,18 +75,18 @@ class AuthService:
             Method(PREFIX + b"UserChangePassword", Kind.UNARY, self.user_change_password),
         ]
 
-    def plain(self, field: str, kind: type[Message], call: Call, body: bytes) -> None:
+    def propose_unchanged(self, field: str, kind: type[Message], call: Call, body: bytes) -> None:
         r = decode(call, kind, body)
         if r is not None:
-            done = self._answer_root if field == "auth_status" and self.status_needs_root else self._answer
+            done = self._respond_if_root if field == "auth_status" and self.status_needs_root else self._respond
             self.guard.propose(call, field, body, r, partial(done, call))
 
-    def _answer_root(self, call: Call, result: Result) -> None:
+    def _respond_if_root(self, call: Call, result: Result) -> None:
         """Send the result of an AuthStatus request, or fail the request if the caller lacks the ``root`` role."""
         # Like every Auth RPC that requires the root role, AuthStatus checks the role only after its log entry is
         # applied.
-        if self.guard.admits_root(call):
-            self._answer(call, result)
+        if self.guard.require_root(call):
+            self._respond(call, result)
 
     # -- new passwords ----------------------------------------------------------------------------------------------
 
@@ -129,7 +131,7 @@ class AuthService:
         self._propose(call, field, r)
 
     def _propose(self, call: Call, field: str, r: Message) -> None:
-        self.guard.propose(call, field, r.SerializeToString(), r, partial(self._answer, call))
+        self.guard.propose(call, field, r.SerializeToString(), r, partial(self._respond, call))
 
     # -- authentication ---------------------------------------------------------------------------------------------
 
@@ -192,4 +194,4 @@ class Login:
         if isinstance(result, ApplyResult) and self._revision != self._service.auth.revision:
             self.check_password()
         else:
-            answer(self._service.member, self.call, result)
+            send_result(self._service.member, self.call, result)

@@ -29,7 +29,7 @@ _LONGEST_INDEX: Final = 20  # digits
 CommonName = Callable[["Call"], "str | None"]
 
 
-def caller_with(token: bytes, auth: AuthStore) -> Caller:
+def caller_for_token(token: bytes, auth: AuthStore) -> Caller:
     """Return the caller to whom ``token`` was issued.
 
     Raises InvalidAuthToken if the token is unknown, invalid or expired.
@@ -68,10 +68,10 @@ class Guard:
         for name in TOKEN_HEADERS:
             token = metadata.get(name)
             if token is not None:
-                return caller_with(token, auth)
+                return caller_for_token(token, auth)
         return self._from_certificate(call)
 
-    def token_is_early(self, call: Call) -> bool:
+    def token_may_be_too_new(self, call: Call) -> bool:
         """Return True if the request's auth token may be too new for this member to recognize.
 
         A member recognizes a token only after it has applied the Raft log entry that creates the token. A token of
@@ -96,7 +96,7 @@ class Guard:
             return None
         return Caller(name, self.auth.revision)
 
-    def check_known(self, call: Call) -> None:
+    def check_authenticated(self, call: Call) -> None:
         """Raise UserEmpty or InvalidAuthToken unless the caller is a known user, or authentication is off."""
         if self.auth.enabled and self.caller(call) is None:
             raise UserEmpty
@@ -106,14 +106,14 @@ class Guard:
         if self.auth.enabled:
             self.auth.check_root(self.caller(call))
 
-    def admits_known(self, call: Call) -> bool:
+    def require_user(self, call: Call) -> bool:
         """Return True if the caller is a known user or authentication is off.
 
         Otherwise, fail ``call`` and return False.
         """
-        return check_or_fail(call, self.check_known, call)
+        return check_or_fail(call, self.check_authenticated, call)
 
-    def admits_root(self, call: Call) -> bool:
+    def require_root(self, call: Call) -> bool:
         """Return True if the caller has the ``root`` role or authentication is off.
 
         Otherwise, fail ``call`` and return False.
@@ -122,17 +122,17 @@ class Guard:
 
     # -- reading ----------------------------------------------------------------------------------------------------
 
-    def reader(self, call: Call, check: Callable[[Caller, Any], None], r: Any) -> Caller:
+    def authorize_read(self, call: Call, check: Callable[[Caller, Any], None], r: Any) -> Caller:
         """Authorize the read request ``r`` by calling ``check(identity, r)``, and return the client's identity.
 
-        After the read, the service must pass that identity to ``check_still``, which raises an error if users or roles
-        have changed in the meantime.
+        After the read, the service must pass that identity to ``check_auth_revision``, which raises an error if users
+        or roles have changed in the meantime.
         """
         caller = self.caller(call) or ANONYMOUS
         check(caller, r)
         return caller
 
-    def check_still(self, caller: Caller) -> None:
+    def check_auth_revision(self, caller: Caller) -> None:
         """Raise AuthOldRevision if users or roles have changed since ``caller`` was authenticated.
 
         A caller without a token or certificate always passes.

@@ -78,7 +78,7 @@ class ClusterService:
 
     def _list(self, call: Call, error: EtcdError | None) -> None:
         try:
-            self.guard.check_known(call)
+            self.guard.check_authenticated(call)
         except EtcdError as refused:
             error = error or refused
         if error is not None:
@@ -120,11 +120,11 @@ class ClusterService:
         except EtcdError:
             # As in etcd, any other invalid addition is proposed, and fails when it is applied.
             pass
-        self._propose(call, change, partial(self._answer_add, call, new))
+        self._propose(call, change, partial(self._respond_add, call, new))
 
     def member_remove(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.MemberRemoveRequest, body)
-        if r is None or not self.guard.admits_root(call):
+        if r is None or not self.guard.require_root(call):
             return
         try:
             check_removal(self.membership, r.ID, self._active_for, strict=self.strict)
@@ -158,7 +158,7 @@ class ClusterService:
         # accepts it too. An invalid URL for any other member crashes etcd, so the check protects the etcd members of a
         # mixed cluster.
         r = decode(call, rpc.MemberUpdateRequest, body)
-        if r is None or not self.guard.admits_root(call):
+        if r is None or not self.guard.require_root(call):
             return
         is_peer = self.member.id != r.ID and r.ID in self.membership.members
         if not is_peer or check_or_fail(call, self.new_member, r.peerURLs, False):
@@ -174,25 +174,25 @@ class ClusterService:
             count_rejection(self.member, error)
             fail(call, error)
             return
-        promote(self.member, r.ID, partial(self._answer, call), call, strict=self.strict, authorization=_token(call))
+        promote(self.member, r.ID, partial(self._respond, call), call, strict=self.strict, authorization=_token(call))
 
     def _propose(self, call: Call, change: ConfChange, done: Done | None = None) -> None:
-        self.member.propose_conf_change(change, abort_on_error(call, done or partial(self._answer, call)))
+        self.member.propose_conf_change(change, abort_on_error(call, done or partial(self._respond, call)))
 
-    def _answer(self, call: Call, result: Result) -> None:
+    def _respond(self, call: Call, result: Result) -> None:
         if isinstance(result, MembershipResult):
             call.reply(self.member.header(0) + encode_members(MEMBERS, result.members))
         else:
             assert isinstance(result, EtcdError)
             fail(call, result)
 
-    def _answer_add(self, call: Call, new: MemberInfo, result: Result) -> None:
+    def _respond_add(self, call: Call, new: MemberInfo, result: Result) -> None:
         if isinstance(result, MembershipResult):
             call.reply(
                 self.member.header(0) + encode_members(MEMBER, [new]) + encode_members(MEMBERS_OF_ADD, result.members)
             )
         else:
-            self._answer(call, result)
+            self._respond(call, result)
 
 
 def _token(call: Call) -> str:

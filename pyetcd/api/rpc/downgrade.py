@@ -48,7 +48,7 @@ class DowngradeService:
 
     def downgrade(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.DowngradeRequest, body)
-        if r is not None and self.guard.admits_root(call):
+        if r is not None and self.guard.require_root(call):
             check_or_fail(call, self._start, call, r)
 
     def _start(self, call: Call, r: rpc.DowngradeRequest) -> None:
@@ -76,14 +76,14 @@ class DowngradeService:
             fail(call, error)
 
     def _validated(self, call: Call, target: ClusterVersion) -> None:
-        self._answer(call)
+        self._respond(call)
 
     def _enable(self, call: Call, target: ClusterVersion) -> None:
         self._set(call, membership.DowngradeInfoSetRequest(enabled=True, ver=str(target)), partial(self._enabled, call))
 
     def _enabled(self, call: Call, result: Result) -> None:
         if isinstance(result, ApplyResult):
-            self._answer(call)
+            self._respond(call)
         else:
             fail(call, result)
 
@@ -93,14 +93,14 @@ class DowngradeService:
         etcd ignores all errors of this request, including the error that no downgrade is in progress.
         """
         if error is None and self.membership.downgrade.enabled:
-            self._set(call, membership.DowngradeInfoSetRequest(), partial(self._answer, call))
+            self._set(call, membership.DowngradeInfoSetRequest(), partial(self._respond, call))
         else:
-            self._answer(call)
+            self._respond(call)
 
     def _set(self, call: Call, request: membership.DowngradeInfoSetRequest, done: Callable[[Result], object]) -> None:
         self.member.propose("downgrade_info_set", request.SerializeToString(), request, done, None, call)
 
-    def _answer(self, call: Call, _result: Result | None = None) -> None:
+    def _respond(self, call: Call, _result: Result | None = None) -> None:
         version = parse_stored(self.membership.version).short
-        answer = rpc.DowngradeResponse(version=version)
-        call.reply(self.member.header(self.member.store.revision) + answer.SerializeToString())
+        response = rpc.DowngradeResponse(version=version)
+        call.reply(self.member.header(self.member.store.revision) + response.SerializeToString())

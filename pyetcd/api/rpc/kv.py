@@ -35,7 +35,7 @@ from pyetcd.transport.http2.call_observer import CallObserver
 from pyetcd.transport.http2.grpc_method import Kind, Method
 
 # A larger response is not joined into one buffer. It is sent in chunks as the client's flow control windows allow.
-ROPE_BYTES: Final = 64 * 1024
+LAZY_REPLY_BYTES: Final = 64 * 1024
 ELECTING: Final = Phase.ELECTING
 _SERIALIZABLE: Final = b"\x38\x01"
 _COUNT_ONE: Final = b"\x20\x01"
@@ -73,7 +73,7 @@ class KVService:
         self.operations = member.machine.writes.operations
         self.durations = member.durations
         self.quick_reads = member.durations.quick_reads
-        self._unusual = min(
+        self._slow_threshold = min(
             member.durations.warning, TRACE_THRESHOLD
         )  # a single-key read is slow after this many seconds
 
@@ -81,7 +81,7 @@ class KVService:
         """Return the service's RPCs."""
         prefix = b"/etcdserverpb.KV/"
         return [
-            Method(prefix + b"Range", Kind.UNARY, self.range_in_full if self._times_every_read else self.range),
+            Method(prefix + b"Range", Kind.UNARY, self.range_general if self._times_every_read else self.range),
             Method(prefix + b"RangeStream", Kind.SERVER_STREAM, partial(range_stream, self.guard)),
             Method(prefix + b"Put", Kind.UNARY, self.put),
             Method(prefix + b"DeleteRange", Kind.UNARY, self.delete_range),
@@ -102,7 +102,7 @@ class KVService:
             rest = body[end:]
             if (rest == _SERIALIZABLE or not rest) and len(body) >= end > 2:
                 if not rest and self.member.reads is not None:  # the local state may be stale
-                    self.member.linearizable(partial(self._awaited_key, call, body, self.member.now()), call)
+                    self.member.linearizable(partial(self._linearizable_key, call, body, self.member.now()), call)
                 elif rest or self.member.availability.phase is not ELECTING:
                     quick = self.quick_reads
                     quick.count += 1
@@ -113,7 +113,7 @@ class KVService:
                 else:
                     fail(call, NoLeader())
                 return
-        self.range_in_full(call, body)
+        self.range_general(call, body)
 
     def _one_key(self, call: Call, key: bytes) -> None:
         member = self.member
@@ -127,14 +127,14 @@ class KVService:
         self._one_key(call, key)
         self.quick_reads.sample(self.member.now() - start_time)
 
-    def _awaited_key(self, call: Call, body: bytes, start_time: float, error: EtcdError | None) -> None:
+    def _linearizable_key(self, call: Call, body: bytes, start_time: float, error: EtcdError | None) -> None:
         """Respond to a linearizable read of a single key, now that this member has caught up with the leader.
 
         If the member could not catch up, ``error`` is the reason, and the request fails.
         """
         seconds = self.member.now() - start_time
         # The fast path cannot report errors, log slow reads or check permissions, so the general handler takes over.
-        if error is not None or seconds > self._unusual or self.auth.enabled:
+        if error is not None or seconds > self._slow_threshold or self.auth.enabled:
             self._run_range(call, rpc.RangeRequest.FromString(body), start_time, error)
         elif call.open:
             quick = self.quick_reads
@@ -143,7 +143,7 @@ class KVService:
                 quick.sample(seconds)
             self._one_key(call, body[2:])
 
-    def range_in_full(self, call: Call, body: bytes) -> None:
+    def range_general(self, call: Call, body: bytes) -> None:
         """Handle a Range request without the fast path: decode and validate the request, and measure its duration."""
         r = decode(call, rpc.RangeRequest, body)
         if r is None or not check_or_fail(call, check_range, r):
@@ -157,32 +157,32 @@ class KVService:
     def _run_range(self, call: Call, r: rpc.RangeRequest, start_time: float, error: EtcdError | None) -> None:
         if error is None:
             try:
-                caller = self.guard.reader(call, self.guard.permits.range, r)
+                caller = self.guard.authorize_read(call, self.guard.permits.range, r)
             except EtcdError as refused:
                 error = refused
-        answer = partial(self._answer_range, call, r, start_time)
+        respond = partial(self._respond_range, call, r, start_time)
         if error is not None:
-            answer(error)
+            respond(error)
         else:
-            self._work(call, caller, self.member.store.range_steps(query(r)), answer)
+            self._run_read(call, caller, self.member.store.range_steps(query(r)), respond)
 
-    def _work(self, call: Call, caller: Caller, steps: Iterator[Any], answer: Callable[[Any], None]) -> None:
+    def _run_read(self, call: Call, caller: Caller, steps: Iterator[Any], respond: Callable[[Any], None]) -> None:
         if caller.revision:
-            answer = partial(self._answer_if_still_authorized, caller, answer)
-        run_in_slices(steps, self.member.soon, answer, call)
+            respond = partial(self._respond_if_still_authorized, caller, respond)
+        run_in_slices(steps, self.member.soon, respond, call)
 
-    def _answer_if_still_authorized(self, caller: Caller, answer: Callable[[Any], None], result: Any) -> None:
+    def _respond_if_still_authorized(self, caller: Caller, respond: Callable[[Any], None], result: Any) -> None:
         if not isinstance(result, EtcdError):
             try:
-                self.guard.check_still(caller)
+                self.guard.check_auth_revision(caller)
             except EtcdError as error:
                 result = error
-        answer(result)
+        respond(result)
 
-    def _answer_range(
+    def _respond_range(
         self, call: Call, r: rpc.RangeRequest, start_time: float, result: RangeResult | EtcdError
     ) -> None:
-        self._count("Range", call, r, start_time, result)
+        self._record_duration("Range", call, r, start_time, result)
         if isinstance(result, EtcdError):
             fail(call, result)
             return
@@ -190,13 +190,13 @@ class KVService:
         header = self.member.header(result.revision)
         tail = range_tail(result)
         kvs = result.kvs
-        if kvs.size < ROPE_BYTES and not call.backlogged:
+        if kvs.size < LAZY_REPLY_BYTES and not call.backlogged:
             call.reply(b"".join((header, *kvs.pieces(), tail)))
         else:
             size = len(header) + kvs.size + len(tail)
             call.reply_rope(size, chain((header,), kvs.pieces(), (tail,) if tail else ()))
 
-    def _count(self, kind: str, call: Call, r: Any, start_time: float, outcome: Any) -> None:
+    def _record_duration(self, kind: str, call: Call, r: Any, start_time: float, outcome: Any) -> None:
         """Record the duration of a read that is about to be answered."""
         durations = self.durations
         seconds = self.member.now() - start_time
@@ -217,9 +217,9 @@ class KVService:
         if r is None or self.quota.near:
             self._put(call, body)
         elif self.auth.enabled:
-            self.guard.propose(call, "put", body, r, partial(self._answer, call))
+            self.guard.propose(call, "put", body, r, partial(self._respond, call))
         else:
-            self.member.propose("put", body, r, partial(self._answer, call), None, call)
+            self.member.propose("put", body, r, partial(self._respond, call), None, call)
 
     def _put(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.PutRequest, body)
@@ -228,12 +228,12 @@ class KVService:
         if self.quota.near and not fits_quota(self.guard, call, "put", r):
             return
         if check_or_fail(call, check_put, r):
-            self.guard.propose(call, "put", body, r, partial(self._answer, call))
+            self.guard.propose(call, "put", body, r, partial(self._respond, call))
 
     def delete_range(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.DeleteRangeRequest, body)
         if r is not None and check_or_fail(call, check_delete, r):
-            self.guard.propose(call, "delete_range", body, r, partial(self._answer, call))
+            self.guard.propose(call, "delete_range", body, r, partial(self._respond, call))
 
     def txn(self, call: Call, body: bytes) -> None:
         """Propose a Txn request to the Raft log.
@@ -245,7 +245,7 @@ class KVService:
         if put is None or not self.max_txn_ops or self.quota.near:
             self._txn(call, body)
         else:
-            self.guard.propose(call, "txn", body, put, partial(self._answer, call))
+            self.guard.propose(call, "txn", body, put, partial(self._respond, call))
 
     def _txn(self, call: Call, body: bytes) -> None:
         try:
@@ -260,7 +260,7 @@ class KVService:
         if not check_or_fail(call, check_txn, r, self.max_txn_ops):
             return
         if not txn.is_read_only(r):
-            self.guard.propose(call, "txn", body, r, partial(self._answer, call))
+            self.guard.propose(call, "txn", body, r, partial(self._respond, call))
         elif txn.is_serializable(r):
             self._read_txn(call, r, None)
         else:
@@ -270,28 +270,28 @@ class KVService:
         if error is not None:
             fail(call, error)
             return
-        answer = partial(self._answer_read_txn, call, r, self.member.now())
+        respond = partial(self._respond_read_txn, call, r, self.member.now())
         try:
-            caller = self.guard.reader(call, self.guard.permits.txn, r)
+            caller = self.guard.authorize_read(call, self.guard.permits.txn, r)
         except EtcdError as refused:
-            answer(refused)
+            respond(refused)
         else:
-            self._work(call, caller, self.member.machine.read_txn(r), answer)
+            self._run_read(call, caller, self.member.machine.read_txn(r), respond)
 
-    def _answer_read_txn(self, call: Call, r: rpc.TxnRequest, start_time: float, outcome: Result) -> None:
-        self._count("ReadonlyTxn", call, r, start_time, outcome)
-        self._answer(call, outcome)
+    def _respond_read_txn(self, call: Call, r: rpc.TxnRequest, start_time: float, outcome: Result) -> None:
+        self._record_duration("ReadonlyTxn", call, r, start_time, outcome)
+        self._respond(call, outcome)
 
     def compact(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.CompactionRequest, body)
-        if r is None or not self.guard.admits_root(call):
+        if r is None or not self.guard.require_root(call):
             return
-        answer = partial(self._answer, call)
+        respond = partial(self._respond, call)
         if r.physical:
-            answer = partial(self._answer_after_physical_compaction, call)
-        self.guard.propose(call, "compaction", body, r, answer)
+            respond = partial(self._respond_after_physical_compaction, call)
+        self.guard.propose(call, "compaction", body, r, respond)
 
-    def _answer_after_physical_compaction(self, call: Call, result: Result) -> None:
+    def _respond_after_physical_compaction(self, call: Call, result: Result) -> None:
         """Respond to a Compact request that has the ``physical`` option.
 
         The response waits until the old revisions have been removed. So does the error for a revision that was already
@@ -300,20 +300,20 @@ class KVService:
         if isinstance(result, EtcdError) and not isinstance(result, Compacted):
             fail(call, result)
         else:
-            self.compactor.when_idle(abort_on_error(call, partial(self._answer_compacted, call, result)))
+            self.compactor.when_idle(abort_on_error(call, partial(self._respond_compacted, call, result)))
 
-    def _answer_compacted(self, call: Call, result: Result) -> None:
-        self._answer(call, self.compactor.failure or result)
+    def _respond_compacted(self, call: Call, result: Result) -> None:
+        self._respond(call, self.compactor.failure or result)
 
-    def _answer(self, call: Call, result: Result) -> None:
+    def _respond(self, call: Call, result: Result) -> None:
         if type(result) is ApplyResult:
             call.reply(self.member.header(result.revision) + result.body)
         elif isinstance(result, LongApplyResult):
-            head = self.member.header(result.revision) + result.body
-            if result.size < ROPE_BYTES and not call.backlogged:
-                call.reply(head + b"".join(result.pieces))
+            response_prefix = self.member.header(result.revision) + result.body
+            if result.size < LAZY_REPLY_BYTES and not call.backlogged:
+                call.reply(response_prefix + b"".join(result.pieces))
             else:
-                call.reply_rope(len(head) + result.size, chain((head,), result.pieces))
+                call.reply_rope(len(response_prefix) + result.size, chain((response_prefix,), result.pieces))
         else:
             assert isinstance(result, EtcdError)
             fail(call, result)

@@ -29,7 +29,7 @@ from pyetcd.state.cluster import membership_changes
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.cluster.quorum import check_promotion
 
-READY: Final = 0.9
+READY_FRACTION: Final = 0.9
 """The fraction of the leader's log that a learner must have before it can be promoted."""
 
 
@@ -44,7 +44,7 @@ _REASONS: Final[dict[type[EtcdError], str]] = {
 """The reasons whose text differs from the error message that a client receives."""
 
 
-def reason(error: EtcdError) -> str:
+def rejection_reason(error: EtcdError) -> str:
     """Return the reason why a learner was not promoted, in the wording that etcd uses in its metrics and on its peer
     port.
     """
@@ -56,7 +56,7 @@ def count_rejection(member: Member, error: EtcdError) -> None:
 
     Only the member that decided to reject the promotion counts it. For a forwarded request, that member is the leader.
     """
-    member.refused.promotions[reason(error)] += 1
+    member.refused.promotions[rejection_reason(error)] += 1
 
 
 def promote(member: Member, id: int, done: Done, call: WaitingCall, *, strict: bool, authorization: str = "") -> None:
@@ -109,8 +109,11 @@ def _check(member: Member, id: int, strict: bool) -> None:
     if id not in member.membership.members:
         raise MemberNotFound
     matched = member.engine.matched()
-    if matched.get(id, 0) < READY * matched[member.id]:
-        shares = {"learner-ready-percent": matched.get(id, 0) / matched[member.id], "ready-percent-threshold": READY}
+    if matched.get(id, 0) < READY_FRACTION * matched[member.id]:
+        shares = {
+            "learner-ready-percent": matched.get(id, 0) / matched[member.id],
+            "ready-percent-threshold": READY_FRACTION,
+        }
         member.log.error("rejecting promote learner: learner is not ready", shares)
         raise LearnerNotReady
     if strict:

@@ -13,9 +13,9 @@ from google.protobuf.message import DecodeError
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
-from pyetcd.api.rpc.lease_forwarding import LeaderLeases
+from pyetcd.api.rpc.lease_forwarding import LeaseForwarder
 from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
-from pyetcd.api.rpc.proposal_result import answer
+from pyetcd.api.rpc.proposal_result import send_result
 from pyetcd.api.rpc.quota import fits_quota
 from pyetcd.errors import EtcdError, NotPrimaryLessor
 from pyetcd.event_loop_interface import abort_on_error
@@ -27,7 +27,7 @@ from pyetcd.state.lease.lease import NO_LEASE
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Code, Kind, Method
 
-KNOWN_REQUESTS: Final = 4096
+MAX_CACHED_REQUESTS: Final = 4096
 """The size of the cache of decoded renewals. Clients renew the same leases repeatedly, often on new streams."""
 MAX_CACHED_REQUEST_BYTES: Final = 11
 """The maximum size in bytes of a request that contains only an ID. Larger requests are not cached."""
@@ -46,10 +46,10 @@ class LeaseService:
     def __init__(self, member: Member, guard: Guard | None = None) -> None:
         self.member = member
         self.guard = guard or Guard(member)
-        self.leader = LeaderLeases(member)
+        self.leader = LeaseForwarder(member)
         self.quota = member.machine.quota
         self.sessions: dict[KeepAliveSession, None] = {}
-        self.known: dict[bytes, tuple[int, bytes]] = {}
+        self.request_cache: dict[bytes, tuple[int, bytes]] = {}
 
     def methods(self) -> list[Method]:
         """Return the service's RPCs."""
@@ -62,13 +62,13 @@ class LeaseService:
             Method(prefix + b"LeaseLeases", Kind.UNARY, self.leases),
         ]
 
-    def end_all(self, code: Code, text: str, *, only_with_leader: bool = False) -> None:
+    def end_all(self, code: Code, text: str, *, only_require_leader: bool = False) -> None:
         """End all keep-alive streams with the gRPC status ``code`` and the message ``text``, for example at shutdown.
 
-        If ``only_with_leader`` is true, end only the streams whose clients require the cluster to have a leader.
+        If ``only_require_leader`` is true, end only the streams whose clients require the cluster to have a leader.
         """
         for session in list(self.sessions):
-            if not only_with_leader or session.call.metadata.has_leader:
+            if not only_require_leader or session.call.metadata.has_leader:
                 session.closed()
                 session.call.fail(code, text)
 
@@ -90,8 +90,8 @@ class LeaseService:
             self._propose(call, "lease_revoke", body, r)
 
     def _propose(self, call: Call, field: str, body: bytes, r: Any) -> None:
-        if self.guard.admits_known(call):
-            self.guard.propose(call, field, body, r, partial(answer, self.member, call))
+        if self.guard.require_user(call):
+            self.guard.propose(call, field, body, r, partial(send_result, self.member, call))
 
     # -- queries ------------------------------------------------------------------------------------------------
 
@@ -111,7 +111,7 @@ class LeaseService:
             self._forward_time_to_live(call, r)
 
     def _check_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest) -> None:
-        self.guard.check_known(call)
+        self.guard.check_authenticated(call)
         if r.keys:
             self.guard.check_lease_keys_readable(call, [r.ID])
 
@@ -140,12 +140,12 @@ class LeaseService:
             response.grantedTTL, response.TTL, keys = found
             if r.keys:
                 response.keys.extend(keys)
-        self._answer_time_to_live(call, response)
+        self._respond_time_to_live(call, response)
 
     def _forward_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest) -> None:
-        self.leader.time_to_live(r, abort_on_error(call, partial(self._answer_time_to_live, call)))
+        self.leader.time_to_live(r, abort_on_error(call, partial(self._respond_time_to_live, call)))
 
-    def _answer_time_to_live(self, call: Call, response: rpc.LeaseTimeToLiveResponse | EtcdError) -> None:
+    def _respond_time_to_live(self, call: Call, response: rpc.LeaseTimeToLiveResponse | EtcdError) -> None:
         if isinstance(response, EtcdError):
             fail(call, response)
         else:
@@ -171,7 +171,7 @@ class LeaseService:
         self.sessions[session] = None
         return session
 
-    def learn(self, body: bytes) -> tuple[int, bytes]:
+    def decode_and_cache(self, body: bytes) -> tuple[int, bytes]:
         """Decode a keep-alive request, and cache the result so that the same request need not be decoded again.
 
         Return the lease ID in two forms: as an integer, and encoded as the ``ID`` field of the response. Raises
@@ -182,9 +182,9 @@ class LeaseService:
             raise DecodeError("a varint in the request exceeds 64 bits")
         known = (id, b"\x10" + varint(id) if id else b"")
         if len(body) <= MAX_CACHED_REQUEST_BYTES:
-            if len(self.known) >= KNOWN_REQUESTS:
-                self.known.clear()
-            self.known[body] = known
+            if len(self.request_cache) >= MAX_CACHED_REQUESTS:
+                self.request_cache.clear()
+            self.request_cache[body] = known
         return known
 
 
@@ -209,10 +209,10 @@ class KeepAliveSession:
         if not self.call.open:
             return
         service = self._service
-        known = service.known.get(body)
+        known = service.request_cache.get(body)
         if known is None:
             try:
-                known = service.learn(body)
+                known = service.decode_and_cache(body)
             except DecodeError:
                 self.closed()
                 decode(self.call, rpc.LeaseKeepAliveRequest, body, STREAM)
@@ -220,11 +220,11 @@ class KeepAliveSession:
         id, echo = known
         member = self._member
         # Build the header before renewing, so that its revision is not later than a revocation that wins the race.
-        head = member.header(member.store.revision) + echo
-        if self._waiting or not self._renew(id, head):
+        response_prefix = member.header(member.store.revision) + echo
+        if self._waiting or not self._renew(id, response_prefix):
             if self._waiting is None:
                 self._waiting = deque()
-            self._waiting.append((id, head))
+            self._waiting.append((id, response_prefix))
 
     def half_close(self) -> None:
         self._ended = True
@@ -238,10 +238,10 @@ class KeepAliveSession:
         self._waiting = None
         self.call.on_cancel = None
 
-    def _renew(self, id: int, head: bytes) -> bool:
+    def _renew(self, id: int, response_prefix: bytes) -> bool:
         """Renew the lease ``id``, and send the keep-alive response.
 
-        ``head`` contains the encoded response fields that precede the TTL.
+        ``response_prefix`` contains the encoded response fields that precede the TTL.
 
         Return False if the response will be sent later, because the renewal has to wait or was forwarded to the leader.
         Return True if the response was sent or the stream failed.
@@ -262,7 +262,7 @@ class KeepAliveSession:
             self.closed()
             fail(self.call, error)
             return True
-        self.call.send(head + b"\x18" + varint(ttl) if ttl else head)
+        self.call.send(response_prefix + b"\x18" + varint(ttl) if ttl else response_prefix)
         return True
 
     def _permit(self, id: int) -> None:
@@ -291,15 +291,15 @@ class KeepAliveSession:
             self.closed()
             fail(self.call, ttl)
             return
-        _, head = self._waiting.popleft()
-        self.call.send(head + b"\x18" + varint(ttl) if ttl else head)
+        _, response_prefix = self._waiting.popleft()
+        self.call.send(response_prefix + b"\x18" + varint(ttl) if ttl else response_prefix)
         self._resume()
 
     def _resume(self) -> None:
         """Process the queued keep-alive requests, now that the oldest request no longer has to wait."""
         while self._waiting:
-            id, head = self._waiting[0]
-            if not self._renew(id, head):
+            id, response_prefix = self._waiting[0]
+            if not self._renew(id, response_prefix):
                 return
             if self._waiting:
                 self._waiting.popleft()

@@ -11,10 +11,10 @@ from pyetcd.member.peer_interface import Reply
 from pyetcd.pb import lease_pb2 as leases
 from pyetcd.pb import rpc_pb2 as rpc
 
-FOUND: Final = 200
+HTTP_OK: Final = 200
 
 
-class LeaderLeases:
+class LeaseForwarder:
     """Lets a follower renew and query leases by forwarding the requests to the leader."""
 
     def __init__(self, member: Member) -> None:
@@ -23,11 +23,11 @@ class LeaderLeases:
     def renew(self, id: int, done: Callable[[int | EtcdError], object]) -> None:
         """Renew a lease. ``done`` receives its TTL in seconds, 0 if the lease does not exist, or an error."""
 
-        def answered(answer: Reply | EtcdError) -> None:
-            if isinstance(answer, EtcdError):
-                done(answer)
+        def answered(response: Reply | EtcdError) -> None:
+            if isinstance(response, EtcdError):
+                done(response)
             else:
-                done(rpc.LeaseKeepAliveResponse.FromString(answer.body).TTL if answer.status == FOUND else 0)
+                done(rpc.LeaseKeepAliveResponse.FromString(response.body).TTL if response.status == HTTP_OK else 0)
 
         self._member.peers.ask_leader("/leases", rpc.LeaseKeepAliveRequest(ID=id).SerializeToString(), answered)
 
@@ -36,13 +36,13 @@ class LeaderLeases:
     ) -> None:
         """Request the TTL of a lease. ``done`` receives the response without its header, or an error."""
 
-        def answered(answer: Reply | EtcdError) -> None:
-            if isinstance(answer, EtcdError):
-                done(answer)
+        def answered(response: Reply | EtcdError) -> None:
+            if isinstance(response, EtcdError):
+                done(response)
                 return
             found = rpc.LeaseTimeToLiveResponse(ID=request.ID, TTL=-1)
-            if answer.status == FOUND:
-                found = leases.LeaseInternalResponse.FromString(answer.body).LeaseTimeToLiveResponse
+            if response.status == HTTP_OK:
+                found = leases.LeaseInternalResponse.FromString(response.body).LeaseTimeToLiveResponse
                 found.ClearField("header")
             done(found)
 

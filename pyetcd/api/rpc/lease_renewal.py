@@ -37,7 +37,7 @@ class Renewal:
     Args:
         done: A callback that receives the TTL or an error after a wait. If the error is NotPrimaryLessor, the caller
             must send the renewal to the new leader.
-        permit: A function that raises an EtcdError if the client may not renew the lease. The renewal calls this
+        authorize: A function that raises an EtcdError if the client may not renew the lease. The renewal calls this
             function after every wait, because permissions may have changed.
     """
 
@@ -47,15 +47,15 @@ class Renewal:
         id: int,
         done: Renewed,
         call: WaitingCall | None,
-        permit: Callable[[], object] | None = None,
+        authorize: Callable[[], object] | None = None,
     ) -> None:
         self._member = member
         self._id = id
         self._done = done
         self._call = call
-        self._permit = permit
+        self._authorize = authorize
         self._is_confirmed = False  # a quorum has confirmed the leader since the request arrived
-        self._is_current = False  # the state has all entries that were committed when the request arrived
+        self._is_caught_up = False  # the state has all entries that were committed when the request arrived
 
     def start(self) -> int:
         """Try to renew the lease. Return its TTL, or 0 if the lease does not exist.
@@ -87,7 +87,7 @@ class Renewal:
             lessor.when_settled(id, partial(member.soon, abort_on_error(self._call, self._settled)))
         return LATER
 
-    def start_when_current(self) -> int:
+    def start_when_caught_up(self) -> int:
         """Renew the lease after this member has applied all committed log entries.
 
         The method always returns the constant ``LATER``, which means that the result is not ready yet. The result goes
@@ -104,7 +104,7 @@ class Renewal:
         This is safe only after all committed entries have been applied, because an unapplied entry could grant the
         lease.
         """
-        return self._is_current or self._member.leadership.is_current()
+        return self._is_caught_up or self._member.leadership.is_current()
 
     def _may_acknowledge(self, now: float) -> bool:
         return self._is_confirmed or now < self._member.leadership.confirmed_until
@@ -133,7 +133,7 @@ class Renewal:
         self._resume(error)
 
     def _caught_up(self, error: EtcdError | None) -> None:
-        self._is_confirmed = self._is_current = True
+        self._is_confirmed = self._is_caught_up = True
         self._resume(error)
 
     def _settled(self) -> None:
@@ -153,8 +153,8 @@ class Renewal:
 
     def _retry(self) -> int | EtcdError:
         try:
-            if self._permit is not None:
-                self._permit()
+            if self._authorize is not None:
+                self._authorize()
             return self.start()
         except EtcdError as error:
             return error

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import fail, status
-from pyetcd.api.rpc.proposal_result import answer
+from pyetcd.api.rpc.proposal_result import send_result
 from pyetcd.api.rpc.snapshot import Rows, SnapshotStream
 from pyetcd.emulated_versions import CURRENT, Release
 from pyetcd.errors import EtcdError
@@ -84,14 +84,14 @@ class MaintenanceService:
             Method(prefix + b"Defragment", Kind.UNARY, self.defragment),
         ]
 
-    def _admits_root(self, call: Call) -> bool:
+    def _require_root(self, call: Call) -> bool:
         """Return True if the caller has the ``root`` role or authentication is off.
 
         Otherwise, fail ``call`` with the error that the emulated etcd release sends for Maintenance RPCs, and return
         False.
         """
         if not self.release.bare_maintenance_errors:
-            return self.guard.admits_root(call)
+            return self.guard.require_root(call)
         try:
             self.guard.check_root(call)
         except EtcdError as error:
@@ -100,11 +100,11 @@ class MaintenanceService:
         return True
 
     def status(self, call: Call, body: bytes) -> None:
-        if decode(call, rpc.StatusRequest, body) is None or not self.guard.admits_known(call):
+        if decode(call, rpc.StatusRequest, body) is None or not self.guard.require_user(call):
             return
         member = self.member
         downgrade = member.membership.downgrade
-        answer = rpc.StatusResponse(
+        response = rpc.StatusResponse(
             version=self.release.version,
             dbSize=self.space.size(),
             leader=member.leader,
@@ -116,12 +116,12 @@ class MaintenanceService:
             isLearner=member.is_learner,
         )
         if not self.release.short_status:
-            answer.storageVersion = self._storage_version()
-            answer.dbSizeQuota = self.quota_bytes
-            answer.downgradeInfo.enabled = downgrade.enabled
-            answer.downgradeInfo.targetVersion = downgrade.target
-            answer.downgradeInfo.SetInParent()
-        call.reply(member.header(member.store.revision) + answer.SerializeToString())
+            response.storageVersion = self._storage_version()
+            response.dbSizeQuota = self.quota_bytes
+            response.downgradeInfo.enabled = downgrade.enabled
+            response.downgradeInfo.targetVersion = downgrade.target
+            response.downgradeInfo.SetInParent()
+        call.reply(member.header(member.store.revision) + response.SerializeToString())
 
     def _storage_version(self) -> str:
         """Return the storage version, or "3.5.0" if the database does not record a storage version yet.
@@ -143,48 +143,50 @@ class MaintenanceService:
         return errors
 
     def hash(self, call: Call, body: bytes) -> None:
-        if decode(call, rpc.HashRequest, body) is not None and self._admits_root(call):
+        if decode(call, rpc.HashRequest, body) is not None and self._require_root(call):
             # The response header has the store's revision from when the request arrived.
-            done = partial(self._answer_hash, self.member.store.revision)
-            self._work(call, hash_buckets(self.space.rows), done, self.durations.hashes)
+            done = partial(self._respond_hash, self.member.store.revision)
+            self._run_steps(call, hash_buckets(self.space.rows), done, self.durations.hashes)
 
-    def _answer_hash(self, revision: int, call: Call, value: int) -> None:
+    def _respond_hash(self, revision: int, call: Call, value: int) -> None:
         """Send the response to a Hash request, with ``revision`` in the header and ``value`` as the hash."""
         field = b"\x10" + varint(value) if value else b""
         call.reply(self.member.header(revision) + field)
 
     def hash_kv(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.HashKVRequest, body)
-        if r is not None and self._admits_root(call):
+        if r is not None and self._require_root(call):
             steps = self.member.store.hash_kv_steps(r.revision)
-            done = partial(self._answer_hash_kv, self.member.store.revision)
-            self._work(call, steps, done, self.durations.revision_hashes)
+            done = partial(self._respond_hash_kv, self.member.store.revision)
+            self._run_steps(call, steps, done, self.durations.revision_hashes)
 
-    def _answer_hash_kv(self, revision: int, call: Call, result: HashResult) -> None:
+    def _respond_hash_kv(self, revision: int, call: Call, result: HashResult) -> None:
         response = rpc.HashKVResponse(hash=result.hash, compact_revision=result.compact_revision)
         if not self.release.omits_hash_revision:
             response.hash_revision = result.hash_revision
         revision = max(revision, result.hash_revision)  # A snapshot may have restarted the hash at a later revision.
         call.reply(self.member.header(revision) + response.SerializeToString())
 
-    def _work(self, call: Call, steps: Iterator[Any], answer: Callable[[Call, Any], None], timings: Histogram) -> None:
-        """Run a long computation without blocking the event loop, and then call ``answer(call, result)``.
+    def _run_steps(
+        self, call: Call, steps: Iterator[Any], respond: Callable[[Call, Any], None], timings: Histogram
+    ) -> None:
+        """Run a long computation without blocking the event loop, and then call ``respond(call, result)``.
 
         The iterator ``steps`` performs the computation. It yields None after each piece of work, and finally yields the
-        result. If the iterator raises an EtcdError, the request fails and ``answer`` is not called.
+        result. If the iterator raises an EtcdError, the request fails and ``respond`` is not called.
 
         The histogram ``timings`` records how long the computation took.
         """
-        run_in_slices(steps, self.member.soon, partial(self._done, call, answer, timings, self.member.now()), call)
+        run_in_slices(steps, self.member.soon, partial(self._done, call, respond, timings, self.member.now()), call)
 
     def _done(
-        self, call: Call, answer: Callable[[Call, Any], None], timings: Histogram, start_time: float, result: Any
+        self, call: Call, respond: Callable[[Call, Any], None], timings: Histogram, start_time: float, result: Any
     ) -> None:
         if isinstance(result, EtcdError):
             fail(call, result)
         else:
             timings.add(self.member.now() - start_time)
-            answer(call, result)
+            respond(call, result)
 
     def alarm(self, call: Call, body: bytes) -> None:
         """Propose an Alarm request to the Raft log.
@@ -194,12 +196,12 @@ class MaintenanceService:
         r = decode(call, rpc.AlarmRequest, body)
         if r is None:
             return
-        if self.guard.admits_known(call) if r.action == GET else self.guard.admits_root(call):
-            self.guard.propose(call, "alarm", body, r, partial(answer, self.member, call))
+        if self.guard.require_user(call) if r.action == GET else self.guard.require_root(call):
+            self.guard.propose(call, "alarm", body, r, partial(send_result, self.member, call))
 
     def snapshot(self, call: Call, body: bytes) -> None:
         """Stream the entire state as a bbolt file (docs/protocol/maintenance.md#snapshot)."""
-        if decode(call, rpc.SnapshotRequest, body, STREAM) is None or not self._admits_root(call):
+        if decode(call, rpc.SnapshotRequest, body, STREAM) is None or not self._require_root(call):
             return
         try:
             rows = self.space.rows()
@@ -217,12 +219,12 @@ class MaintenanceService:
 
     def defragment(self, call: Call, body: bytes) -> None:
         """Reclaim free disk space. The response is empty and has no header."""
-        if decode(call, rpc.DefragmentRequest, body) is not None and self._admits_root(call):
+        if decode(call, rpc.DefragmentRequest, body) is not None and self._require_root(call):
             self.durations.defragmenting = True
             self._pause(True)
-            self.space.defragment(abort_on_error(call, partial(self._answer_defragment, call, self.member.now())))
+            self.space.defragment(abort_on_error(call, partial(self._respond_defragment, call, self.member.now())))
 
-    def _answer_defragment(self, call: Call, start_time: float, error: BaseException | None) -> None:
+    def _respond_defragment(self, call: Call, start_time: float, error: BaseException | None) -> None:
         self.durations.defragmenting = False
         self._pause(False)
         self.durations.defragmentations.add(self.member.now() - start_time)

@@ -32,7 +32,7 @@ class LeadershipService:
     def move_leader(self, call: Call, body: bytes) -> None:
         """Transfer leadership to another voter. The response is empty and has no header."""
         r = decode(call, rpc.MoveLeaderRequest, body)
-        if r is None or not self.guard.admits_root(call):
+        if r is None or not self.guard.require_root(call):
             return
         if not self.member.is_leader:
             fail(call, NotLeader())
@@ -42,9 +42,9 @@ class LeadershipService:
             fail(call, BadLeaderTransferee())
             return
         self.member.transfer_leader(target.id)
-        self._answer_when_leading(call, target.id)
+        self._respond_when_elected(call, target.id)
 
-    def _answer_when_leading(self, call: Call, target: int) -> None:
+    def _respond_when_elected(self, call: Call, target: int) -> None:
         """Poll until the requested member has become the leader, and then respond.
 
         The only timeout is the client's deadline.
@@ -52,4 +52,4 @@ class LeadershipService:
         if self.member.leader == target:
             call.reply(b"")
         elif call.open:
-            self.member.later(POLL_SECONDS, abort_on_error(call, partial(self._answer_when_leading, call, target)))
+            self.member.later(POLL_SECONDS, abort_on_error(call, partial(self._respond_when_elected, call, target)))

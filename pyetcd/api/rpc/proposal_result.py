@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from pyetcd.transport.http2.call_interface import Call
 
 
-def answer(member: Member, call: Call, result: Result) -> None:
+def send_result(member: Member, call: Call, result: Result) -> None:
     """Send ``result`` to the client. ``result`` is either the outcome of applying a log entry or an error."""
     if isinstance(result, ApplyResult):
         call.reply(member.header(result.revision) + result.body)

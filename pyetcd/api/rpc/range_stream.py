@@ -54,11 +54,11 @@ def begin(guard: Guard, call: Call, r: Any, error: EtcdError | None) -> None:
     """
     if error is None:
         try:
-            caller = guard.reader(call, guard.permits.range, r)
+            caller = guard.authorize_read(call, guard.permits.range, r)
             if r.count_only:
                 send_count(guard, caller, call, query(r))
             else:
-                Chunks(guard, caller, call, r).send()
+                RangeChunkSender(guard, caller, call, r).send()
             return
         except EtcdError as refused:
             error = refused
@@ -70,7 +70,7 @@ def send_count(guard: Guard, caller: Caller, call: Call, q: Query) -> None:
     member = guard.member
     result = member.store.range(q)
     send(call, member.header(result.revision) + count_field(result.count))
-    guard.check_still(caller)
+    guard.check_auth_revision(caller)
     call.finish()
 
 
@@ -89,7 +89,7 @@ def open_cursor(store: Store, q: Query) -> Cursor:
     Raises Compacted if ``q.revision`` has been compacted, and FutureRevision if that revision does not exist yet. For a
     query with a sort target, these errors are delayed until the first read from the cursor.
     """
-    return SortedChunks(store, q) if q.target else store.stream(q)
+    return SortedCursor(store, q) if q.target else store.stream(q)
 
 
 class Cursor(Protocol):
@@ -106,7 +106,7 @@ class Cursor(Protocol):
         """Return the number of remaining keys."""
 
 
-class SortedChunks:
+class SortedCursor:
     """A cursor for a RangeStream request that sets ``sort_target`` but not ``sort_order``.
 
     This cursor can return a key twice, because it reproduces a quirk of etcd 3.7. Each chunk is sorted separately. The
@@ -131,7 +131,7 @@ class SortedChunks:
         return self.store.range(Query(self.key, self.q.end, revision=self.revision, count_only=True)).count
 
 
-class Chunks:
+class RangeChunkSender:
     """Sends the chunks of one RangeStream request, and tracks the position and the size limit for the next chunk."""
 
     def __init__(self, guard: Guard, caller: Caller, call: Call, r: Any) -> None:
@@ -174,7 +174,7 @@ class Chunks:
         count = self.sent + (self.cursor.remaining() if more else 0)
         more_field = b"\x18\x01" if more else b""
         send(self.call, self.member.header(self.revision) + chunk + more_field + count_field(count))
-        self.guard.check_still(self.caller)
+        self.guard.check_auth_revision(self.caller)
         self.call.finish()
 
     def adjust(self, kvs_size: int) -> None:

@@ -33,7 +33,7 @@ def wait_for_token(guard: Guard, method: Method, start: Start) -> Start:
 
 
 def _start(guard: Guard, start: Callable[..., Any], call: Call, message: bytes) -> None:
-    if guard.auth.enabled and guard.token_is_early(call):
+    if guard.auth.enabled and guard.token_may_be_too_new(call):
         guard.member.linearizable(partial(_resume, start, call, message), call)
     else:
         start(call, message)
@@ -51,7 +51,7 @@ def _resume(start: Callable[..., Any], call: Call, message: bytes, error: EtcdEr
 
 
 def _open(guard: Guard, start: Callable[[Call], Inbound | None], call: Call) -> Inbound | None:
-    if not (guard.auth.enabled and guard.token_is_early(call)):
+    if not (guard.auth.enabled and guard.token_may_be_too_new(call)):
         return start(call)
     waiting = WaitingStream(start, call)
     guard.member.linearizable(waiting.open, call)

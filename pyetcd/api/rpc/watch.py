@@ -22,7 +22,7 @@ PROGRESS_INTERVAL: Final = 600.0
 MIN_PROGRESS_INTERVAL: Final = 0.1
 RETRY_SECONDS: Final = 1.0
 """Seconds before a retry if a catch-up step fails unexpectedly."""
-UNREAD_REPLIES: Final = 100_000
+MAX_UNREAD_REPLIES: Final = 100_000
 """The number of control responses that a client may leave unread.
 
 etcd stops reading the requests of a client that does not read. pyetcd ends the stream instead.
@@ -72,13 +72,13 @@ class WatchService:
         self.sessions[session] = None
         return session
 
-    def end_all(self, code: Code, text: str, *, only_with_leader: bool = False) -> None:
+    def end_all(self, code: Code, text: str, *, only_require_leader: bool = False) -> None:
         """End all Watch streams with the gRPC status ``code`` and the message ``text``, for example at shutdown.
 
-        If ``only_with_leader`` is true, end only the streams whose clients require the cluster to have a leader.
+        If ``only_require_leader`` is true, end only the streams whose clients require the cluster to have a leader.
         """
         for session in list(self.sessions):
-            if not only_with_leader or session.call.metadata.has_leader:
+            if not only_require_leader or session.call.metadata.has_leader:
                 session.fail(code, text)
 
     def _failed(self, streams: Collection[ResponseStream], error: Exception) -> None:
@@ -152,7 +152,7 @@ class WatchSession:
         elif kind == "progress_request":
             self.stream.report_progress()
         self._service.member.durations.watch_controls.add(self._service.member.now() - start_time)
-        if self.stream.unread_replies > UNREAD_REPLIES:
+        if self.stream.unread_replies > MAX_UNREAD_REPLIES:
             self.fail(Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
 
     def half_close(self) -> None:

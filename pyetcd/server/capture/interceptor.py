@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from pyetcd.api.rpc.authorization import FROM_GATEWAY, TOKEN_HEADERS, caller_with
+from pyetcd.api.rpc.authorization import FROM_GATEWAY, TOKEN_HEADERS, caller_for_token
 from pyetcd.errors import InvalidAuthToken
 from pyetcd.server.capture.request_capture import CapturedCall, CapturedInbound, CapturedStream, CaptureSink
 from pyetcd.server.interceptors import Layer
@@ -86,7 +86,7 @@ class CaptureInterceptor:
         for header in TOKEN_HEADERS:
             if (token := call.metadata.get(header)) is not None:
                 with suppress(InvalidAuthToken):
-                    return caller_with(token, self._auth).username, "token"
+                    return caller_for_token(token, self._auth).username, "token"
                 return "", "token"
         name = peer_common_name(call.peer) if self._trusts_certificates else None
         return ("", "") if name is None or call.metadata.get(FROM_GATEWAY) is not None else (name, "certificate")

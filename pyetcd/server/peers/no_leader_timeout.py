@@ -38,4 +38,4 @@ class Leaderless:
         self._cancel = None
         code, text = status(NoLeader())
         for service in (self._services.watches, self._services.leases):
-            service.end_all(code, text, only_with_leader=True)
+            service.end_all(code, text, only_require_leader=True)

@@ -47,7 +47,7 @@ def hang_up(_request: Request, done: Done) -> None:
 
 def exchange(handler: Callable[[Request, Done], None]) -> list[str]:
     """Request ``/x`` over HTTP/2, and return the types of the events that the client receives on its stream."""
-    router, settings = HTTPRouter({"/x": handler}, log=NO_LOG, controlled=False), ConnectionSettings()
+    router, settings = HTTPRouter({"/x": handler}, log=NO_LOG, access_control=False), ConnectionSettings()
     resolver = MixedResolver(PlainRouter(), settings, lambda plain: StreamResponseWriter(router, plain))
     server = Connection(PlainRouter(), settings, now=0.0, resolver=resolver)
     client = h2.connection.H2Connection(h2.config.H2Configuration(header_encoding=None))

@@ -49,8 +49,8 @@ class Client:
     def __init__(self) -> None:
         self.answers: list[Any] = []
 
-    def answer(self, answer: Response) -> None:
-        self.answers.append((answer.code, answer.body))
+    def respond(self, response: Response) -> None:
+        self.answers.append((response.code, response.body))
 
     def begin(self, code: int, headers: dict[str, str]) -> None:
         self.answers.append(code)

@@ -207,7 +207,7 @@ def test_server_can_close_all_keep_alive_streams_or_only_streams_that_require_a_
     served = WatchMember()
     _, insists = served.keep_alive(has_leader=True)
     _, other = served.keep_alive()
-    served.leases.end_all(Code.UNAVAILABLE, "etcdserver: no leader", only_with_leader=only)
+    served.leases.end_all(Code.UNAVAILABLE, "etcdserver: no leader", only_require_leader=only)
     assert (insists.open, other.open) == (False, only)
 
 

@@ -200,14 +200,14 @@ def test_server_can_close_all_watch_streams_or_only_streams_that_require_a_leade
     served = WatchMember()
     _, insists = served.watch(has_leader=True)
     _, other = served.watch()
-    served.watches.end_all(Code.UNAVAILABLE, "etcdserver: no leader", only_with_leader=only)
+    served.watches.end_all(Code.UNAVAILABLE, "etcdserver: no leader", only_require_leader=only)
     assert insists.status == (Code.UNAVAILABLE, "etcdserver: no leader")
     assert other.open is only
     assert len(served.watches.sessions) == int(only)
 
 
 def test_stream_with_too_many_unread_responses_fails_with_resource_exhausted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(watch_service, "UNREAD_REPLIES", 50)
+    monkeypatch.setattr(watch_service, "MAX_UNREAD_REPLIES", 50)
     served = WatchMember()
     session, call = served.watch()
     call.reading = False

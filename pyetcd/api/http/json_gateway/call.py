@@ -141,7 +141,7 @@ class GatewayCall(Call):
 
     # -- what the gateway uses --------------------------------------------------------------------------------------
 
-    def expires_with(self, deadline: float, cancel_timer: Callable[[], object]) -> None:
+    def set_deadline(self, deadline: float, cancel_timer: Callable[[], object]) -> None:
         """Set the call's deadline.
 
         ``cancel_timer`` is a function that cancels the timer for the deadline. ``cancel_timer`` runs when the call
@@ -166,7 +166,7 @@ class GatewayCall(Call):
 
         self._guarded(begin)
 
-    def take(self, message: bytes) -> None:
+    def deliver(self, message: bytes) -> None:
         """Pass another message from the client to the handler."""
         inbound = self.inbound
         if self.open and inbound is not None:

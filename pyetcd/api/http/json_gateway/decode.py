@@ -109,7 +109,7 @@ def _field(tokens: TokenReader, name: Token, message: _Message) -> Field | None:
         tokens.skip()
         return None
     if field.number in message.seen:
-        raise tokens.fault(name.position, f"duplicate field {name.raw.decode()}")
+        raise tokens.error_at(name.position, f"duplicate field {name.raw.decode()}")
     message.seen.add(field.number)
     if tokens.peek() == b"n":
         tokens.read()
@@ -120,7 +120,7 @@ def _field(tokens: TokenReader, name: Token, message: _Message) -> Field | None:
     if field.oneof is not None:
         if field.oneof in message.taken:
             text = f"error parsing {name.raw.decode()}, oneof {field.oneof} is already set"
-            raise tokens.fault(name.position, text)
+            raise tokens.error_at(name.position, text)
         message.taken.add(field.oneof)
     if field.kind == "message":
         _open_object(tokens)
@@ -140,7 +140,7 @@ def _check_extension(tokens: TokenReader, name: Token, schema: MessageSchema) ->
     # other name in brackets as an unknown field.
     extension = name.text[1:-1]
     if extension in EXTENSIONS and name.text[-1] == "]":
-        raise tokens.fault(name.position, f"message {schema.full_name} cannot be extended by {extension}")
+        raise tokens.error_at(name.position, f"message {schema.full_name} cannot be extended by {extension}")
 
 
 def _is_zero(scalar: bytes, field: Field) -> bool:
@@ -194,7 +194,7 @@ def _scalar(tokens: TokenReader, field: Field) -> bytes | None:
         found = _varint_or_none(_integer(token, kind))
     if found is None:
         text = f"invalid value for {kind} field {field.json_name}: {token.raw.decode()}"
-        raise tokens.fault(token.position, text)
+        raise tokens.error_at(token.position, text)
     return found
 
 

@@ -51,7 +51,7 @@ class Encoder:
     def encode(self, body: bytes, schema: MessageSchema) -> bytes:
         """Convert the encoded protobuf message ``body`` to JSON. Raises DecodeError if ``body`` is invalid."""
         out: list[bytes] = []
-        self.writer(schema)(schema.kind.FromString(body), out)
+        self.writer(schema)(schema.message_class.FromString(body), out)
         return b"".join(out)
 
     def status(self, code: int, text: str) -> bytes:
@@ -124,7 +124,7 @@ class Encoder:
 
     # -- large messages ---------------------------------------------------------------------------------------------
 
-    def pieces(self, body: Iterable[bytes], schema: MessageSchema) -> Iterator[bytes]:
+    def encode_chunks(self, body: Iterable[bytes], schema: MessageSchema) -> Iterator[bytes]:
         """Convert an encoded protobuf message that arrives in chunks to JSON, and yield the JSON in chunks.
 
         The input is converted one top-level field at a time, so the entire message is never buffered. The top-level
@@ -160,7 +160,7 @@ class Encoder:
             return self._scalar_writer(field)
         schema = field.message
         write = self.writer(schema)
-        parse = schema.kind.FromString
+        parse = schema.message_class.FromString
         return lambda value, out: write(parse(value), out)
 
 

@@ -9,7 +9,7 @@ from pyetcd.api.http.json_gateway import websocket
 from pyetcd.api.http.json_gateway.call import GatewayCall, Responder
 from pyetcd.api.http.json_gateway.metadata import metadata, timeout
 from pyetcd.api.http.json_gateway.request_body import (
-    UNREAD,
+    MAX_UNREAD_BYTES,
     BodyFeeder,
     RequestBody,
     SingleBody,
@@ -77,11 +77,11 @@ class JSONGateway:
     def begin_call(self, request: Request, writer: ResponseWriter) -> RequestBody | None:
         """Start the call for a request whose headers have been read. Return None if the request is rejected."""
         try:
-            method, formed = _method(request)
+            method, is_form = _method(request)
             route = self._route(method, request.path)
-            return self._call(route, request, writer, formed)
+            return self._call(route, request, writer, is_form)
         except StatusError as failure:
-            leave_unread(writer, UNREAD + 1 if request.body is None else len(request.body))
+            leave_unread(writer, MAX_UNREAD_BYTES + 1 if request.body is None else len(request.body))
             send_error(writer, failure.code, failure.text)
             return None
 
@@ -93,7 +93,7 @@ class JSONGateway:
             raise StatusError(Code.UNIMPLEMENTED, "Method Not Allowed")
         return route
 
-    def _call(self, route: Route, request: Request, writer: ResponseWriter, formed: bool) -> RequestBody:
+    def _call(self, route: Route, request: Request, writer: ResponseWriter, is_form: bool) -> RequestBody:
         method = route.method
         seconds = timeout(request.headers)
         fields = metadata(method.path, request.headers, writer.peer.rpartition(":")[0])
@@ -114,13 +114,13 @@ class JSONGateway:
             send_error(writer, Code.DEADLINE_EXCEEDED, "context deadline exceeded", trailers=trailers)
         elif seconds is not None:
             seconds = min(seconds, _LONGEST_TIMER)
-            call.expires_with(self._loop.now() + seconds, self._loop.later(seconds, call.expire))
-        refusal = self._router.admit(fields, method)
+            call.set_deadline(self._loop.now() + seconds, self._loop.later(seconds, call.expire))
+        rejection = self._router.admit(fields, method)
         kind = StreamBody if method.kind is Kind.BIDI else SingleBody
         request_body = kind(self._values, call, route.request, writer, trailers)
-        request_body.formed = formed
-        if refusal is not None:
-            call.fail(*refusal)
+        request_body.is_form = is_form
+        if rejection is not None:
+            call.fail(*rejection)
         elif method.kind is Kind.BIDI and call.open:
             call.open_stream()
         return request_body

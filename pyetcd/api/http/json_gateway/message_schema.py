@@ -77,11 +77,11 @@ class Field:
 class MessageSchema:
     """The description of one protobuf message type, for conversion to and from JSON."""
 
-    __slots__ = ("by_name", "by_number", "fields", "full_name", "kind")
+    __slots__ = ("by_name", "by_number", "fields", "full_name", "message_class")
 
     def __init__(self, descriptor: Descriptor) -> None:
         self.full_name: str = descriptor.full_name
-        self.kind: Any = GetMessageClass(descriptor)
+        self.message_class: Any = GetMessageClass(descriptor)
         self.fields = [Field(field) for field in descriptor.fields]
         self.by_number = {field.number: field for field in self.fields}
         self.by_name = {field.name: field for field in self.fields}

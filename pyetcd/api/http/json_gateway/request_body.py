@@ -12,7 +12,7 @@ from pyetcd.api.http.response_writer import ResponseWriter
 from pyetcd.event_loop_interface import EventLoop, abort_on_error
 from pyetcd.transport.http2.grpc_method import Code
 
-UNREAD = 256 << 10
+MAX_UNREAD_BYTES = 256 << 10
 """The number of bytes of an unwanted body that Go reads and discards. A larger body closes the connection."""
 _PIECE = 4096
 _MAX_UNREAD_RESPONSE_BYTES = 1 << 20
@@ -23,7 +23,7 @@ _RETRY_SECONDS = 0.05
 class RequestBody:
     """The JSON request body of one gateway call."""
 
-    formed = False
+    is_form = False
     """True if the body has already been consumed as a form."""
 
     def __init__(
@@ -60,7 +60,7 @@ class SingleBody(RequestBody):
     _message: bytes | None = None
 
     def feed(self, data: bytes) -> None:
-        if not self.formed:
+        if not self.is_form:
             self._scanner.feed(data)
             self._read_value()
 
@@ -69,9 +69,9 @@ class SingleBody(RequestBody):
         self._scanner.end()
         self._read_value()
         if not self._found:
-            self._take(b"")
+            self._handle_outcome(b"")
         elif self._message is not None:
-            self._take(self._message)
+            self._handle_outcome(self._message)
 
     def _read_value(self) -> None:
         if self._found:
@@ -81,14 +81,14 @@ class SingleBody(RequestBody):
             value = self._scanner.next()
             if value is None:
                 return
-            outcome = self._values.read(value, self._schema, abort_on_error(self.call, self._take))
+            outcome = self._values.read(value, self._schema, abort_on_error(self.call, self._handle_outcome))
         except ValueError as problem:
             outcome = ValueError(str(problem))  # The original's traceback would form a reference cycle.
         self._found = True
         if outcome is not None:
-            self._take(outcome)
+            self._handle_outcome(outcome)
 
-    def _take(self, outcome: Outcome) -> None:
+    def _handle_outcome(self, outcome: Outcome) -> None:
         if isinstance(outcome, StatusError):
             self.call.abandon(outcome.code, outcome.text)
         elif isinstance(outcome, ValueError):
@@ -114,7 +114,7 @@ class StreamBody(RequestBody):
     _waits = _ended = _complete = False
 
     def feed(self, data: bytes) -> None:
-        if not self._ended and not self.formed:
+        if not self._ended and not self.is_form:
             self._scanner.feed(data)
             self._deliver()
 
@@ -138,21 +138,21 @@ class StreamBody(RequestBody):
             if outcome is None:
                 self._waits = True
             else:
-                self._take(outcome)
+                self._handle_outcome(outcome)
 
     def _read_later(self, outcome: Outcome) -> None:
         self._waits = False
-        self._take(outcome)
+        self._handle_outcome(outcome)
         self._deliver()
 
-    def _take(self, outcome: Outcome) -> None:
+    def _handle_outcome(self, outcome: Outcome) -> None:
         if isinstance(outcome, StatusError):
             self._ended = True
             self.call.abandon(outcome.code, outcome.text)
         elif isinstance(outcome, ValueError):
             self._half_close()
         else:
-            self.call.take(outcome)
+            self.call.deliver(outcome)
 
     def _half_close(self) -> None:
         self._ended = True
@@ -186,7 +186,7 @@ def leave_unread(writer: ResponseWriter, size: int) -> None:
     """Close the connection after the response if too much of the request body remains unread.
 
     ``size`` is the number of body bytes that will not be read. The connection stays open if ``size`` is at most
-    ``UNREAD`` (256 KiB).
+    ``MAX_UNREAD_BYTES`` (256 KiB).
     """
-    if size > UNREAD:
+    if size > MAX_UNREAD_BYTES:
         writer.close_after()

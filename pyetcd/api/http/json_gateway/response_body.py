@@ -42,7 +42,7 @@ def send_error(
         headers["Www-Authenticate"] = text
     body = UNARY.status(code, text)
     if not trailers:
-        writer.answer(Response(status, body, headers))
+        writer.respond(Response(status, body, headers))
         return
     if by_service:
         headers["Trailer"] = _TRAILER
@@ -71,7 +71,7 @@ class UnaryResponder:
         writer = self._writer
         if size > _LARGE:
             writer.begin(200, {**JSON, **_GRPC_HEADERS})
-            Pump(writer, UNARY.pieces(pieces, self._schema), self._soon).run()
+            ChunkSender(writer, UNARY.encode_chunks(pieces, self._schema), self._soon).run()
             return
         try:
             body = UNARY.encode(b"".join(pieces), self._schema)
@@ -83,7 +83,7 @@ class UnaryResponder:
             writer.write(body)
             writer.end()
         else:
-            writer.answer(Response(200, body, {**JSON, **_GRPC_HEADERS}))
+            writer.respond(Response(200, body, {**JSON, **_GRPC_HEADERS}))
 
     def end(self) -> None:
         """Do nothing, because a unary response is complete once its message has been sent."""
@@ -92,7 +92,7 @@ class UnaryResponder:
         send_error(self._writer, code, text, trailers=self._trailers, by_service=by_service)
 
 
-class Pump:
+class ChunkSender:
     """Writes a large response in chunks, only as fast as the client reads it, without blocking the event loop."""
 
     def __init__(self, writer: ResponseWriter, pieces: Iterator[bytes], soon: Soon) -> None:

@@ -33,13 +33,13 @@ class Scanner:
     Pass bytes to ``feed``, and call ``next`` for each value. Call ``end`` at the end of the input.
     """
 
-    __slots__ = ("_buffer", "_ended", "_fault", "_position", "left", "stack", "state", "word")
+    __slots__ = ("_buffer", "_ended", "_error", "_position", "left", "stack", "state", "word")
 
     def __init__(self) -> None:
         self._buffer = bytearray()
         self._position = 0
         self._ended = False
-        self._fault: str | None = None  # Storing the exception would form a reference cycle.
+        self._error: str | None = None  # Storing the exception would form a reference cycle.
         self.state: State = begin_value
         self.stack = bytearray()
         """The objects and arrays that enclose the current byte, outermost first."""
@@ -64,23 +64,23 @@ class Scanner:
         Raises JSONSyntaxError if the input is not valid JSON, or if the input ends in the middle of a value. After an
         error, every call raises the same error.
         """
-        if self._fault is not None:
-            raise JSONSyntaxError(self._fault)
+        if self._error is not None:
+            raise JSONSyntaxError(self._error)
         if self._position == 0:
-            del self._buffer[: self._run(_BLANKS, 0)]
+            del self._buffer[: self._match_end(_BLANKS, 0)]
         try:
             done = self._scan()
         except JSONSyntaxError as fault:
-            self._fault = str(fault)
+            self._error = str(fault)
             raise
         if done:
-            return self._cut()
+            return self._pop_value()
         if self._ended and self._buffer:
-            self._fault = "unexpected EOF"
-            raise JSONSyntaxError(self._fault)
+            self._error = "unexpected EOF"
+            raise JSONSyntaxError(self._error)
         return None
 
-    def _run(self, pattern: re.Pattern[bytes], start: int) -> int:
+    def _match_end(self, pattern: re.Pattern[bytes], start: int) -> int:
         """Match ``pattern`` in the buffer at offset ``start``.
 
         Return the offset at which the match ends, or ``start`` if nothing matches. The function does not return the
@@ -98,7 +98,7 @@ class Scanner:
         while position < size:
             run = _RUNS.get(self.state)
             if run is not None:
-                position = self._run(run, position)
+                position = self._match_end(run, position)
                 if position == size:
                     break
             byte = buffer[position]
@@ -113,7 +113,7 @@ class Scanner:
         # A top-level number, literal or string can be terminated by the end of the input.
         return self._ended and bool(buffer) and not stack and self.state in _MAY_END
 
-    def _cut(self) -> bytes:
+    def _pop_value(self) -> bytes:
         value = bytes(memoryview(self._buffer)[: self._position])
         del self._buffer[: self._position]
         self._position = 0

@@ -70,7 +70,7 @@ class TokenReader:
             if token.kind != NAME and depth == 0:
                 return
 
-    def fault(self, position: int, text: str, kind: str = "") -> JSONValueError:
+    def error_at(self, position: int, text: str, kind: str = "") -> JSONValueError:
         """Return a JSONValueError whose message has protojson's format.
 
         The format is ``proto: (line L:C): text``, where L and C are the line and column of the byte offset
@@ -83,7 +83,7 @@ class TokenReader:
         return JSONValueError(f"proto:\u00a0{kind}(line {line}:{column}): {text}")
 
     def unexpected(self, token: Token) -> JSONValueError:
-        return self.fault(token.position, f"unexpected token {token.raw.decode()}", "syntax error ")
+        return self.error_at(token.position, f"unexpected token {token.raw.decode()}", "syntax error ")
 
     def _text(self, raw: bytes, position: int) -> str:
         if _BACKSLASH not in raw:
@@ -103,7 +103,7 @@ class TokenReader:
         try:
             return part.decode()
         except UnicodeDecodeError:
-            raise self.fault(position, "invalid UTF-8 in string", "syntax error ") from None
+            raise self.error_at(position, "invalid UTF-8 in string", "syntax error ") from None
 
     def _escape(self, at: int, position: int, raw: bytes) -> tuple[str, int]:
         """Decode the escape sequence at offset ``at`` of the JSON string ``raw``.
@@ -123,5 +123,5 @@ class TokenReader:
             raise JSONValueError(_UNEXPECTED_EOF)
         low = int(rest[2:], 16) if re.fullmatch(rb"\\u[0-9A-Fa-f]{4}", rest) else 0
         if code >= 0xDC00 or not 0xDC00 <= low < 0xE000:
-            raise self.fault(position, f"invalid escape code {quoted(rest)} in string", "syntax error ")
+            raise self.error_at(position, f"invalid escape code {quoted(rest)} in string", "syntax error ")
         return chr(0x10000 + (code - 0xD800 << 10) + low - 0xDC00), at + 6

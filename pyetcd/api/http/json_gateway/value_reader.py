@@ -34,16 +34,16 @@ class ValueReader:
         self._max_receive = max_receive
         self._submit = submit
 
-    def read(self, value: bytes, schema: MessageSchema, later: Callable[[Outcome], None]) -> Outcome | None:
+    def read(self, value: bytes, schema: MessageSchema, on_done: Callable[[Outcome], None]) -> Outcome | None:
         """Convert a JSON value, and return the encoded message. A conversion error is returned, not raised.
 
         A very complex value is converted on a worker thread. The method then returns None, and passes the message or
-        the error to the callback ``later``.
+        the error to the callback ``on_done``.
         """
         if len(value) < _LONG or value.count(b",") + value.count(b":") < _MANY_PARTS:
             return self._read(value, schema)
         found: list[Outcome] = []
-        self._submit(lambda: found.append(self._read(value, schema)), partial(_have_read, later, found))
+        self._submit(lambda: found.append(self._read(value, schema)), partial(_deliver_outcome, on_done, found))
         return None
 
     def _read(self, value: bytes, schema: MessageSchema) -> Outcome:
@@ -59,7 +59,7 @@ class ValueReader:
         return f"grpc: received message larger than max ({size} vs. {self._max_receive})"
 
 
-def _have_read(later: Callable[[Outcome], None], found: list[Outcome], error: BaseException | None) -> None:
-    later(_BROKEN if error is not None else found[0])
+def _deliver_outcome(on_done: Callable[[Outcome], None], found: list[Outcome], error: BaseException | None) -> None:
+    on_done(_BROKEN if error is not None else found[0])
     if error is not None:
         raise error

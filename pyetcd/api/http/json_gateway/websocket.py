@@ -54,18 +54,18 @@ def _has_token(headers: dict[str, str], name: str, token: str) -> bool:
 
 def upgrade(begin_call: BeginCall, largest_body: int, request: Request, writer: ResponseWriter) -> None:
     """Complete the WebSocket handshake and start the call, or reject the request."""
-    refusal = _handshake_error(request)
-    if refusal is not None:
-        writer.answer(refusal)
+    rejection = _handshake_error(request)
+    if rejection is not None:
+        writer.respond(rejection)
         return
     protocols = request.headers.get("sec-websocket-protocol", "")
     accept = hashlib.sha1((request.headers["sec-websocket-key"] + _ACCEPT_KEY).encode("latin-1")).digest()
-    head = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
-    head += f"Sec-WebSocket-Accept: {base64.b64encode(accept).decode()}\r\n"
+    raw_headers = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+    raw_headers += f"Sec-WebSocket-Accept: {base64.b64encode(accept).decode()}\r\n"
     if protocols.startswith(_BEARER):
-        head += f"Sec-WebSocket-Protocol: {_BEARER}\r\n"
+        raw_headers += f"Sec-WebSocket-Protocol: {_BEARER}\r\n"
     socket = WebSocket(begin_call, largest_body, writer)
-    socket.begin_talk(writer.upgrade(f"{head}\r\n".encode(), socket), _outgoing(request))
+    socket.start(writer.upgrade(f"{raw_headers}\r\n".encode(), socket), _to_post_request(request))
 
 
 def _handshake_error(request: Request) -> Response | None:
@@ -88,7 +88,7 @@ def _is_key(headers: dict[str, str]) -> bool:
         return False
 
 
-def _outgoing(request: Request) -> Request:
+def _to_post_request(request: Request) -> Request:
     """Convert a WebSocket handshake into the equivalent POST request for the JSON gateway.
 
     Only a few of the handshake's headers are copied to the POST request.
@@ -122,9 +122,9 @@ class WebSocket:
         self.on_lost: Callable[[], object] | None = None
         self.on_end: Callable[[], object] | None = None  # a WebSocket cannot be half-closed
         self.on_drain: Callable[[], object] | None = None
-        writer.on_lost = self.gone
+        writer.on_lost = self.disconnected
 
-    def begin_talk(self, channel: UpgradeChannel, request: Request) -> None:
+    def start(self, channel: UpgradeChannel, request: Request) -> None:
         self._channel = channel
         self._request_body = self._begin_call(request, self)
 
@@ -134,12 +134,12 @@ class WebSocket:
         self._reader.feed(data)
         try:
             while not self.lost and (found := self._reader.next()) is not None:
-                self._take(*found)
+                self._handle_message(*found)
         except WebSocketError as fault:
             self._channel.write(close_frame(fault.code, fault.text))
             self._close()
 
-    def _take(self, kind: int, body: bytes) -> None:
+    def _handle_message(self, kind: int, body: bytes) -> None:
         if kind == CLOSE:
             self._channel.write(close_response(body))
             self._close()
@@ -154,7 +154,7 @@ class WebSocket:
         if self.on_drain is not None:
             self.on_drain()
 
-    def gone(self) -> None:
+    def disconnected(self) -> None:
         self.lost = True
         on_lost = self.on_lost
         self.on_lost = self.on_drain = self.on_end = self._request_body = None  # These form reference cycles.
@@ -167,8 +167,8 @@ class WebSocket:
     def pending(self) -> int:
         return self._channel.pending
 
-    def answer(self, answer: Response) -> None:
-        self.write(answer.body)
+    def respond(self, response: Response) -> None:
+        self.write(response.body)
         self.end()
 
     def begin(self, code: int, headers: dict[str, str]) -> None:
@@ -197,9 +197,9 @@ class WebSocket:
     def close_after(self) -> None:
         """Do nothing. A WebSocket connection carries only one response, and always closes after that response."""
 
-    def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
+    def upgrade(self, raw_headers: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
         raise RuntimeError("the connection has already been upgraded to a WebSocket")
 
     def _close(self) -> None:
         self._channel.close()
-        self.gone()
+        self.disconnected()

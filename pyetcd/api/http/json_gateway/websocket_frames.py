@@ -99,18 +99,18 @@ class FrameReader:
         first, second = buffer[0], buffer[1]
         kind, final, size = first & 0x0F, bool(first & 0x80), second & 0x7F
         self._check(first, second)
-        head = 2
+        header_size = 2
         if size >= 126:
-            head = 4 if size == 126 else 10
-            if len(buffer) < head:
+            header_size = 4 if size == 126 else 10
+            if len(buffer) < header_size:
                 return None
-            size = int.from_bytes(buffer[2:head], "big")
+            size = int.from_bytes(buffer[2:header_size], "big")
         if kind < CLOSE and len(self._message) + size > self._limit:
             raise WebSocketError(1009)
-        end = head + 4 + size
+        end = header_size + 4 + size
         if len(buffer) < end:
             return None
-        body = unmask(bytes(buffer[head + 4 : end]), bytes(buffer[head : head + 4]))
+        body = unmask(bytes(buffer[header_size + 4 : end]), bytes(buffer[header_size : header_size + 4]))
         del buffer[:end]
         return kind, final, body
 

@@ -41,12 +41,12 @@ def if_created(key: bytes, revision: int, success: rpc.RequestOp, failure: list[
     return rpc.TxnRequest(compare=[compare], success=[success], failure=failure)
 
 
-def proclamation(leader: election.LeaderKey, value: bytes) -> rpc.TxnRequest:
+def proclaim_txn(leader: election.LeaderKey, value: bytes) -> rpc.TxnRequest:
     put = rpc.PutRequest(key=leader.key, value=value, lease=leader.lease)
     return if_created(leader.key, leader.rev, rpc.RequestOp(request_put=put), [])
 
 
-def resignation(leader: election.LeaderKey) -> rpc.TxnRequest:
+def resign_txn(leader: election.LeaderKey) -> rpc.TxnRequest:
     delete = rpc.DeleteRangeRequest(key=leader.key)
     return if_created(leader.key, leader.rev, rpc.RequestOp(request_delete_range=delete), [])
 
@@ -82,7 +82,7 @@ class ElectionService:
         r = decode(call, election.ProclaimRequest, body)
         if r is not None:
             self._with_leader(call, r, lambda: self.client.txn(
-                call, proclamation(r.leader, r.value), partial(self._proclaimed, call)
+                call, proclaim_txn(r.leader, r.value), partial(self._proclaimed, call)
             ))  # fmt: skip
 
     def _proclaimed(self, call: Call, applied: ApplyResult) -> None:
@@ -100,13 +100,13 @@ class ElectionService:
         r = decode(call, election.ResignRequest, body)
         if r is not None:
             self._with_leader(call, r, lambda: self.client.txn(
-                call, resignation(r.leader), lambda applied: call.reply(self.member.header(applied.revision))
+                call, resign_txn(r.leader), lambda applied: call.reply(self.member.header(applied.revision))
             ))  # fmt: skip
 
     def _with_leader(
-        self, call: Call, r: election.ProclaimRequest | election.ResignRequest, then: Callable[[], object]
+        self, call: Call, r: election.ProclaimRequest | election.ResignRequest, on_done: Callable[[], object]
     ) -> None:
-        """Make sure that the Proclaim or Resign request ``r`` has a leader with a lease, and run the callback ``then``.
+        """Make sure that the Proclaim or Resign request ``r`` has a leader with a lease, and then call ``on_done``.
 
         If ``r.leader`` is missing, the request fails and the callback does not run. If ``r.leader`` has no lease ID,
         the method grants a lease and stores its ID in ``r.leader``. This matches etcd, which opens a client session
@@ -118,16 +118,16 @@ class ElectionService:
 
         def leased(lease: int) -> None:
             r.leader.lease = lease
-            then()
+            on_done()
 
         self.client.with_lease(call, r.leader.lease, leased)
 
     def leader(self, call: Call, body: bytes) -> None:
         r = decode(call, election.LeaderRequest, body)
         if r is not None:
-            self.client.read(call, holder_range(r.name + b"/"), partial(self._answer_leader, call))
+            self.client.read(call, holder_range(r.name + b"/"), partial(self._respond_leader, call))
 
-    def _answer_leader(self, call: Call, result: RangeResult) -> None:
+    def _respond_leader(self, call: Call, result: RangeResult) -> None:
         if result.returned:
             call.reply(leader_response(self.member.header(result.revision), key_values(result)[0]))
         else:
@@ -166,17 +166,17 @@ class Campaign:
 
     def _enqueued(self, applied: ApplyResult) -> None:
         self._header = self._client.member.header(applied.revision)
-        answer = rpc.TxnResponse.FromString(applied.body)
-        if answer.succeeded:
+        response = rpc.TxnResponse.FromString(applied.body)
+        if response.succeeded:
             self._leader.rev = applied.revision
             self._wait()
             return
-        known = answer.responses[0].response_range.kvs[0]
+        known = response.responses[0].response_range.kvs[0]
         self._leader.rev = known.create_revision
         if known.value == self._value:
             self._wait()
         else:
-            request = proclamation(self._leader, self._value)
+            request = proclaim_txn(self._leader, self._value)
             self._client.txn(self.call, request, self._proclaimed, self._not_proclaimed)
 
     def _proclaimed(self, applied: ApplyResult) -> None:
@@ -190,11 +190,11 @@ class Campaign:
         fail_request(self.call, error)
 
     def _wait(self) -> None:
-        QueueWait(self._client, self.call, self._prefix, self._leader.rev, self._answer, self._resign).start()
+        QueueWait(self._client, self.call, self._prefix, self._leader.rev, self._respond, self._resign).start()
 
     def _resign(self) -> None:
-        self._client.txn(self.call, resignation(self._leader), lambda _: None)
+        self._client.txn(self.call, resign_txn(self._leader), lambda _: None)
 
-    def _answer(self) -> None:
+    def _respond(self) -> None:
         leader = self._leader.SerializeToString()
         self.call.reply(self._header + b"\x12" + varint(len(leader)) + leader)

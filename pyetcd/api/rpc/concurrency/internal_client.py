@@ -34,9 +34,9 @@ WAITS_FOR_OTHERS: Final = (b"/v3lockpb.Lock/Lock", b"/v3electionpb.Election/Camp
 DELETE: Final = kv.Event.DELETE
 _INT63: Final = (1 << 63) - 1
 
-Failed = Callable[[EtcdError], object]
+OnError = Callable[[EtcdError], object]
 T = TypeVar("T")
-Then = Callable[[ApplyResult], object]
+OnApplied = Callable[[ApplyResult], object]
 
 
 def waiter_key(prefix: bytes, lease: int) -> bytes:
@@ -44,13 +44,13 @@ def waiter_key(prefix: bytes, lease: int) -> bytes:
     return prefix + b"%x" % lease
 
 
-def queue_range(prefix: bytes, order: rpc.RangeRequest.SortOrder, newest: int = 0) -> rpc.RangeRequest:
+def queue_range(prefix: bytes, order: rpc.RangeRequest.SortOrder, max_create_revision: int = 0) -> rpc.RangeRequest:
     """Return a Range request for one key in the queue of a lock or an election.
 
     Args:
         prefix: The common prefix of the queue's keys. It must end with a slash.
         order: ASCEND to get the key that was created first, or DESCEND to get the key that was created last.
-        newest: If nonzero, keys that were created after this revision are ignored.
+        max_create_revision: If nonzero, keys that were created after this revision are ignored.
     """
     return rpc.RangeRequest(
         key=prefix,
@@ -58,7 +58,7 @@ def queue_range(prefix: bytes, order: rpc.RangeRequest.SortOrder, newest: int = 
         limit=1,
         sort_order=order,
         sort_target=rpc.RangeRequest.CREATE,
-        max_create_revision=newest,
+        max_create_revision=max_create_revision,
     )
 
 
@@ -79,8 +79,8 @@ def key_values(result: RangeResult) -> Any:
 class InternalClient:
     """An in-process client through which the Lock and Election services read and write keys.
 
-    The methods pass their result to the callback ``then``, and pass an error to the callback ``failed``. If ``failed``
-    is omitted, an error fails the Lock or Election request that is being served.
+    The methods pass their result to the callback ``on_done``, and pass an error to the callback ``on_error``. If
+    ``on_error`` is omitted, an error fails the Lock or Election request that is being served.
 
     Attributes:
         waiting: The Lock, Campaign and Observe requests that are currently blocked. Each request maps to a function
@@ -103,60 +103,62 @@ class InternalClient:
 
     # -- writing ------------------------------------------------------------------------------------------------
 
-    def with_lease(self, call: Call, lease: int, then: Callable[[int], object]) -> None:
-        """Call ``then`` with the lease ID ``lease``, or with the ID of a newly granted lease if ``lease`` is 0."""
+    def with_lease(self, call: Call, lease: int, on_done: Callable[[int], object]) -> None:
+        """Call ``on_done`` with the lease ID ``lease``, or with the ID of a newly granted lease if ``lease`` is 0."""
         if lease:
-            then(lease)
+            on_done(lease)
             return
         try:
-            self.guard.check_known(call)
+            self.guard.check_authenticated(call)
         except EtcdError as error:
             fail_request(call, error)
             return
         request = rpc.LeaseGrantRequest(ID=self.member.next_request_id() & _INT63, TTL=SESSION_TTL)
-        self._propose(call, "lease_grant", request, lambda _: then(request.ID), None)
+        self._propose(call, "lease_grant", request, lambda _: on_done(request.ID), None)
 
-    def txn(self, call: Call, request: rpc.TxnRequest, then: Then, failed: Failed | None = None) -> None:
+    def txn(self, call: Call, request: rpc.TxnRequest, on_done: OnApplied, on_error: OnError | None = None) -> None:
         try:
             check_txn(request, self.max_txn_ops)
         except EtcdError as error:
-            self._fail(call, error, failed)
+            self._fail(call, error, on_error)
             return
-        self._propose(call, "txn", request, then, failed)
+        self._propose(call, "txn", request, on_done, on_error)
 
-    def delete(self, call: Call, key: bytes, then: Then) -> None:
+    def delete(self, call: Call, key: bytes, on_done: OnApplied) -> None:
         request = rpc.DeleteRangeRequest(key=key)
         try:
             check_delete(request)
         except EtcdError as error:
             self._fail(call, error, None)
             return
-        self._propose(call, "delete_range", request, then, None)
+        self._propose(call, "delete_range", request, on_done, None)
 
-    def _propose(self, call: Call, field: str, request: Any, then: Then, failed: Failed | None) -> None:
-        done = partial(self._done, call, then, failed)
+    def _propose(self, call: Call, field: str, request: Any, on_done: OnApplied, on_error: OnError | None) -> None:
+        done = partial(self._done, call, on_done, on_error)
         self.guard.propose(call, field, request.SerializeToString(), request, done)
 
-    def _done(self, call: Call, then: Callable[[T], object], failed: Failed | None, result: T | EtcdError) -> None:
+    def _done(
+        self, call: Call, on_done: Callable[[T], object], on_error: OnError | None, result: T | EtcdError
+    ) -> None:
         if isinstance(result, EtcdError):
-            self._fail(call, result, failed)
+            self._fail(call, result, on_error)
         else:
-            then(result)
+            on_done(result)
 
-    def _fail(self, call: Call, error: EtcdError, failed: Failed | None) -> None:
-        if failed is None:
+    def _fail(self, call: Call, error: EtcdError, on_error: OnError | None) -> None:
+        if on_error is None:
             fail_request(call, error)
         else:
-            failed(error)
+            on_error(error)
 
     # -- reading ------------------------------------------------------------------------------------------------
 
     def read(
-        self, call: Call, r: rpc.RangeRequest, then: Callable[[RangeResult], object], failed: Failed | None = None
+        self, call: Call, r: rpc.RangeRequest, on_done: Callable[[RangeResult], object], on_error: OnError | None = None
     ) -> None:
-        """Run the Range request ``r`` as a linearizable read, and pass the result to the callback ``then``.
+        """Run the Range request ``r`` as a linearizable read, and pass the result to the callback ``on_done``.
 
-        An error goes to the callback ``failed``. If the client of ``call`` has disconnected, neither callback runs.
+        An error goes to the callback ``on_error``. If the client of ``call`` has disconnected, neither callback runs.
         """
 
         def confirmed(error: EtcdError | None) -> None:
@@ -165,9 +167,9 @@ class InternalClient:
             except EtcdError as refused:
                 error = error or refused
             if error is not None:
-                self._fail(call, error, failed)
+                self._fail(call, error, on_error)
             else:
-                done = partial(self._done, call, then, failed)
+                done = partial(self._done, call, on_done, on_error)
                 run_in_slices(self.member.store.range_steps(query(r)), self.member.soon, done, call)
 
         self.member.linearizable(confirmed, call)
@@ -187,11 +189,11 @@ class QueueWait:
 
     As in etcd, only the key directly ahead of the caller's key is watched.
 
-    The callback ``then`` runs when the caller is first in the queue. The callback ``leave`` runs if the caller
+    The callback ``on_done`` runs when the caller is first in the queue. The callback ``leave`` runs if the caller
     disconnects or an error occurs. ``leave`` must remove the caller's key from the queue.
     """
 
-    __slots__ = ("_client", "_leave", "_predecessor", "_then", "_watch", "call")
+    __slots__ = ("_client", "_leave", "_on_done", "_predecessor", "_watch", "call")
 
     def __init__(
         self,
@@ -199,13 +201,13 @@ class QueueWait:
         call: Call,
         prefix: bytes,
         revision: int,
-        then: Callable[[], object],
+        on_done: Callable[[], object],
         leave: Callable[[], object],
     ) -> None:
         self._client = client
         self.call = call
         self._predecessor = queue_range(prefix, rpc.RangeRequest.DESCEND, revision - 1)
-        self._then = then
+        self._on_done = on_done
         self._leave = leave
         self._watch: InternalWatch | None = None
 
@@ -229,7 +231,7 @@ class QueueWait:
     def _found(self, result: RangeResult) -> None:
         if not result.returned:
             self.stop()
-            self._then()
+            self._on_done()
             return
         predecessor = key_values(result)[0].key
         self._watch = InternalWatch(

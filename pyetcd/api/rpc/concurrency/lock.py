@@ -40,7 +40,7 @@ class LockService:
     def lock(self, call: Call, body: bytes) -> None:
         r = decode(call, lock.LockRequest, body)
         if r is not None:
-            self.client.with_lease(call, r.lease, lambda lease: Locking(self.client, call, r.name, lease).start())
+            self.client.with_lease(call, r.lease, lambda lease: LockAttempt(self.client, call, r.name, lease).start())
 
     def unlock(self, call: Call, body: bytes) -> None:
         """Delete a key. This succeeds even if the key does not exist."""
@@ -49,7 +49,7 @@ class LockService:
             self.client.delete(call, r.key, lambda applied: call.reply(self.member.header(applied.revision)))
 
 
-class Locking:
+class LockAttempt:
     """Handles one Lock request, from joining the queue of waiters to acquiring the lock."""
 
     __slots__ = ("_client", "_key", "_lease", "_prefix", "call")
@@ -76,16 +76,16 @@ class Locking:
         self._client.txn(self.call, request, self._enqueued)
 
     def _enqueued(self, applied: ApplyResult) -> None:
-        answer = rpc.TxnResponse.FromString(applied.body)
-        own, first = answer.responses
-        revision = applied.revision if answer.succeeded else own.response_range.kvs[0].create_revision
+        response = rpc.TxnResponse.FromString(applied.body)
+        own, first = response.responses
+        revision = applied.revision if response.succeeded else own.response_range.kvs[0].create_revision
         owner = first.response_range.kvs
         if not owner or owner[0].create_revision == revision:
-            self._answer(applied.revision)
+            self._respond(applied.revision)
         else:
-            QueueWait(self._client, self.call, self._prefix, revision, self._first, self._leave).start()
+            QueueWait(self._client, self.call, self._prefix, revision, self._check_own_key, self._leave).start()
 
-    def _first(self) -> None:
+    def _check_own_key(self) -> None:
         """Check that the caller's key still exists, now that the caller is first in the lock's queue.
 
         The caller's lease may have expired during the wait, which deletes the key.
@@ -96,7 +96,7 @@ class Locking:
     def _check(self, result: RangeResult) -> None:
         self.call.on_cancel = None
         if result.returned:
-            self._answer(result.revision)
+            self._respond(result.revision)
         else:
             fail_request(self.call, SESSION_EXPIRED)
 
@@ -108,6 +108,6 @@ class Locking:
     def _leave(self) -> None:
         self._client.delete(self.call, self._key, lambda _: None)
 
-    def _answer(self, revision: int) -> None:
+    def _respond(self, revision: int) -> None:
         header = self._client.member.header(revision)
         self.call.reply(header + b"\x12" + varint(len(self._key)) + self._key)
