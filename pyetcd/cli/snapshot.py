@@ -23,7 +23,7 @@ from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.bbolt.snapshot_file import SnapshotStatus, check_digest, has_digest, read_status
 
 FAILED, BAD_ARGUMENTS = 1, 128
-SWITCHES = ("--skip-hash-check", "--mark-compacted", "--committed-only")
+BOOLEAN_FLAGS = ("--skip-hash-check", "--mark-compacted", "--committed-only")
 DEFAULT_NAME, DEFAULT_PEER_URL = "default", "http://localhost:2380"
 
 
@@ -31,7 +31,7 @@ def main(arguments: Sequence[str]) -> int:
     """Run a subcommand, and return the exit status that etcdutl would return."""
     parser = build_parser()
     try:
-        args = parser.parse_args(_plain_switches(arguments))
+        args = parser.parse_args(_normalize_boolean_flags(arguments))
     except SystemExit as ending:
         return BAD_ARGUMENTS if ending.code else 0
     except ValueSyntaxError as error:
@@ -47,7 +47,7 @@ def main(arguments: Sequence[str]) -> int:
         return FAILED
 
 
-def _plain_switches(arguments: Sequence[str]) -> list[str]:
+def _normalize_boolean_flags(arguments: Sequence[str]) -> list[str]:
     """Convert Boolean flags for argparse: ``--flag=true`` becomes ``--flag``, and ``--flag=false`` is dropped.
 
     Raises ValueSyntaxError if the value of such a flag is not a Boolean, as in ``--flag=maybe``.
@@ -55,7 +55,7 @@ def _plain_switches(arguments: Sequence[str]) -> list[str]:
     argv = []
     for argument in arguments:
         name, _, value = argument.partition("=")
-        if name not in SWITCHES or not value:
+        if name not in BOOLEAN_FLAGS or not value:
             argv.append(argument)
         elif parse_bool(value):
             argv.append(name)

@@ -91,7 +91,7 @@ def sample(samples: list[Sample], tmp_path: Path) -> Sample:
 def restored(archive: Archive, wanted: ResolvedRevision) -> State:
     state: State = {}
     with open_with_fallback(archive, wanted, str) as found:
-        for row, body in to_server_state(found, is_dense=True).rows("key"):
+        for row, body in to_server_state(found, omit_compacted=True).rows("key"):
             kv = KeyValue.FromString(body)
             state.pop(kv.key, None)
             if len(row) == PUT_BYTES:

@@ -17,7 +17,7 @@ from pyetcd.backup.recording.retention_cutoff import RetentionCutoff
 from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.backup.time_to_revision import revision_at
 
-from pyetcd.cli.backup.build_base_snapshot import BaseMaker, make
+from pyetcd.cli.backup.build_base_snapshot import BaseSnapshotBuilder, build_snapshot
 from pyetcd.cli.backup.check.archive import restored_hash
 from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.cli.backup.run import PlainLog
@@ -55,7 +55,7 @@ def test_retention_shrinks_the_archive_and_keeps_the_revisions_within_the_retent
     before = Archive(recording.storage)
     questions = [SourceHash(revision=revision, compacted=20) for revision in range(22, recording.source.revision + 1)]
     hashes = [restored_hash(before, question) for question in questions]
-    apply_retention(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
+    apply_retention(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseSnapshotBuilder(str(recording.storage)))
     after = Archive(recording.storage)
     (stretch,) = after.catalog.restorable_ranges()
     assert not find_gaps(after.catalog)
@@ -69,7 +69,7 @@ def test_retention_cleanup_is_skipped_when_data_is_only_slightly_past_the_retent
     recording: Recording,
 ) -> None:
     before = recording.storage.sizes()
-    apply_retention(recording.storage, NOON + 4 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
+    apply_retention(recording.storage, NOON + 4 * SECOND, 5 * SECOND, BaseSnapshotBuilder(str(recording.storage)))
     assert recording.storage.sizes() == before
 
 
@@ -79,7 +79,7 @@ def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monke
         errors=ErrorTracker(PlainLog()), manifest_updater=recording.manifest_updater, writer=recording.writer
     )
     work = archive_maintenance.create_maintenance_thread(
-        storage, 60 * SECOND, BaseMaker(str(storage)), key_rows, recorder
+        storage, 60 * SECOND, BaseSnapshotBuilder(str(storage)), key_rows, recorder
     )
     monkeypatch.setattr(archive_maintenance, "merge_small_files", lambda storage: None)
 
@@ -112,10 +112,10 @@ def test_interrupted_retention_cleanup_resumes(recording: Recording, monkeypatch
 
     monkeypatch.setattr(recording.storage, "remove", remove_some)
     with pytest.raises(OSError, match="the disk is away"):
-        apply_retention(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
+        apply_retention(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseSnapshotBuilder(str(recording.storage)))
     assert not find_gaps(Archive(recording.storage).catalog)
     monkeypatch.undo()
-    apply_retention(recording.storage, NOON + 21 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
+    apply_retention(recording.storage, NOON + 21 * SECOND, 5 * SECOND, BaseSnapshotBuilder(str(recording.storage)))
     (stretch,) = Archive(recording.storage).catalog.restorable_ranges()
     assert stretch.since == NOON + 21 * SECOND
 
@@ -127,7 +127,9 @@ def test_backup_adds_a_snapshot_to_the_archive_after_many_changes(
     monkeypatch.setattr(retention, "BASE_REVISIONS", 15)
     # Only the third call adds a snapshot. The first and last follow too few changes, and the second has other users.
     for seconds, auth in ((10, 2), (18, 4), (20, 2), (25, 2)):
-        retention.add_base(recording.storage, NOON + seconds * SECOND, auth, BaseMaker(str(recording.storage)))
+        retention.add_base(
+            recording.storage, NOON + seconds * SECOND, auth, BaseSnapshotBuilder(str(recording.storage))
+        )
     archive = Archive(recording.storage)
     assert [base.revision for base in archive.catalog.bases] == [2, 22]
     assert archive.catalog.plan_restore(30).base.revision == 22
@@ -138,7 +140,7 @@ def test_restore_has_the_correct_leases_after_retention_deletes_old_archive_file
     for granted, ended in (({1: 10, 2: 20}, []), ({}, []), ({}, []), ({3: 30}, [1])):
         recording.buffer.record_leases(granted, ended)
         recording.second((b"k", b"v"))
-    apply_retention(recording.storage, NOON + 32 * SECOND, 0, BaseMaker(str(recording.storage)))
+    apply_retention(recording.storage, NOON + 32 * SECOND, 0, BaseSnapshotBuilder(str(recording.storage)))
     archive = Archive(recording.storage)
     with open_restore_point(archive, archive.catalog.plan_restore(recording.source.revision)) as found:
         assert [from_record(row, 0).ttl for _, row in to_server_state(found).rows("lease")] == [20, 30]
@@ -147,12 +149,12 @@ def test_restore_has_the_correct_leases_after_retention_deletes_old_archive_file
 def test_idle_cluster_stays_restorable_after_retention_cleanup(recording: Recording) -> None:
     for _ in range(20):
         recording.second()
-    apply_retention(recording.storage, NOON + 40 * SECOND, 0, BaseMaker(str(recording.storage)))
+    apply_retention(recording.storage, NOON + 40 * SECOND, 0, BaseSnapshotBuilder(str(recording.storage)))
     assert revision_at(Archive(recording.storage), NOON + 41 * SECOND).revision == recording.source.revision
 
 
 def in_process(recording: Recording) -> retention.BuildBase:
-    return lambda base, target: make(recording.storage, base.timeline, base.revision, base.timestamp, target)
+    return lambda base, target: build_snapshot(recording.storage, base.timeline, base.revision, base.timestamp, target)
 
 
 def test_retention_cleanup_frees_space_even_if_the_disk_is_too_full_for_the_new_snapshot(

@@ -38,8 +38,10 @@ def taken(monkeypatch: pytest.MonkeyPatch) -> set[int]:
 
 def choose(
     *flags: str, source: str = SOURCE, data_dir: str = "", once: bool = False
-) -> choose_ports_and_data_dir.Choices:
-    return choose_ports_and_data_dir.choose(argparse.Namespace(source=source, data_dir=data_dir, once=once), flags)
+) -> choose_ports_and_data_dir.MemberSettings:
+    return choose_ports_and_data_dir.choose_settings(
+        argparse.Namespace(source=source, data_dir=data_dir, once=once), flags
+    )
 
 
 def migration(name: str, state: str = "following", **values: Any) -> None:
@@ -116,7 +118,7 @@ def test_explicit_peer_listen_url_is_not_overridden_and_is_also_advertised(
 
 def test_port_is_not_considered_free_while_another_socket_is_bound_to_it_or_listens_on_it() -> None:
     port = free_port()
-    with choose_ports_and_data_dir.reserved([port]):
+    with choose_ports_and_data_dir.reserve_ports([port]):
         assert not choose_ports_and_data_dir._is_free(port)
     assert choose_ports_and_data_dir._is_free(port)
     with socket.create_server(("127.0.0.1", port)):

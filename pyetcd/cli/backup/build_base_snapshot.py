@@ -38,7 +38,7 @@ DISK_FULL_STATUS = 3
 """The exit status of the child process if the disk is full."""
 
 
-class BaseMaker:
+class BaseSnapshotBuilder:
     """Builds base snapshots (the full copies from which a restore starts) in a child process, one at a time."""
 
     def __init__(self, archive: str, key: bytes = b"") -> None:
@@ -74,17 +74,17 @@ class BaseMaker:
             self._process.terminate()
 
 
-def make(storage: Storage, history: int, revision: int, timestamp: int, target: Path) -> int:
+def build_snapshot(storage: Storage, timeline: int, revision: int, timestamp: int, target: Path) -> int:
     """Write a snapshot of the data at ``revision`` to the file ``target``, and return the snapshot's compact revision.
 
-    ``history`` is the number of the timeline that contains the revision. (A timeline is one sequence of revisions, and
+    ``timeline`` is the number of the timeline that contains the revision. (A timeline is one sequence of revisions, and
     an archive can hold several timelines.)
 
     The snapshot omits the old key versions that the source cluster had already compacted.
     """
     archive = Archive(storage)
-    with open_restore_point(archive, archive.catalog.plan_restore(revision, history, timestamp)) as found:
-        write_past(to_server_state(found, is_dense=True), target)
+    with open_restore_point(archive, archive.catalog.plan_restore(revision, timeline, timestamp)) as found:
+        write_past(to_server_state(found, omit_compacted=True), target)
     return found.compacted
 
 
@@ -95,7 +95,7 @@ if __name__ == "__main__":
     place, history, revision, moment, file = sys.argv[1:]
     storage = ArchiveLocation(place, bytes.fromhex(sys.stdin.read())).open_for_reading()
     try:
-        print(make(storage, int(history), int(revision), int(moment), Path(file)))
+        print(build_snapshot(storage, int(history), int(revision), int(moment), Path(file)))
     except BackupError as problem:
         sys.exit(str(problem))
     except OSError as problem:

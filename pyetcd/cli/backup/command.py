@@ -17,17 +17,17 @@ from pyetcd.command_line.parser import CommandParser
 FAILED = 1
 
 
-def main(arguments: Sequence[str]) -> int:
+def main(argv: Sequence[str]) -> int:
     """Run a subcommand and return the exit status."""
     parser = build_parser()
-    args, flags = parser.parse_known_args(arguments)
+    args, flags = parser.parse_known_args(argv)
     if flags and args.run is not _serve:
-        command = parser.selected_by(arguments)
+        command = parser.selected_by(argv)
         command.error(command.describe_unknown(flags[0]))
     if args.run is _history and args.key is None and not args.deleted:
-        parser.selected_by(arguments).error("the following arguments are required: KEY")
+        parser.selected_by(argv).error("the following arguments are required: KEY")
     if args.run is _recover and (problem := usage_problem(args)):
-        parser.selected_by(arguments).error(problem)
+        parser.selected_by(argv).error(problem)
     args.flags = flags
     from pyetcd.backup.errors import BackupError
     from pyetcd.remote_cluster.errors import SourceError

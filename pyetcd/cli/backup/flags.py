@@ -10,7 +10,7 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.remote_cluster.connection_flags import access_flags
 
 SPOOL_BYTES = 1 << 30
-SERVED = "http://127.0.0.1:2399"
+DEFAULT_SERVE_URL = "http://127.0.0.1:2399"
 
 
 def build_backup_parser() -> CommandParser:
@@ -163,7 +163,7 @@ def _add_serve(group: CommandParser) -> None:
     _restore_point_flags(parser)
     parser.add_argument(
         "--listen-client-urls",
-        default=SERVED,
+        default=DEFAULT_SERVE_URL,
         metavar="URL[,URL]",
         help="URLs to listen on for clients (default: %(default)s).",
     )
@@ -307,7 +307,7 @@ def _restore_point_flags(parser: argparse.ArgumentParser) -> None:
 
 def _kubernetes_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
     add = parser.add_argument
-    add("--kube-apiserver", type=_program, metavar="PATH", help=purpose)
+    add("--kube-apiserver", type=_executable, metavar="PATH", help=purpose)
     add(
         "--kube-flag",
         dest="kube_flags",
@@ -325,7 +325,7 @@ def _positive(text: str) -> int:
     return int(text)
 
 
-def _program(name: str) -> str:
+def _executable(name: str) -> str:
     if shutil.which(name) is None:
         raise argparse.ArgumentTypeError(f"executable not found: {name}")
     return name

@@ -22,9 +22,9 @@ from pyetcd.cli.backup.open_archive import open_storage
 from pyetcd.server.datadir.state_at_revision import key_rows
 
 NOT_FOUND = 1
-LINES = 200
+MAX_LINES = 200
 """The maximum number of lines that are shown for one change. The JSON output is not truncated."""
-REMEMBERED_BYTES = 16 << 20
+CACHE_BYTES = 16 << 20
 """The memory limit for cached previous values. A change whose previous value was evicted is shown without a diff."""
 ENTRY_BYTES = 200
 
@@ -132,7 +132,9 @@ class _Printer:
             earlier = reader.previous(change)
             previous = earlier.kv.value if earlier else None
         before = [] if previous is None else self._lines(kv.key, previous)
-        return "\n    ".join([header, *truncate_lines(list(diff_values(before, self._lines(kv.key, kv.value))), LINES)])
+        return "\n    ".join(
+            [header, *truncate_lines(list(diff_values(before, self._lines(kv.key, kv.value))), MAX_LINES)]
+        )
 
     def _lines(self, key: bytes, value: bytes) -> list[str]:
         return format_value(key, value, show_secrets=self._args.show_secrets)
@@ -146,7 +148,7 @@ class _Printer:
         if not change.is_delete:
             value = self._previous[key] = change.kv.value
             self._previous_bytes += len(value) + ENTRY_BYTES
-        while self._previous_bytes > REMEMBERED_BYTES:
+        while self._previous_bytes > CACHE_BYTES:
             self._previous_bytes -= len(self._previous.popitem(last=False)[1]) + ENTRY_BYTES
         return previous
 

@@ -55,7 +55,7 @@ def restore(args: argparse.Namespace) -> int:
 def _write(archive: Archive, args: argparse.Namespace, target: Path) -> tuple[int, int]:
     """Write a snapshot file to ``target``, and return the pair (restored revision, highest revision in the archive)."""
     with open_requested(archive, args) as found:
-        state = to_server_state(found, ProgressLine(), is_dense=True)
+        state = to_server_state(found, ProgressLine(), omit_compacted=True)
         state.bump = args.bump_revision
         write_past(state, target)
     catalog = archive.catalog

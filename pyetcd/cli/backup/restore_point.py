@@ -43,10 +43,10 @@ def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevi
     """Return the revision to restore, and print to standard error how the options were interpreted."""
     catalog = archive.catalog
     if args.at is None:
-        history = args.timeline or catalog.timeline_of(args.revision)
+        timeline = args.timeline or catalog.timeline_of(args.revision)
         if not args.timeline and len({each.timeline for each in catalog.bases}) > 1:
-            print(f"Restoring revision {args.revision} of timeline {history}.", file=sys.stderr, flush=True)
-        return ResolvedRevision(args.revision, history)
+            print(f"Restoring revision {args.revision} of timeline {timeline}.", file=sys.stderr, flush=True)
+        return ResolvedRevision(args.revision, timeline)
     if args.timeline:
         raise BackupError(
             "cannot use --timeline with --at, because --timeline applies only to --revision. Omit --timeline, or use "
@@ -110,7 +110,7 @@ class ProgressLine:
         self._next = 0.0
         self._is_shown = sys.stderr.isatty()
 
-    def over(self, changes: Iterator[Change], last: int) -> Iterator[Change]:
+    def track(self, changes: Iterator[Change], last: int) -> Iterator[Change]:
         """Yield the changes unmodified, and show the progress. ``last`` is the revision being restored."""
         for each in changes:
             if self._is_shown and time.monotonic() >= self._next:
@@ -122,12 +122,12 @@ class ProgressLine:
 
 
 def to_server_state(
-    restore_point: RestorePoint, progress: ProgressLine | None = None, *, is_dense: bool = False
+    restore_point: RestorePoint, progress: ProgressLine | None = None, *, omit_compacted: bool = False
 ) -> PastState:
     """Convert a restore point to a PastState, from which pyetcd can write a snapshot file or serve the data.
 
-    If ``is_dense`` is true, the result saves space by omitting the key versions that the source cluster had already
-    compacted.
+    If ``omit_compacted`` is true, the result saves space by omitting the key versions that the source cluster had
+    already compacted.
 
     Raises CorruptArchive if the archived snapshot has a different revision than its file name says. Raises BrokenFile
     if the snapshot is not a valid bbolt database, and OSError if the snapshot cannot be read.
@@ -136,7 +136,7 @@ def to_server_state(
     check_snapshot_revision(restore_point.archive, restore_point.plan.base, restore_point.base_path)
 
     def changes() -> Iterator[Change]:
-        return progress.over(restore_point.changes(), restore_point.revision) if progress else restore_point.changes()
+        return progress.track(restore_point.changes(), restore_point.revision) if progress else restore_point.changes()
 
     return PastState(
         restore_point.base_path,
@@ -145,7 +145,7 @@ def to_server_state(
         restore_point.compacted,
         leases.ttls,
         leases.live_leases,
-        is_dense,
+        omit_compacted,
     )
 
 

@@ -19,10 +19,10 @@ from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.recording.restorability_check import RestorabilityChecker
 from pyetcd.backup.storage.location import ArchiveLocation, WritableArchive
 from pyetcd.backup.time_format import format_duration, parse_retention
-from pyetcd.cli.backup.build_base_snapshot import BaseMaker
+from pyetcd.cli.backup.build_base_snapshot import BaseSnapshotBuilder
 from pyetcd.cli.backup.logger import PlainLog
 from pyetcd.cli.backup.open_archive import read_encryption_key
-from pyetcd.cli.backup.status import Status
+from pyetcd.cli.backup.status import BackupStatus
 from pyetcd.cli.shutdown_signals import SHUTDOWN_SIGNALS
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, details
@@ -48,7 +48,7 @@ def run_backup(args: argparse.Namespace) -> int:
     location = ArchiveLocation(args.archive, read_encryption_key(args), args.spool, log.info)
     location.check_matches()  # Reject an unusable location before connecting to the cluster.
     with serve_metrics(args.metrics) as metrics, _recorder(args, location, log) as (recorder, writable):
-        status = Status(recorder, writable.spool, log)
+        status = BackupStatus(recorder, writable.spool, log)
         metrics.register(status)
         with _run_maintenance(location, writable, retention, recorder):
             recorder.run(lambda: _after_each_second(status))
@@ -83,7 +83,7 @@ def _save_final_manifest(recorder: Recorder) -> None:
     recorder.manifest_updater.save()
 
 
-def _after_each_second(status: Status) -> None:
+def _after_each_second(status: BackupStatus) -> None:
     if status.spool:
         status.spool.mark_queued_until(status.recorder.safe_until)
     status.report()
@@ -93,17 +93,17 @@ def _after_each_second(status: Status) -> None:
 def _run_maintenance(
     location: ArchiveLocation, writable: WritableArchive, retention: int, recorder: Recorder
 ) -> Iterator[None]:
-    maker = BaseMaker(location.name, location.key)
-    work = create_maintenance_thread(writable.archive, retention, maker, key_rows, recorder)
-    auditor = RestorabilityChecker(writable.archive, writable.spool, recorder)
-    auditor.start()
+    builder = BaseSnapshotBuilder(location.name, location.key)
+    work = create_maintenance_thread(writable.archive, retention, builder, key_rows, recorder)
+    checker = RestorabilityChecker(writable.archive, writable.spool, recorder)
+    checker.start()
     work.start()
     try:
         yield
     finally:
         work.stop()
-        maker.stop()
-        auditor.stop()
+        builder.stop()
+        checker.stop()
 
 
 def _cluster_id(source: ClusterClient, log: PlainLog) -> int:
@@ -117,9 +117,9 @@ def _cluster_id(source: ClusterClient, log: PlainLog) -> int:
             return int(source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header.cluster_id)
         except SourceLost as problem:
             log.warn("cannot reach the cluster yet; retrying", problem=problem)
-        except grpc.RpcError as refusal:
-            advice = f": {AUTH_ADVICE}" if refusal.code() is grpc.StatusCode.PERMISSION_DENIED else ""
-            raise SourceError(f"{source.endpoint} rejected a read request: {details(refusal)}{advice}") from None
+        except grpc.RpcError as error:
+            advice = f": {AUTH_ADVICE}" if error.code() is grpc.StatusCode.PERMISSION_DENIED else ""
+            raise SourceError(f"{source.endpoint} rejected a read request: {details(error)}{advice}") from None
 
 
 def _stop_on_signals(stopped: Event) -> None:

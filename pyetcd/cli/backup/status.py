@@ -22,7 +22,7 @@ UPLOAD_LAG_MILLISECONDS = 3000
 """The upload lag above which the status line shows the size of the spool."""
 
 
-class Status(Collector):
+class BackupStatus(Collector):
     """The progress of a backup.
 
     Data counts as restorable only after it has reached the archive. Data that waits in the local upload queue (the

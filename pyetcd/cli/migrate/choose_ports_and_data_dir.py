@@ -38,7 +38,7 @@ PEER_FLAGS = ("listen-peer-urls", *PEER_IDENTITY_FLAGS)
 
 
 @dataclass(frozen=True, slots=True)
-class Choices:
+class MemberSettings:
     """The settings of the new member.
 
     Attributes:
@@ -55,23 +55,25 @@ class Choices:
     flags: list[str]
 
 
-def choose(given: argparse.Namespace, server_flags: Sequence[str]) -> Choices:
+def choose_settings(args: argparse.Namespace, server_flags: Sequence[str]) -> MemberSettings:
     """Choose the new member's data directory and ports if the user did not specify them.
 
     The function does not create the directory. Raises MigrateError if a server flag or a source endpoint cannot be
     parsed, or if no free ports are found.
     """
-    settings, endpoints = effective_settings(server_flags), split_endpoints(given.source)
-    data_dir = given.data_dir or settings.text("data-dir")
+    settings, endpoints = effective_settings(server_flags), split_endpoints(args.source)
+    data_dir = args.data_dir or settings.text("data-dir")
     if config_file(server_flags):  # As in etcd, a configuration file replaces all server flags.
-        return Choices(data_dir or f"{settings.text('name')}.etcd", settings, {}, [*server_flags], [*server_flags])
-    data_dir = data_dir or choose_data_dir(endpoints, once=given.once)
-    ports = choose_ports(settings, _journal(data_dir), endpoints)
+        return MemberSettings(
+            data_dir or f"{settings.text('name')}.etcd", settings, {}, [*server_flags], [*server_flags]
+        )
+    data_dir = data_dir or choose_data_dir(endpoints, once=args.once)
+    ports = choose_ports(settings, _read_state_file(data_dir), endpoints)
     restart_flags = [*_port_flags(ports), *server_flags]
-    return Choices(data_dir, settings, ports, restart_flags, [*_identity_flags(settings, ports), *restart_flags])
+    return MemberSettings(data_dir, settings, ports, restart_flags, [*_identity_flags(settings, ports), *restart_flags])
 
 
-def _journal(data_dir: str) -> StateFile | None:
+def _read_state_file(data_dir: str) -> StateFile | None:
     try:
         return StateFile(Path(data_dir))
     except (MigrateError, OSError):  # The check of the directory reports the problem.
@@ -93,11 +95,11 @@ def choose_data_dir(endpoints: Sequence[str], *, once: bool) -> str:
     """
     targets = set(map(normalize_endpoint, endpoints))
     for path in sorted(Path().glob("migrated*.etcd")):
-        journal = _journal(str(path))
+        state_file = _read_state_file(str(path))
         # A continuous migration may be left unfinished on purpose, as a replica for disaster recovery. A one-time copy
         # must not take over its directory.
-        if journal is not None and journal.state is not State.DONE and journal.get("once", False) == once:
-            saved = journal.get("source")
+        if state_file is not None and state_file.state is not State.DONE and state_file.get("once", False) == once:
+            saved = state_file.get("source")
             if isinstance(saved, list) and targets & set(map(normalize_endpoint, saved)):
                 return str(path)
     names = ("migrated.etcd" if number == 1 else f"migrated-{number}.etcd" for number in count(1))
@@ -114,9 +116,9 @@ def _is_unused(name: str) -> bool:
     try:
         if lock_holder(name):
             return False
-        contents, journal = classify_directory(name), _journal(name)
+        contents, state_file = classify_directory(name), _read_state_file(name)
         has_no_data = contents.kind is DirKind.MIRROR and not contents.has_member
-        return not os.listdir(name) or (has_no_data and journal is not None and journal.get("cluster") is None)
+        return not os.listdir(name) or (has_no_data and state_file is not None and state_file.get("cluster") is None)
     except OSError:
         return False
 
@@ -124,7 +126,7 @@ def _is_unused(name: str) -> bool:
 # -- The addresses ----------------------------------------------------------------------------------------------------
 
 
-def choose_ports(settings: Settings, journal: StateFile | None, endpoints: Sequence[str]) -> dict[str, int]:
+def choose_ports(settings: Settings, state_file: StateFile | None, endpoints: Sequence[str]) -> dict[str, int]:
     """Choose the client port and the peer port of the new member, except for ports that the user specified.
 
     A resumed migration keeps its previous ports, because clients may already use them.
@@ -134,8 +136,8 @@ def choose_ports(settings: Settings, journal: StateFile | None, endpoints: Seque
         for kind, offset, flags in (("client", 0, CLIENT_FLAGS), ("peer", 1, PEER_FLAGS))
         if settings.given.isdisjoint(flags)
     }
-    saved = {} if journal is None else journal.get("ports", {})
-    if journal is not None and journal.state in PRIMARY_STATES:
+    saved = {} if state_file is None else state_file.get("ports", {})
+    if state_file is not None and state_file.state in PRIMARY_STATES:
         saved = {kind: DEFAULT_PORT + offset for kind, offset in offsets.items()} | saved
     ports = {kind: saved[kind] for kind in offsets if kind in saved}
     avoided = {*_source_ports(endpoints), *_specified_ports(settings), *ports.values()}
@@ -179,7 +181,7 @@ def _is_free(port: int) -> bool:
 
 
 @contextmanager
-def reserved(ports: Iterable[int]) -> Iterator[None]:
+def reserve_ports(ports: Iterable[int]) -> Iterator[None]:
     """Bind the ports during the ``with`` block, so that other migrations do not choose them during the initial copy.
 
     The sockets do not listen, so a client that connects to one of these ports is refused.

@@ -50,52 +50,52 @@ def build_parser() -> CommandParser:
     return parser
 
 
-def _run(given: argparse.Namespace, server_flags: list[str]) -> int:
+def _run(args: argparse.Namespace, server_flags: list[str]) -> int:
     """Import and run one subcommand."""
-    if given.verb == "start":
+    if args.verb == "start":
         from pyetcd.cli.migrate.start import start
 
-        return start(given, server_flags)
-    if given.verb == "export":
+        return start(args, server_flags)
+    if args.verb == "export":
         from pyetcd.cli.migrate.export import export
 
-        return export(given)
-    if given.verb == "plan":
-        return _plan(given, server_flags)
-    from pyetcd.cli.migrate.control_commands import control
+        return export(args)
+    if args.verb == "plan":
+        return _plan(args, server_flags)
+    from pyetcd.cli.migrate.control_commands import run_control_command
 
-    return control(given)
+    return run_control_command(args)
 
 
-def _plan(given: argparse.Namespace, server_flags: list[str]) -> int:
-    from pyetcd.cli.migrate.choose_ports_and_data_dir import choose
+def _plan(args: argparse.Namespace, server_flags: list[str]) -> int:
+    from pyetcd.cli.migrate.choose_ports_and_data_dir import choose_settings
     from pyetcd.cli.migrate.config import data_dir_problem, quiet_member_config, without_ports
     from pyetcd.cli.migrate.find_migration import remove_leftover_fence
     from pyetcd.migrate.plan import make_plan
     from pyetcd.operations.config.unvalidated_flags import FatalExit
     from pyetcd.remote_cluster.client import ClusterClient
 
-    choices = choose(given, server_flags)
+    choices = choose_settings(args, server_flags)
     remove_leftover_fence(Path(choices.data_dir))
     try:
         config = quiet_member_config(choices.data_dir, choices.flags)
     except FatalExit as ending:
         return report_fatal_exit(ending)
-    used = without_ports(config) if given.once else config
+    used = without_ports(config) if args.once else config
     urls = (*used.listen_client_urls, *used.listen_client_http_urls, *used.listen_peer_urls, *used.listen_metrics_urls)
     plan = make_plan(
-        ClusterClient(split_endpoints(given.source), access_from_args(given)),
+        ClusterClient(split_endpoints(args.source), access_from_args(args)),
         Path(choices.data_dir),
         config.quota_backend_bytes,
-        given.fence,
+        args.fence,
         data_dir_problem(choices.data_dir),
         listen_urls=tuple(map(str, urls)),
-        copy=given.copy,
-        once=given.once,
-        accept_v2_loss=given.accept_v2_loss,
+        copy=args.copy,
+        once=args.once,
+        accept_v2_loss=args.accept_v2_loss,
     )
     serves = list(map(str, config.advertise_client_urls))
-    if given.json:
+    if args.json:
         print(json.dumps({**plan.as_dict(), "data_dir": choices.data_dir, "serves": serves}, indent=1))
     else:
         print(f"data directory: {choices.data_dir}\nclient URLs: {', '.join(serves)}\n\n{plan.text()}")

@@ -22,18 +22,18 @@ from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
 
 
 def member_config(
-    verb: str, data_dir: str, flags: Sequence[str], instead: Logger | None = None
+    verb: str, data_dir: str, flags: Sequence[str], logger: Logger | None = None
 ) -> tuple[Config, Logger]:
     """Load the member's settings from flags, environment variables or a configuration file.
 
     Return the pair (configuration, logger). By default, the logger writes to the configured log outputs. To leave those
-    outputs unopened, pass your own logger in the ``instead`` argument.
+    outputs unopened, pass your own logger in the ``logger`` argument.
 
     Raises FatalExit if a setting is invalid, and MigrateError if a migration does not support a setting.
     """
     argv, path = [*flags, f"--data-dir={data_dir}"], config_file(flags)
     environ = os.environ if path else _without_data_dir(os.environ, data_dir)
-    config, log = load_config([sys.argv[0], "migrate", verb, *argv], _parse(argv), environ, instead)
+    config, log = load_config([sys.argv[0], "migrate", verb, *argv], _parse(argv), environ, logger)
     if path:
         _check_same_directory(data_dir, config.data_dir or f"{config.name}.etcd", f"the configuration file {path}")
     _check_supported(config)
@@ -104,13 +104,13 @@ def _without_data_dir(environ: Mapping[str, str], data_dir: str) -> Mapping[str,
     return {name: value for name, value in environ.items() if name != "ETCD_DATA_DIR"}
 
 
-def _check_same_directory(data_dir: str, other: str, who: str) -> None:
+def _check_same_directory(data_dir: str, other: str, origin: str) -> None:
     """Raise MigrateError unless ``data_dir`` and ``other`` are the same directory.
 
-    The ``who`` argument tells the user where the second path came from, such as "the configuration file etcd.yaml".
+    The ``origin`` argument tells the user where the second path came from, such as "the configuration file etcd.yaml".
     """
     if os.path.realpath(data_dir) != os.path.realpath(other):
-        raise MigrateError(f"--data-dir is {data_dir}, but {who} specifies {other}; use the same directory in both")
+        raise MigrateError(f"--data-dir is {data_dir}, but {origin} specifies {other}; use the same directory in both")
 
 
 def _check_supported(config: Config) -> None:

@@ -28,43 +28,43 @@ FAILED = 1
 CUTOVER_OPTIONS = ("fence", "command", "undo", "max_lag", "max_lag_seconds", "verify_age", "max_pause")
 
 
-def control(given: argparse.Namespace) -> int:
+def run_control_command(args: argparse.Namespace) -> int:
     """Run ``status``, ``verify``, ``cutover``, ``rollback`` or ``stop``, and return the exit status.
 
-    ``given`` holds the parsed command line.
+    ``args`` holds the parsed command line.
 
     Raises MigrateError if the subcommand fails, for example because the migration process is not running. Also raises
     MigrateError if ``--data-dir`` is omitted and the data directory cannot be determined.
     """
-    data_dir = Path(given.data_dir) if given.data_dir else find_migration()
+    data_dir = Path(args.data_dir) if args.data_dir else find_migration()
     remove_leftover_fence(data_dir)
-    return SUBCOMMANDS[given.verb](given, data_dir)
+    return SUBCOMMANDS[args.verb](args, data_dir)
 
 
-def _print(given: argparse.Namespace, result: dict[str, Any], text: Callable[[], str]) -> None:
-    print(json.dumps(result) if given.json else text(), flush=True)
+def _print(args: argparse.Namespace, result: dict[str, Any], text: Callable[[], str]) -> None:
+    print(json.dumps(result) if args.json else text(), flush=True)
 
 
-def _print_switch(given: argparse.Namespace, result: dict[str, Any], headline: str, advice: str = "") -> None:
-    """Print the result of ``cutover``, ``rollback`` or ``stop``. ``given`` has the parsed command-line options."""
+def _print_result(args: argparse.Namespace, result: dict[str, Any], headline: str, advice: str = "") -> None:
+    """Print the result of ``cutover``, ``rollback`` or ``stop``. ``args`` has the parsed command-line options."""
     fields = partial(reports.format_fields, result, reports.OPERATION_FIELDS, terminal=sys.stdout.isatty())
-    _print(given, result, lambda: reports.paragraphs(headline, fields(), advice))
+    _print(args, result, lambda: reports.paragraphs(headline, fields(), advice))
 
 
-def _print_dry_run(given: argparse.Namespace, plan: dict[str, Any]) -> int:
-    _print(given, plan, partial(reports.format_dry_run, given.verb, plan))
-    return FAILED if given.check and plan["obstacles"] else 0
+def _print_dry_run(args: argparse.Namespace, plan: dict[str, Any]) -> int:
+    _print(args, plan, partial(reports.format_dry_run, args.verb, plan))
+    return FAILED if args.check and plan["obstacles"] else 0
 
 
-def _status(given: argparse.Namespace, data_dir: Path) -> int:
-    if given.watch:
+def _status(args: argparse.Namespace, data_dir: Path) -> int:
+    if args.watch:
         from pyetcd.migrate.ui.status_table import MigrationRenderer
         from pyetcd.migrate.ui.terminal import watch
 
-        watch(partial(_read_status, data_dir), MigrationRenderer(), given.json)
+        watch(partial(_read_status, data_dir), MigrationRenderer(), args.json)
     else:
         status = _read_status(data_dir)
-        _print(given, status, partial(reports.format_status, status, terminal=sys.stdout.isatty()))
+        _print(args, status, partial(reports.format_status, status, terminal=sys.stdout.isatty()))
     return 0
 
 
@@ -76,32 +76,32 @@ def _read_status(data_dir: Path) -> dict[str, Any]:
         return recorded_status(data_dir)
 
 
-def _verify(given: argparse.Namespace, data_dir: Path) -> int:
+def _verify(args: argparse.Namespace, data_dir: Path) -> int:
     with show_progress(lambda: verify_progress(send_command(data_dir, "status", timeout=30))):
-        outcome = send_with_retry(data_dir, "verify", restart=given.restart)
+        outcome = send_with_retry(data_dir, "verify", restart=args.restart)
     advice = f"\nNext, check the cutover: {command_for('cutover --dry-run', data_dir)}" if outcome["passed"] else ""
-    _print(given, outcome, lambda: reports.format_verification_result(outcome, terminal=sys.stdout.isatty()) + advice)
+    _print(args, outcome, lambda: reports.format_verification_result(outcome, terminal=sys.stdout.isatty()) + advice)
     return 0 if outcome["passed"] else FAILED
 
 
-def _cutover(given: argparse.Namespace, data_dir: Path) -> int:
-    if given.force:
-        return _forced_cutover(given, data_dir)
-    options = {name: getattr(given, name) for name in CUTOVER_OPTIONS}
-    result = send_with_retry(data_dir, "cutover", dry_run=given.dry_run or given.check, **options)
-    if given.dry_run or given.check:
-        return _print_dry_run(given, result)
+def _cutover(args: argparse.Namespace, data_dir: Path) -> int:
+    if args.force:
+        return _forced_cutover(args, data_dir)
+    options = {name: getattr(args, name) for name in CUTOVER_OPTIONS}
+    result = send_with_retry(data_dir, "cutover", dry_run=args.dry_run or args.check, **options)
+    if args.dry_run or args.check:
+        return _print_dry_run(args, result)
     advice = (
         f"If there is a problem, return to the old cluster: {command_for('rollback', data_dir)}\n"
         f"Otherwise, complete the migration: {command_for('stop --complete', data_dir)}"
     )
     can_roll_back = recorded_status(data_dir)["state"] == "reversing"
     advice = reports.format_warnings(result) or advice * can_roll_back
-    _print_switch(given, result, "The cutover has finished. The new member is the primary.", advice)
+    _print_result(args, result, "The cutover has finished. The new member is the primary.", advice)
     return 0
 
 
-def _forced_cutover(given: argparse.Namespace, data_dir: Path) -> int:
+def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
     """Run ``cutover --force``, which makes the new member the primary although the source cluster is unavailable.
 
     The function first prints which of the source's writes the new member may lack. The function works whether or not
@@ -110,10 +110,10 @@ def _forced_cutover(given: argparse.Namespace, data_dir: Path) -> int:
     from pyetcd.cli.migrate.offline_cutover import promote_stopped_mirror
 
     def announce(plan: dict[str, Any]) -> None:
-        if not given.json:
+        if not args.json:
             print(f"{reports.format_warnings(plan)}\n", flush=True)
 
-    dry_run = given.dry_run or given.check
+    dry_run = args.dry_run or args.check
     advice = "The new member accepts writes. Point your clients at the new member."
     try:
         result = send_with_retry(data_dir, "cutover", force=True, dry_run=True)
@@ -132,32 +132,32 @@ def _forced_cutover(given: argparse.Namespace, data_dir: Path) -> int:
             announce(result)
             result = send_with_retry(data_dir, "cutover", force=True)
     if dry_run:
-        return _print_dry_run(given, result)
-    _print_switch(given, result, "The forced cutover has finished, and the migration is complete.", advice)
+        return _print_dry_run(args, result)
+    _print_result(args, result, "The forced cutover has finished, and the migration is complete.", advice)
     return 0
 
 
-def _rollback(given: argparse.Namespace, data_dir: Path) -> int:
-    dry_run = given.dry_run or given.check
-    result = send_with_retry(data_dir, "rollback", dry_run=dry_run, max_lag=given.max_lag, max_pause=given.max_pause)
+def _rollback(args: argparse.Namespace, data_dir: Path) -> int:
+    dry_run = args.dry_run or args.check
+    result = send_with_retry(data_dir, "rollback", dry_run=dry_run, max_lag=args.max_lag, max_pause=args.max_pause)
     if dry_run:
-        return _print_dry_run(given, result)
-    _print_switch(given, result, "The rollback has finished. The old cluster is the primary again.")
+        return _print_dry_run(args, result)
+    _print_result(args, result, "The rollback has finished. The old cluster is the primary again.")
     return 0
 
 
-def _stop(given: argparse.Namespace, data_dir: Path) -> int:
-    if given.complete:
-        result = send_with_retry(data_dir, "stop", complete=True, unfence=given.unfence)
+def _stop(args: argparse.Namespace, data_dir: Path) -> int:
+    if args.complete:
+        result = send_with_retry(data_dir, "stop", complete=True, unfence=args.unfence)
         advice = (
             "The next time you start the member, run it as an ordinary "
             f"server:\n{result.get('start_command', 'pyetcd')}"
         )
-        _print_switch(given, result, "The migration is complete, and the member keeps running.", advice)
+        _print_result(args, result, "The migration is complete, and the member keeps running.", advice)
     else:
         result = retry_while_starting(data_dir, lambda: stop_process(data_dir))
         advice = "" if result["state"] == "done" else "To resume, run the same 'pyetcd migrate start' command again."
-        _print_switch(given, result, "The migration process and its member have stopped.", advice)
+        _print_result(args, result, "The migration process and its member have stopped.", advice)
     return 0
 
 

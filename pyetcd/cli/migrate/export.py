@@ -12,7 +12,7 @@ from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpo
 FIRST_CONTACT_SECONDS = 8.0  # The wait for each of the two clusters.
 
 
-def export(given: argparse.Namespace) -> int:
+def export(args: argparse.Namespace) -> int:
     """Continuously replicate the source cluster to the target cluster, until the process receives SIGINT or SIGTERM."""
     import signal
 
@@ -29,12 +29,12 @@ def export(given: argparse.Namespace) -> int:
     from pyetcd.remote_cluster.recent_errors import describe_error
     from pyetcd.server.datadir.classify import EXPORTED
 
-    source = ClusterClient(split_endpoints(given.source), access_from_args(given))
-    target = ClusterClient(split_endpoints(given.to), access_from_args(given, "to-"))
-    data_dir = Path(given.data_dir)
-    lock_data_dir(given.data_dir, EXPORTED)  # The directory stays locked until the process exits.
-    prefix = os.fsencode(given.prefix)
-    running = Export(source, target, StateFile(data_dir), Logger(), overwrite=given.overwrite, prefix=prefix)
+    source = ClusterClient(split_endpoints(args.source), access_from_args(args))
+    target = ClusterClient(split_endpoints(args.to), access_from_args(args, "to-"))
+    data_dir = Path(args.data_dir)
+    lock_data_dir(args.data_dir, EXPORTED)  # The directory stays locked until the process exits.
+    prefix = os.fsencode(args.prefix)
+    running = Export(source, target, StateFile(data_dir), Logger(), overwrite=args.overwrite, prefix=prefix)
     # Without a terminal, a resumed export waits for its source.
     clusters = (
         {"target": target} if running.position and not sys.stderr.isatty() else {"source": source, "target": target}

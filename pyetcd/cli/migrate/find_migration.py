@@ -46,16 +46,16 @@ def find_migration() -> Path:
     return found[0]
 
 
-def command_for(words: str, data_dir: Path) -> str:
+def command_for(subcommand: str, data_dir: Path) -> str:
     """Return a ``pyetcd migrate`` command line that the user can run for the migration in ``data_dir``.
 
-    The ``words`` argument is the subcommand, such as "status". The command line includes ``--data-dir`` only if the
-    subcommand would not find the directory by itself.
+    The ``subcommand`` argument is the subcommand, such as "status". The command line includes ``--data-dir`` only if
+    the subcommand would not find the directory by itself.
     """
     with suppress(MigrateError, OSError):
         if find_migration().samefile(data_dir):
-            return f"pyetcd migrate {words}"
-    return f"pyetcd migrate {words} --data-dir {shlex.quote(str(data_dir))}"
+            return f"pyetcd migrate {subcommand}"
+    return f"pyetcd migrate {subcommand} --data-dir {shlex.quote(str(data_dir))}"
 
 
 def _has_state(data_dir: Path) -> bool:
@@ -80,11 +80,13 @@ def send_with_retry(data_dir: Path, verb: str, timeout: float | None = None, **a
 
     Raises the same errors as ``retry_while_starting``.
     """
-    once = verb in ("cutover", "rollback") or "complete" in arguments
-    return retry_while_starting(data_dir, lambda: send_command(data_dir, verb, timeout, **arguments), once=once)
+    at_most_once = verb in ("cutover", "rollback") or "complete" in arguments
+    return retry_while_starting(
+        data_dir, lambda: send_command(data_dir, verb, timeout, **arguments), at_most_once=at_most_once
+    )
 
 
-def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool = False) -> dict[str, Any]:
+def retry_while_starting(data_dir: Path, request: PendingRequest, *, at_most_once: bool = False) -> dict[str, Any]:
     """Send a request to the migration process, and return the response.
 
     If the process is starting or restarting, retry until it responds. The process restarts itself whenever it has to
@@ -93,13 +95,13 @@ def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool 
     Args:
         data_dir: The data directory of the migration.
         request: A function that sends the request and returns the response.
-        once: If true, never repeat a request that the process may already have received.
+        at_most_once: If true, never repeat a request that the process may already have received.
 
     Raises:
         NotRunning: If the migration process is neither running nor starting, or does not start within
             ``START_SECONDS``.
-        RequestInterrupted: If ``once`` is true and the process exited before it responded. This is a subclass of
-            NotRunning.
+        RequestInterrupted: If ``at_most_once`` is true and the process exited before it responded. This is a subclass
+            of NotRunning.
     """
     deadline = time.monotonic() + START_SECONDS
     while True:
@@ -107,7 +109,7 @@ def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool 
             return request()
         except NotRunning as problem:
             if (
-                (once and isinstance(problem, RequestInterrupted))
+                (at_most_once and isinstance(problem, RequestInterrupted))
                 or time.monotonic() > deadline
                 or not _is_starting(data_dir)
             ):
@@ -149,10 +151,10 @@ def remove_leftover_fence(data_dir: Path) -> None:
     except MigrateError:
         return
     try:
-        journal = StateFile(data_dir)  # Read the state again, now that the directory is locked.
-        if closed := leftover_fence_message(journal):
+        state_file = StateFile(data_dir)  # Read the state again, now that the directory is locked.
+        if closed := leftover_fence_message(state_file):
             print(f"Warning: {closed}. Unblocking writes now", file=sys.stderr, flush=True)
-            problem = unfence_source(journal, Logger(LogOutput(())))
+            problem = unfence_source(state_file, Logger(LogOutput(())))
             print(
                 f"Warning: failed to unblock writes: {problem}"
                 if problem

@@ -198,7 +198,7 @@ def _add_cutover(group: CommandParser) -> None:
         help="Shell command that allows writes to the source cluster again. It must undo the command that you pass "
         "with --fence-command.",
     )
-    _switch_limits(parser, "cutover", "the source cluster")
+    _pause_and_lag_flags(parser, "cutover", "the source cluster")
     _limit(
         parser,
         "--max-lag-seconds",
@@ -228,7 +228,7 @@ def _add_rollback(group: CommandParser) -> None:
     )
     _control_flags(parser)
     _dry_run_flags(parser, "Check the preconditions")
-    _switch_limits(parser, "rollback", "the new pyetcd member")
+    _pause_and_lag_flags(parser, "rollback", "the new pyetcd member")
 
 
 def _add_stop(group: CommandParser) -> None:
@@ -364,7 +364,7 @@ def _dry_run_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
     )
 
 
-def _switch_limits(parser: argparse.ArgumentParser, operation: str, primary: str) -> None:
+def _pause_and_lag_flags(parser: argparse.ArgumentParser, operation: str, primary: str) -> None:
     _limit(
         parser,
         "--max-pause",

@@ -45,21 +45,21 @@ def promote_stopped_mirror(
         raise MigrateError(f"no migration found in {data_dir}")
     lock_fd = lock_data_dir(str(data_dir), MIGRATED)
     try:
-        journal = StateFile(data_dir)
-        conditions = [state_condition(journal.state, has_copy=classify_directory(str(data_dir)).has_member)]
+        state_file = StateFile(data_dir)
+        conditions = [state_condition(state_file.state, has_copy=classify_directory(str(data_dir)).has_member)]
         if conditions[0].met:
-            conditions.append(_source_condition(journal.get("source", [])))
+            conditions.append(_source_condition(state_file.get("source", [])))
         plan = {"steps": list(STEPS), **conditions_as_json(conditions), "warnings": []}
         if dry_run and plan["obstacles"]:
             return plan
         require_all(conditions)
 
         def work(member: MirrorMember) -> dict[str, Any]:
-            report = loss_report(journal, member.revision)
+            report = loss_report(state_file, member.revision)
             if dry_run:
                 return plan | report
             announce(plan | report)
-            promote(member, journal, report)
+            promote(member, state_file, report)
             return report
 
         return _with_member(data_dir, FinalTask(work))

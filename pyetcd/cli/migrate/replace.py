@@ -47,33 +47,35 @@ def replace_members(arguments: Sequence[str]) -> int:
     if arguments[:1] == ["restart"]:  # Used by `complete`. The arguments are a member's command line.
         return restart(arguments[1:])
     parser = build_replace_parser()
-    args, rest = parser.parse_known_args(list(arguments))
-    if rest and (args.verb in ("status", "stop") or not rest[0].startswith("--")):
+    args, server_flags = parser.parse_known_args(list(arguments))
+    if server_flags and (args.verb in ("status", "stop") or not server_flags[0].startswith("--")):
         command = parser.selected_by(arguments)
-        print(f"{command.prog}: {command.describe_unknown(rest[0])}", file=sys.stderr)
+        print(f"{command.prog}: {command.describe_unknown(server_flags[0])}", file=sys.stderr)
         return FAILED
     try:
-        return RUN[args.verb](args, rest)
+        return RUN[args.verb](args, server_flags)
     except (MigrateError, grpc.RpcError) as error:
         print(f"Error: {describe_error(error)}", file=sys.stderr)
     return FAILED
 
 
-def _settings(given: argparse.Namespace, rest: list[str], record: ReplacementState, towards: str) -> dict[str, Any]:
+def _settings(
+    args: argparse.Namespace, server_flags: list[str], record: ReplacementState, direction: str
+) -> dict[str, Any]:
     """Return the program, the ``--run`` template and the server flags with which to start new members.
 
     Each setting comes from the command line, or else from the state file. The state file has separate settings for each
-    direction. The ``towards`` argument is the direction: TO_PYETCD for a migration, or TO_UPSTREAM for a rollback.
+    direction. The ``direction`` argument is the direction: TO_PYETCD for a migration, or TO_UPSTREAM for a rollback.
     """
-    known = record.settings.get(towards, {})
+    known = record.settings.get(direction, {})
     return {
-        "program": given.program or known.get("program", ""),
-        "run": given.run or known.get("run", ""),
-        "flags": rest or known.get("flags", []),
+        "program": args.program or known.get("program", ""),
+        "run": args.run or known.get("run", ""),
+        "flags": server_flags or known.get("flags", []),
     }
 
 
-def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberPair]) -> ServerProgram:
+def _program(settings: dict[str, Any], direction: str, pairs: Sequence[MemberPair]) -> ServerProgram:
     """Return the server program that the new members run.
 
     Raises MigrateError if ``--program`` has an unclosed quote. Also raises MigrateError if this command must start a
@@ -85,21 +87,19 @@ def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberP
     from pyetcd.migrate.replace.start_command_line import ServerProgram
     from pyetcd.migrate.replace.state_file import TO_PYETCD
 
-    is_ours = towards == TO_PYETCD
+    is_pyetcd = direction == TO_PYETCD
     try:
         argv = words_of(settings["program"])
     except ValueError as error:
         raise MigrateError(f"invalid --program command `{settings['program']}`: {error}") from None
-    starts_here = not settings["run"] and any(
-        is_local_host(peer_host(each.joins)) for each in exchanges if not each.stays
-    )
-    name = "pyetcd" if is_ours else "etcd"
+    starts_here = not settings["run"] and any(is_local_host(peer_host(each.joins)) for each in pairs if not each.stays)
+    name = "pyetcd" if is_pyetcd else "etcd"
     argv = argv or (_find_program(name) if starts_here else [name])
     if not argv:
         raise MigrateError("etcd was not found in PATH; pass --program /path/to/etcd")
     if starts_here and shutil.which(argv[0]) is None:
         raise MigrateError(f"cannot find the executable {argv[0]}; check --program")
-    return ServerProgram(argv, is_ours, settings["flags"])
+    return ServerProgram(argv, is_pyetcd, settings["flags"])
 
 
 def _find_program(name: str) -> list[str]:
@@ -117,45 +117,45 @@ def _find_program(name: str) -> list[str]:
 # -- Subcommands ----------------------------------------------------------------------------------------------------
 
 
-def _plan(given: argparse.Namespace, rest: list[str]) -> int:
+def _plan(args: argparse.Namespace, server_flags: list[str]) -> int:
     from pyetcd.migrate.replace.plan import make_replace_plan
     from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement, resolve_pairs
 
-    record = read_replacement(Path(given.data_dir))
-    membership = connect_membership(given, record)
+    record = read_replacement(Path(args.data_dir))
+    membership = connect_membership(args, record)
     view = membership.poll()
-    exchanges = resolve_pairs(record, TO_PYETCD, view, given.new)
-    plan = make_replace_plan(membership, view, exchanges, Path(given.data_dir), given.accept_v2_loss)
-    print(json.dumps(plan.as_dict(), indent=1) if given.json else plan.text())
+    pairs = resolve_pairs(record, TO_PYETCD, view, args.new)
+    plan = make_replace_plan(membership, view, pairs, Path(args.data_dir), args.accept_v2_loss)
+    print(json.dumps(plan.as_dict(), indent=1) if args.json else plan.text())
     return 0 if plan.possible else FAILED
 
 
-def _start(given: argparse.Namespace, rest: list[str]) -> int:
+def _start(args: argparse.Namespace, server_flags: list[str]) -> int:
     from pyetcd.migrate.replace.state_file import TO_PYETCD
 
-    return _run(given, rest, TO_PYETCD)
+    return _run(args, server_flags, TO_PYETCD)
 
 
-def _rollback(given: argparse.Namespace, rest: list[str]) -> int:
+def _rollback(args: argparse.Namespace, server_flags: list[str]) -> int:
     from pyetcd.migrate.replace.state_file import TO_UPSTREAM
 
-    _stop_running(Path(given.data_dir))
-    return _run(given, rest, TO_UPSTREAM)
+    _stop_running(Path(args.data_dir))
+    return _run(args, server_flags, TO_UPSTREAM)
 
 
-def _complete(given: argparse.Namespace, rest: list[str]) -> int:
+def _complete(args: argparse.Namespace, server_flags: list[str]) -> int:
     from pyetcd.migrate.replace.state_file import TO_PYETCD
 
-    return _run(given, rest, TO_PYETCD, _prepare_completion)
+    return _run(args, server_flags, TO_PYETCD, _prepare_completion)
 
 
-def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: PrepareStep | None = None) -> int:
+def _run(args: argparse.Namespace, server_flags: list[str], direction: str, prepare: PrepareStep | None = None) -> int:
     """Run a rolling replacement until all members are replaced or the user stops the command. Return the exit status.
 
     Args:
-        given: The command's parsed options.
-        rest: The command-line arguments that the parser did not consume.
-        towards: TO_PYETCD to replace etcd members with pyetcd members, or TO_UPSTREAM to roll back.
+        args: The command's parsed options.
+        server_flags: The command-line arguments that the parser did not consume.
+        direction: TO_PYETCD to replace etcd members with pyetcd members, or TO_UPSTREAM to roll back.
         prepare: A function that plans the replacement before any member is changed. If the function returns False, the
             command fails. The default is ``_prepare_replacement``.
     """
@@ -169,14 +169,14 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     from pyetcd.remote_cluster.recent_errors import ErrorTracker
     from pyetcd.server.datadir.classify import REPLACED
 
-    data_dir = Path(given.data_dir)
-    lock_data_dir(given.data_dir, REPLACED)  # The directory stays locked until the process exits.
+    data_dir = Path(args.data_dir)
+    lock_data_dir(args.data_dir, REPLACED)  # The directory stays locked until the process exits.
     record = read_replacement(data_dir)
-    membership = connect_membership(given, record)
-    settings = _settings(given, rest, record, towards)
-    if not (prepare or _prepare_replacement)(record, membership, towards, settings, given):
+    membership = connect_membership(args, record)
+    settings = _settings(args, server_flags, record, direction)
+    if not (prepare or _prepare_replacement)(record, membership, direction, settings, args):
         return FAILED
-    program = _program(settings, towards, record.pairs)
+    program = _program(settings, direction, record.pairs)
     errors = ErrorTracker(_StderrLogger(), identifiers=IDENTIFIERS)
     launcher = Launcher(data_dir, settings["run"], _print_line)
     replacement = Replacement(record, membership, program, launcher, errors, _print_line)
@@ -185,22 +185,22 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     handlers: dict[str, CommandHandler] = {"status": lambda _: replacement.status(), "stop": replacement.handle_stop}
     with ExitStack() as closing:
         closing.callback(ControlSocket(data_dir, handlers, errors).close)
-        if given.ui:
-            closing.callback(_start_web_ui(given.ui, replacement, data_dir).close)
+        if args.ui:
+            closing.callback(_start_web_ui(args.ui, replacement, data_dir).close)
         closing.enter_context(show_progress(replacement.progress))
-        is_over = replacement.run()
+        is_finished = replacement.run()
     ends = (
         COMPLETE
         if prepare is _prepare_completion
         else REPLACED_MESSAGE
-        if towards == TO_PYETCD
+        if direction == TO_PYETCD
         else ROLLED_BACK_MESSAGE
     )
-    _print_line(ends if is_over else "the replacement has stopped: run the same command again to resume")
-    if is_over:
+    _print_line(ends if is_finished else "the replacement has stopped: run the same command again to resume")
+    if is_finished:
         _print_line(launcher.describe_members([each.joins for each in record.pairs]))
-    if is_over and ends == REPLACED_MESSAGE:
-        _print_line(NEXT_STEP.format(shlex.quote(given.data_dir)))
+    if is_finished and ends == REPLACED_MESSAGE:
+        _print_line(NEXT_STEP.format(shlex.quote(args.data_dir)))
     return 0
 
 
@@ -215,9 +215,9 @@ def _start_web_ui(address: str, replacement: Replacement, data_dir: Path) -> Web
 def _prepare_replacement(
     record: ReplacementState,
     membership: MembershipClient,
-    towards: str,
+    direction: str,
     settings: dict[str, Any],
-    given: argparse.Namespace,
+    args: argparse.Namespace,
 ) -> bool:
     """Resume the saved rolling replacement or begin a new replacement. Return whether the replacement can proceed.
 
@@ -229,28 +229,28 @@ def _prepare_replacement(
     from pyetcd.migrate.replace.state_file import resolve_pairs
 
     view = membership.poll()
-    found = resolve_pairs(record, towards, view, given.new)
-    _program(settings, towards, found)  # Fail early if the program is missing.
-    exchanges = with_listen_urls(found, view, membership.fetch_argv)
-    if found == record.pairs and record.direction == towards:
-        record.begin(towards, exchanges, settings)
+    found = resolve_pairs(record, direction, view, args.new)
+    _program(settings, direction, found)  # Fail early if the program is missing.
+    pairs = with_listen_urls(found, view, membership.fetch_argv)
+    if found == record.pairs and record.direction == direction:
+        record.begin(direction, pairs, settings)
         return True
-    accept_v2_loss = given.verb == "rollback" or given.accept_v2_loss  # A rollback must always be possible.
-    plan = make_replace_plan(membership, view, exchanges, Path(given.data_dir), accept_v2_loss)
+    accept_v2_loss = args.verb == "rollback" or args.accept_v2_loss  # A rollback must always be possible.
+    plan = make_replace_plan(membership, view, pairs, Path(args.data_dir), accept_v2_loss)
     if not plan.possible:
         print(plan.text(), file=sys.stderr)
         return False
-    record.record_addresses(view, given.source)
-    record.begin(towards, exchanges, settings)
+    record.record_addresses(view, args.source)
+    record.begin(direction, pairs, settings)
     return True
 
 
 def _prepare_completion(
     record: ReplacementState,
     membership: MembershipClient,
-    towards: str,
+    direction: str,
     settings: dict[str, Any],
-    given: argparse.Namespace,
+    args: argparse.Namespace,
 ) -> bool:
     """Prepare ``pyetcd migrate replace complete``, the last step of a rolling replacement. Always return True.
 
@@ -268,12 +268,12 @@ def _prepare_completion(
     from pyetcd.migrate.replace.listen_addresses import with_listen_urls
     from pyetcd.migrate.replace.state_file import resolve_pairs
 
-    if record.pairs and record.direction != towards:
+    if record.pairs and record.direction != direction:
         raise MigrateError(
             "cannot complete the migration after a rollback has started. To migrate to pyetcd again, run 'pyetcd "
             "migrate replace start'. When all members have been replaced, run 'pyetcd migrate replace complete' again"
         )
-    if "{command}" not in (settings["run"] or "{command}") and not given.run:
+    if "{command}" not in (settings["run"] or "{command}") and not args.run:
         raise MigrateError(
             "cannot remove --compat-release from the members' flags, because the saved --run template has no "
             "{command} placeholder. That flag makes pyetcd emulate an older etcd version. Remove the flag from "
@@ -281,10 +281,10 @@ def _prepare_completion(
             "such as 'ssh {host} systemctl restart {name}'"
         )
     view = membership.poll()
-    exchanges = mark_for_completion(view, resolve_pairs(record, towards, view, given.new))
-    exchanges = with_listen_urls(exchanges, view, membership.fetch_argv)
-    record.record_addresses(view, given.source)
-    record.begin(towards, exchanges, settings)
+    pairs = mark_for_completion(view, resolve_pairs(record, direction, view, args.new))
+    pairs = with_listen_urls(pairs, view, membership.fetch_argv)
+    record.record_addresses(view, args.source)
+    record.begin(direction, pairs, settings)
     return True
 
 
@@ -296,10 +296,10 @@ def _stop_running(data_dir: Path) -> None:
         stop_process(data_dir)
 
 
-def _stop(given: argparse.Namespace, _: list[str]) -> int:
+def _stop(args: argparse.Namespace, _: list[str]) -> int:
     from pyetcd.migrate.control_socket import stop_process
 
-    stop_process(Path(given.data_dir))
+    stop_process(Path(args.data_dir))
     return 0
 
 

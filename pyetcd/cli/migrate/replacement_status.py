@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from pyetcd.migrate.replace.state_file import ReplacementState
 
 
-def connect_membership(given: argparse.Namespace, record: ReplacementState) -> MembershipClient:
+def connect_membership(args: argparse.Namespace, record: ReplacementState) -> MembershipClient:
     """Return a client for the cluster's membership API.
 
     The client connects to the endpoints in the state file. If the file has none, the client uses the ``--from`` URLs.
@@ -27,23 +27,23 @@ def connect_membership(given: argparse.Namespace, record: ReplacementState) -> M
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.membership import MembershipClient
 
-    endpoints = record.resolve_endpoints(given.source)
+    endpoints = record.resolve_endpoints(args.source)
     if not endpoints:
         raise MigrateError("no cluster specified; pass --from with the client URL of a member")
-    return MembershipClient(endpoints, access_from_args(given), record.cluster_id)
+    return MembershipClient(endpoints, access_from_args(args), record.cluster_id)
 
 
-def show_status(given: argparse.Namespace, _: list[str]) -> int:
+def show_status(args: argparse.Namespace, _: list[str]) -> int:
     """Print the status once, or continuously with ``--watch``."""
-    status = partial(_read_status, given)
-    if given.watch:
+    status = partial(_read_status, args)
+    if args.watch:
         from pyetcd.migrate.replace.terminal_status import ReplacementRenderer
         from pyetcd.migrate.ui.terminal import watch
 
-        watch(status, ReplacementRenderer(), given.json)
+        watch(status, ReplacementRenderer(), args.json)
         return 0
     result = status()
-    if given.json:
+    if args.json:
         print(json.dumps(result))
         return 0
     result["exchanges"] = ", ".join(map(_format_pair, result["exchanges"]))
@@ -51,25 +51,25 @@ def show_status(given: argparse.Namespace, _: list[str]) -> int:
     return 0
 
 
-def _read_status(given: argparse.Namespace) -> dict[str, Any]:
+def _read_status(args: argparse.Namespace) -> dict[str, Any]:
     from pyetcd.migrate.control_socket import NotRunning, send_command
 
     try:
-        return send_command(Path(given.data_dir), "status", timeout=30)
+        return send_command(Path(args.data_dir), "status", timeout=30)
     except NotRunning:
-        return {"running": False, **_status_from_cluster(given)}
+        return {"running": False, **_status_from_cluster(args)}
 
 
-def _status_from_cluster(given: argparse.Namespace) -> dict[str, Any]:
+def _status_from_cluster(args: argparse.Namespace) -> dict[str, Any]:
     """Build the status from the state file and from the cluster. Use this if no process is replacing members."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.state_file import read_replacement
     from pyetcd.migrate.replace.status import summary
 
-    record = read_replacement(Path(given.data_dir))
+    record = read_replacement(Path(args.data_dir))
     if not record.pairs:
-        raise MigrateError(f"no rolling replacement state found in {given.data_dir}")
-    membership = connect_membership(given, record)
+        raise MigrateError(f"no rolling replacement state found in {args.data_dir}")
+    membership = connect_membership(args, record)
     try:
         return summary(record, membership.poll())
     except MigrateError as error:

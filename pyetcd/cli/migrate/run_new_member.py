@@ -22,34 +22,34 @@ if TYPE_CHECKING:
 def serve_mirror(
     config: Config,
     log: Logger,
-    serving: Callable[[MirrorControl], object],
+    on_serving: Callable[[MirrorControl], object],
     *,
-    takes_writes: bool = False,
-    signaled: Callable[[], object] = lambda: None,
-    stopping: Callable[[], object] = lambda: None,
+    accepts_writes: bool = False,
+    on_signal: Callable[[], object] = lambda: None,
+    on_stopping: Callable[[], object] = lambda: None,
 ) -> int:
     """Run the migration's new pyetcd member until the member stops, and return the exit status.
 
     Args:
         config: The member's configuration.
         log: The member's logger.
-        serving: A callback that runs when the member begins to serve clients. The callback receives an object that
+        on_serving: A callback that runs when the member begins to serve clients. The callback receives an object that
             controls the member.
-        takes_writes: Whether the member accepts writes from the start.
-        signaled: A callback that runs each time the process receives a shutdown signal.
-        stopping: A callback that runs on a separate thread before the member begins to stop.
+        accepts_writes: Whether the member accepts writes from the start.
+        on_signal: A callback that runs each time the process receives a shutdown signal.
+        on_stopping: A callback that runs on a separate thread before the member begins to stop.
     """
     leave_out_unused_libraries()
     from pyetcd.server.mirror.server import MirrorServer
     from pyetcd.server.process.serve import serve
 
     def begin(control: MirrorControl) -> None:
-        on_shutdown(signaled)
-        serving(control)
+        on_shutdown(on_signal)
+        on_serving(control)
 
     def build(process: Process) -> ServerLike:
         server = process.plain_server()
-        return MirrorServer(server, takes_writes=takes_writes, serving=begin, stopping=stopping, end=process.stop)
+        return MirrorServer(server, takes_writes=accepts_writes, serving=begin, stopping=on_stopping, end=process.stop)
 
     return serve(config, log, build)
 

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyetcd.cli.hide_secrets_from_ps import reexecute
 from pyetcd.cli.migrate import terminal_output
-from pyetcd.cli.migrate.choose_ports_and_data_dir import Choices, choose, reserved
+from pyetcd.cli.migrate.choose_ports_and_data_dir import MemberSettings, choose_settings, reserve_ports
 from pyetcd.cli.migrate.config import lock_data_dir, member_config, without_ports
 from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
 from pyetcd.cli.shutdown_signals import exit_on_next_signal, terminate_after_close
@@ -52,15 +52,15 @@ FAILED = 1
 FIRST_CONTACT_SECONDS = 10.0  # How long a person waits for a source that has never responded.
 
 
-def start(given: argparse.Namespace, server_flags: Sequence[str]) -> int:
+def start(args: argparse.Namespace, server_flags: Sequence[str]) -> int:
     """Run the migration. Once the member has started, the process exits without returning from this function."""
-    for_person = not given.json and (given.once or sys.stderr.isatty())
-    with terminal_output.exit_on_interrupt(terminal_output.RESUME if for_person else ""):
+    human_readable = not args.json and (args.once or sys.stderr.isatty())
+    with terminal_output.exit_on_interrupt(terminal_output.RESUME if human_readable else ""):
         gc.disable()  # As in serve.py, garbage collection is disabled until the database is loaded.
-        choices = choose(given, server_flags)
+        choices = choose_settings(args, server_flags)
         log_file = (
             terminal_output.LogFile()
-            if for_person and choices.settings.given.isdisjoint(terminal_output.LOG_FLAGS)
+            if human_readable and choices.settings.given.isdisjoint(terminal_output.LOG_FLAGS)
             else None
         )
         own_log = None if log_file is None else Logger(LogOutput((), sinks=[log_file]))
@@ -70,38 +70,38 @@ def start(given: argparse.Namespace, server_flags: Sequence[str]) -> int:
             if log_file is not None and ending.reason and not sys.stderr.isatty():
                 raise MigrateError(ending.reason) from None
             return report_fatal_exit(ending)
-        return Start(given, choices, config, log, log_file, for_person=for_person).run()
+        return StartCommand(args, choices, config, log, log_file, human_readable=human_readable).run()
 
 
-class Start:
+class StartCommand:
     """One run of ``pyetcd migrate start``. The constructor locks the data directory.
 
-    If ``for_person`` is true, the command prints the automatically chosen settings, a summary and the next steps as
+    If ``human_readable`` is true, the command prints the automatically chosen settings, a summary and the next steps as
     human-readable text.
     """
 
     def __init__(
         self,
-        given: argparse.Namespace,
-        choices: Choices,
+        args: argparse.Namespace,
+        choices: MemberSettings,
         config: Config,
         log: Logger,
         log_file: terminal_output.LogFile | None,
         *,
-        for_person: bool,
+        human_readable: bool,
     ) -> None:
-        self._given = given
+        self._args = args
         self._choices = choices
-        self._config = without_ports(config) if given.once else config
+        self._config = without_ports(config) if args.once else config
         self._log = log
         self._log_file = log_file
-        self._for_person = for_person
-        self._options = _options(given, choices, config)
+        self._human_readable = human_readable
+        self._options = _options(args, choices, config)
         self._began = time.monotonic()
         self._is_new_directory = not os.path.lexists(choices.data_dir)
         self._lock_fd = lock_data_dir(choices.data_dir, MIGRATED)
-        self._journal = StateFile(Path(choices.data_dir))
-        self._migration = Migration(self._options, self._journal, MirrorBuilder(config), log)
+        self._state_file = StateFile(Path(choices.data_dir))
+        self._migration = Migration(self._options, self._state_file, MirrorBuilder(config), log)
         self._copy_once = FinalTask(self._verify)
         self._ui_url = ""
 
@@ -112,31 +112,33 @@ class Start:
             status = serve_mirror(
                 self._config,
                 self._log,
-                self._serving,
-                takes_writes=self._journal.state in PRIMARY_STATES,
-                signaled=migration.request_shutdown,
-                stopping=migration.prepare_shutdown,
+                self._on_serving,
+                accepts_writes=self._state_file.state in PRIMARY_STATES,
+                on_signal=migration.request_shutdown,
+                on_stopping=migration.prepare_shutdown,
             )
         exit_on_next_signal()
         if migration.restart_needed and not migration.shutdown_requested and status == 0:
             self._restart()
-        if closed := leftover_fence_message(self._journal):
+        if closed := leftover_fence_message(self._state_file):
             self._log.error(
                 f"mirror: {closed}. The status command unblocks writes before it prints the status, so run: pyetcd "
                 f"migrate status --data-dir {shlex.quote(str(self._choices.data_dir))}"
             )
         if self._options.once and status == 0:
             status = self._report_copy()
-        elif self._for_person and status <= 0:
-            terminal_output.say(self._start_advice() if self._journal.state is State.DONE else terminal_output.RESUME)
+        elif self._human_readable and status <= 0:
+            terminal_output.print_paragraphs(
+                self._start_advice() if self._state_file.state is State.DONE else terminal_output.RESUME
+            )
         end_process(status)
 
     def _restart(self) -> None:
         self._log.info("mirror: restarting to load the new copy of the source's data")
         pass_on_lock(self._lock_fd)
-        verb, *words = with_credentials(self._given.words, self._options.access)
-        chosen = [] if self._given.data_dir else [f"--data-dir={self._choices.data_dir}"]
-        reexecute(["migrate", verb, *chosen, *words])
+        verb, *argv = with_credentials(self._args.words, self._options.access)
+        chosen = [] if self._args.data_dir else [f"--data-dir={self._choices.data_dir}"]
+        reexecute(["migrate", verb, *chosen, *argv])
 
     def _start_advice(self) -> str:
         command = terminal_output.indented(self._command())
@@ -157,20 +159,20 @@ class Start:
         """
         migration = self._migration
         if self._options.once:
-            check_can_copy_once(self._journal)
+            check_can_copy_once(self._state_file)
         self._save_choices()
         try:
             self._open_controls(closing)
             self._show_choices()
             ports = () if self._options.once else self._choices.ports.values()
-            with reserved(ports), show_progress(lambda: copy_progress(migration.progress.as_dict())):
+            with reserve_ports(ports), show_progress(lambda: copy_progress(migration.progress.as_dict())):
                 migration.prepare()
         except MigrateError:
-            if self._is_new_directory and not self._given.data_dir and self._journal.get("cluster") is None:
+            if self._is_new_directory and not self._args.data_dir and self._state_file.get("cluster") is None:
                 closing.close()  # The source was never reached, so there is nothing to resume.
-                shutil.rmtree(self._journal.state_dir, ignore_errors=True)
+                shutil.rmtree(self._state_file.state_dir, ignore_errors=True)
                 with suppress(OSError):
-                    self._journal.data_dir.rmdir()
+                    self._state_file.data_dir.rmdir()
             raise
 
     def _save_choices(self) -> None:
@@ -178,13 +180,13 @@ class Start:
 
         This method also opens the log file, which is next to the state file.
         """
-        ports = {**self._journal.get("ports", {}), **self._choices.ports}
+        ports = {**self._state_file.get("ports", {}), **self._choices.ports}
         values = {"ports": ports or None, "once": self._options.once or None}
-        is_changed = any(self._journal.get(name) != value for name, value in values.items())
-        if is_changed or (self._log_file is not None and not self._journal.path.exists()):
-            self._journal.save(**values)
+        is_changed = any(self._state_file.get(name) != value for name, value in values.items())
+        if is_changed or (self._log_file is not None and not self._state_file.path.exists()):
+            self._state_file.save(**values)
         if self._log_file is not None:
-            self._log_file.open(self._journal.state_dir / terminal_output.LOG_FILE)
+            self._log_file.open(self._state_file.state_dir / terminal_output.LOG_FILE)
 
     def _open_controls(self, closing: ExitStack) -> None:
         migration = self._migration
@@ -199,36 +201,39 @@ class Start:
             from pyetcd.migrate.ui.view_model import build_page_model
 
             model = build_page_model(migration, handlers)
-            site = WebServer(self._options.ui, model, self._journal.state_dir, migration.errors)
+            site = WebServer(self._options.ui, model, self._state_file.state_dir, migration.errors)
             closing.callback(site.close)
             self._ui_url = site.url
 
     def _show_choices(self) -> None:
-        data_dir, serves = self._choices.data_dir, ", ".join(self._options.client_urls)
-        if not self._for_person:
+        data_dir, client_urls = self._choices.data_dir, ", ".join(self._options.client_urls)
+        if not self._human_readable:
             self._log.info("mirror: starting the migration", data_dir=data_dir, client_urls=self._options.client_urls)
         else:
             rows = [("Data directory", data_dir)]
             if not self._options.once:
-                rows += [("Client URL", serves), ("Peer URL", ", ".join(map(str, self._config.listen_peer_urls)))]
+                rows += [("Client URL", client_urls), ("Peer URL", ", ".join(map(str, self._config.listen_peer_urls)))]
                 rows.append(
-                    ("Log", "" if self._log_file is None else str(self._journal.state_dir / terminal_output.LOG_FILE))
+                    (
+                        "Log",
+                        "" if self._log_file is None else str(self._state_file.state_dir / terminal_output.LOG_FILE),
+                    )
                 )
-            action = "Resuming the migration from" if self._journal.get("cluster") else "Copying"
-            terminal_output.say(f"{action} {', '.join(self._options.endpoints)}\n{table(rows)}")
+            action = "Resuming the migration from" if self._state_file.get("cluster") else "Copying"
+            terminal_output.print_paragraphs(f"{action} {', '.join(self._options.endpoints)}\n{table(rows)}")
         self._show_ui_url()
 
     def _show_ui_url(self) -> None:
         if self._ui_url and sys.stdout.isatty():  # Scripts read the URL from the log instead.
-            terminal_output.say(f"Web UI of this migration:\n{self._ui_url}")
+            terminal_output.print_paragraphs(f"Web UI of this migration:\n{self._ui_url}")
 
     # -- While the member runs --------------------------------------------------------------------------------------
 
-    def _serving(self, member: MirrorControl) -> None:
+    def _on_serving(self, member: MirrorControl) -> None:
         self._migration.start_replication(member)
         if self._options.once:
             self._copy_once.start(member)
-        elif self._for_person or self._ui_url:
+        elif self._human_readable or self._ui_url:
             threading.Thread(target=self._show_summary, args=(member,), name="summary", daemon=True).start()
 
     def _summary(self, data: dict[str, Any]) -> dict[str, Any]:
@@ -237,12 +242,12 @@ class Start:
     def _show_summary(self, member: MirrorControl) -> None:
         with suppress(*EXPECTED_ERRORS):  # The member is already stopping, or the log explains why it is not ready.
             self._migration.wait_until_serving()
-            if self._for_person:
-                summary, serves = self._summary(summarize_data(member)), ", ".join(self._options.client_urls)
+            if self._human_readable:
+                summary, client_urls = self._summary(summarize_data(member)), ", ".join(self._options.client_urls)
                 forwards = self._options.forward_writes and not summary["auth_enabled"]
-                state, data_dir = self._journal.state, self._options.data_dir
-                terminal_output.say(
-                    terminal_output.describe_mirror(summary, state, data_dir, serves, forwards=forwards)
+                state, data_dir = self._state_file.state, self._options.data_dir
+                terminal_output.print_paragraphs(
+                    terminal_output.describe_mirror(summary, state, data_dir, client_urls, forwards=forwards)
                 )
             if self._log_file is None:  # The startup log lines have pushed the URL off the screen.
                 self._show_ui_url()
@@ -260,8 +265,8 @@ class Start:
             return FAILED
         passed = summary["verify"]["passed"]
         if passed:
-            remove_migration_state(self._journal)
-        if self._given.json:
+            remove_migration_state(self._state_file)
+        if self._args.json:
             print(json.dumps({"passed": passed, "data_dir": self._choices.data_dir, **summary}))
         elif passed:
             print(terminal_output.describe_copy(summary, self._command()))
@@ -275,22 +280,22 @@ class Start:
         return 0 if passed else FAILED
 
 
-def _options(given: argparse.Namespace, choices: Choices, config: Config) -> MigrationOptions:
+def _options(args: argparse.Namespace, choices: MemberSettings, config: Config) -> MigrationOptions:
     data_dir = Path(choices.data_dir)
     return MigrationOptions(
-        endpoints=tuple(split_endpoints(given.source)),
+        endpoints=tuple(split_endpoints(args.source)),
         name=config.name,
         client_urls=tuple(map(str, config.advertise_client_urls)),
         data_dir=data_dir,
-        access=access_from_args(given),
-        max_rate=given.max_rate,
-        first_contact_seconds=FIRST_CONTACT_SECONDS if given.once or sys.stderr.isatty() else None,
-        once=given.once,
-        accept_v2_loss=given.accept_v2_loss,
-        copy=given.copy,
-        overwrite=given.overwrite,
-        forward_writes=given.forward_writes,
-        ui=given.ui,
+        access=access_from_args(args),
+        max_rate=args.max_rate,
+        first_contact_seconds=FIRST_CONTACT_SECONDS if args.once or sys.stderr.isatty() else None,
+        once=args.once,
+        accept_v2_loss=args.accept_v2_loss,
+        copy=args.copy,
+        overwrite=args.overwrite,
+        forward_writes=args.forward_writes,
+        ui=args.ui,
         start_command=terminal_output.format_command(
             ["pyetcd", f"--data-dir={data_dir.absolute()}", *choices.restart_flags]
         ),

@@ -25,15 +25,15 @@ RESUME = "The migration has stopped. To resume it, run the same command again."
 SHOW_CURSOR = "\r\x1b[K\x1b[?25h"  # Clears the progress bar, which hides the cursor.
 
 
-def say(*parts: str) -> None:
+def print_paragraphs(*parts: str) -> None:
     """Print paragraphs, and ignore write errors so that a closed terminal or pipe does not stop the member."""
     with suppress(OSError):
         print(f"{paragraphs(*parts)}\n", flush=True)
 
 
-def format_command(words: Sequence[str]) -> str:
+def format_command(argv: Sequence[str]) -> str:
     """Format a shell command with its secrets redacted. A long command has one option per line."""
-    quoted = [shlex.quote(word) for word in without_secrets(words)]
+    quoted = [shlex.quote(word) for word in without_secrets(argv)]
     if len(" ".join(quoted)) < 76:
         return " ".join(quoted)
     return quoted[0] + "".join(f" \\\n  {word}" if word.startswith("-") else f" {word}" for word in quoted[1:])
@@ -111,14 +111,16 @@ def exit_on_interrupt(message: str) -> Iterator[None]:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, serves: str, *, forwards: bool) -> str:
+def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, client_urls: str, *, forwards: bool) -> str:
     """Return the text to print once the member serves clients: a summary and the commands to run next."""
     if state is State.REVERSING:
-        headline = f"This member accepts reads and writes at {serves}, and replicates the writes to the old cluster."
+        headline = (
+            f"This member accepts reads and writes at {client_urls}, and replicates the writes to the old cluster."
+        )
         steps = [("stop --complete", "Complete the migration."), ("rollback", "Or return to the old cluster.")]
     else:
         writes = "forwards writes to the source" if forwards else "rejects writes until the cutover"
-        headline = f"The mirror follows the source. It serves reads at {serves}, and it {writes}."
+        headline = f"The mirror follows the source. It serves reads at {client_urls}, and it {writes}."
         fence = " --fence none" if forwards else ""
         steps = [
             ("verify", "Compare the mirror with the source."),

@@ -15,7 +15,7 @@ from pyetcd.backup.storage import cipher as ciphers
 from pyetcd.backup.storage.cipher import CHUNK_BYTES, FILE_HEADER, Cipher
 from pyetcd.backup.storage.temp_snapshots import OpenFileCache
 
-from pyetcd.cli.backup.build_base_snapshot import BaseMaker
+from pyetcd.cli.backup.build_base_snapshot import BaseSnapshotBuilder
 from pyetcd.cli.main import main
 from pyetcd.encryption_keys import KeyFileError, read_key
 from tests.backup.archiver import KEY, key_flags
@@ -91,7 +91,7 @@ def test_archive_stays_encrypted_after_retention_cleanup(tmp_path: Path) -> None
     recording = Recording(Source(), tmp_path / "archive", KEY)
     for number in range(6):
         recording.second((b"k%d" % number, b"hush-hush"))
-    apply_retention(recording.storage, NOON + 4000, 0, BaseMaker(str(recording.storage), KEY))
+    apply_retention(recording.storage, NOON + 4000, 0, BaseSnapshotBuilder(str(recording.storage), KEY))
     files = {path.name: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
     assert {name for name, data in files.items() if not data.startswith(FILE_HEADER)} == {"archive.json", "lock"}
     archive = Archive(recording.storage)

@@ -30,13 +30,13 @@ class RecordedHash(NamedTuple):
     """A HashKV result that the cluster reported during the backup.
 
     Attributes:
-        history: The number of the timeline that contains the hashed revision. A timeline is one sequence of revisions,
+        timeline: The number of the timeline that contains the hashed revision. A timeline is one sequence of revisions,
             and an archive can hold several timelines (see backup/file_names.py).
-        answer: The HashKV result.
+        source_hash: The HashKV result.
     """
 
-    history: int
-    answer: SourceHash
+    timeline: int
+    source_hash: SourceHash
 
 
 def check_archive(archive: Archive, findings: Findings) -> None:
@@ -54,8 +54,10 @@ def check_archive(archive: Archive, findings: Findings) -> None:
         findings.fail(problem)
     if catalog.absent.revisions != catalog.losses.revisions:
         findings.print_result("-", describe_early_end(archive))
-    if not findings.problems:
-        _compare(archive, [each for each in hashes if is_comparable(archive, each.answer, each.history)], findings)
+    if not findings.failure_count:
+        _compare_hashes(
+            archive, [each for each in hashes if is_comparable(archive, each.source_hash, each.timeline)], findings
+        )
     for gap in gaps:
         if not gap.is_file_loss:
             findings.print_result("gap", gap.cause)
@@ -82,18 +84,18 @@ def _check_indexes(archive: Archive) -> Iterator[str]:
             yield f"{damage}. Delete this index, and the backup process will rebuild it"
 
 
-def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> bool:
+def is_comparable(archive: Archive, source_hash: SourceHash, timeline: int = 0) -> bool:
     """Return whether the archive has all the revisions that are needed to recompute one of the cluster's hashes.
 
-    The arguments ``answer`` and ``history`` are the fields of a RecordedHash.
+    The arguments ``source_hash`` and ``timeline`` are the fields of a RecordedHash.
     """
     try:
-        return archive.catalog.plan_restore(answer.revision, history).base.compacted <= answer.compacted
+        return archive.catalog.plan_restore(source_hash.revision, timeline).base.compacted <= source_hash.compacted
     except NotRestorable:
         return False
 
 
-def _compare(archive: Archive, hashes: list[RecordedHash], findings: Findings) -> None:
+def _compare_hashes(archive: Archive, hashes: list[RecordedHash], findings: Findings) -> None:
     if not hashes:
         findings.print_result(
             "-", "skipped the hash comparison: the archive does not contain a HashKV result from the cluster yet"
@@ -124,8 +126,8 @@ def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], obje
     for changes in (*archive.catalog.changes, *archive.catalog.redundant):
         try:
             for path, block in archive.read_blocks(changes):
-                for answer in block.hashes:
-                    on_hash(RecordedHash(changes.timeline, answer))
+                for source_hash in block.hashes:
+                    on_hash(RecordedHash(changes.timeline, source_hash))
                 for _ in iter_changes(block, path):
                     pass
         except CorruptArchive as damage:
@@ -134,34 +136,34 @@ def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], obje
 
 def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]:
     """Recompute each of the cluster's hashes from the archive. Yield a message for each mismatch or failed restore."""
-    for history, answer in hashes:
+    for timeline, source_hash in hashes:
         try:
-            restored = restored_hash(archive, answer, history)
+            restored = restored_hash(archive, source_hash, timeline)
         except (CorruptArchive, BrokenFile) as problem:
-            yield f"cannot restore revision {answer.revision}: {problem}"
+            yield f"cannot restore revision {source_hash.revision}: {problem}"
             continue
-        if restored != answer.hash:
+        if restored != source_hash.hash:
             yield (
-                f"hash mismatch at revision {answer.revision}: "
-                f"the restored data has hash {restored}, but the cluster reported {answer.hash}"
+                f"hash mismatch at revision {source_hash.revision}: "
+                f"the restored data has hash {restored}, but the cluster reported {source_hash.hash}"
             )
 
 
-def restored_hash(archive: Archive, answer: SourceHash, history: int = 0) -> int:
+def restored_hash(archive: Archive, source_hash: SourceHash, timeline: int = 0) -> int:
     """Restore the revision at which the cluster computed a hash, and return the hash of the restored data.
 
     Args:
         archive: The archive to restore from.
-        answer: The cluster's HashKV result, which includes the revision and the compact revision.
-        history: The number of the timeline (a separate sequence of revisions in the archive) to restore from.
+        source_hash: The cluster's HashKV result, which includes the revision and the compact revision.
+        timeline: The number of the timeline (a separate sequence of revisions in the archive) to restore from.
 
     Raises:
         BackupError: If the revision is not in the archive, or if a required file is corrupt or missing.
         BrokenFile: If the snapshot is not a valid bbolt database.
         OSError: If a file cannot be read.
     """
-    with open_restore_point(archive, archive.catalog.plan_restore(answer.revision, history)) as found:
+    with open_restore_point(archive, archive.catalog.plan_restore(source_hash.revision, timeline)) as found:
         # The hash depends on the compact revision, so use the compact revision that the cluster had.
-        store = Store(in_memory(to_server_state(dataclasses.replace(found, compacted=answer.compacted))))
+        store = Store(in_memory(to_server_state(dataclasses.replace(found, compacted=source_hash.compacted))))
     store.load()
-    return store.hash_kv(answer.revision).hash
+    return store.hash_kv(source_hash.revision).hash

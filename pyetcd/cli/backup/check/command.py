@@ -36,8 +36,8 @@ def check(args: argparse.Namespace) -> int:
         _check(args, findings)
     except (BrokenFile, CorruptArchive, NotRestorable) as problem:
         findings.fail(problem)
-    print("NOT whole" if findings.problems else "whole")
-    return CORRUPT if findings.problems else INTACT
+    print("NOT whole" if findings.failure_count else "whole")
+    return CORRUPT if findings.failure_count else INTACT
 
 
 def _check(args: argparse.Namespace, findings: Findings) -> None:
@@ -50,16 +50,16 @@ def _check(args: argparse.Namespace, findings: Findings) -> None:
 
 def _check_archive(archive: Archive, args: argparse.Namespace, findings: Findings) -> None:
     check_archive(archive, findings)
-    if not findings.problems:
+    if not findings.failure_count:
         with TemporaryDirectory(prefix="pyetcd-backup-") as directory:
-            _test_restore(_newest_state(archive, Path(directory, "newest.db")), args, findings)
+            _test_restore(_restore_newest(archive, Path(directory, "newest.db")), args, findings)
 
 
-def _newest_state(archive: Archive, target: Path) -> Path:
+def _restore_newest(archive: Archive, target: Path) -> Path:
     catalog = archive.catalog
-    history, revision = catalog.newest_position
-    with open_restore_point(archive, catalog.plan_restore(revision, history)) as found:
-        write_past(to_server_state(found, is_dense=True), target)
+    timeline, revision = catalog.newest_position
+    with open_restore_point(archive, catalog.plan_restore(revision, timeline)) as found:
+        write_past(to_server_state(found, omit_compacted=True), target)
     return target
 
 
