@@ -74,10 +74,10 @@ def wait_until_disconnected(client: Client) -> None:
 class FakeTransportBase:
     """The base class of fake transports. It runs shared work directly and uses no random jitter."""
 
-    async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
+    async def run_shared(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
         return await work()
 
-    def chance(self) -> float:
+    def random(self) -> float:
         return 0.5
 
 

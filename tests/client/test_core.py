@@ -10,7 +10,7 @@ import pytest
 
 from pyetcd import errors
 from pyetcd.api.rpc import errors as wire
-from pyetcd.client.core.argument_validation import seconds
+from pyetcd.client.core.argument_validation import validate_seconds
 from pyetcd.client.core.auth import Login
 from pyetcd.client.core.failures import KNOWN, Unanswered
 from pyetcd.client.core.key_codec import KeyCodec, prefix_range_end
@@ -101,7 +101,7 @@ def test_timed_out_request_reports_an_unknown_outcome_only_if_at_least_one_attem
     refused = [NotSent(UNAVAILABLE, "refused")] * 200  # more failures than fit into the timeout
     _, transport = store(failing(first(UNAVAILABLE, "cut"), *refused))
     with pytest.raises(errors.Unavailable) as caught:
-        run(Session(transport, ["a", "b"], None, 5.0).call(PUT, rpc.PutRequest(), repeatable=True))
+        run(Session(transport, ["a", "b"], None, 5.0).call(PUT, rpc.PutRequest(), idempotent=True))
     assert type(caught.value) is error
 
 
@@ -147,7 +147,7 @@ def test_read_is_retried_until_its_timeout() -> None:
 def test_request_without_timeout_is_retried_indefinitely() -> None:
     refused = [NotSent(UNAVAILABLE, "refused")] * 5000
     _, transport = store(failing(*refused))
-    space = Namespace(Session(transport, ["a"], None, seconds(None, "timeout")), KeyCodec(""))
+    space = Namespace(Session(transport, ["a"], None, validate_seconds(None, "timeout")), KeyCodec(""))
     run(Store(space).put("x", "1"))
     assert transport.clock > 400
 

@@ -11,7 +11,7 @@ import pytest
 
 from pyetcd.client.core.election_observer import LeaderWatch
 from pyetcd.client.core.key_codec import KeyCodec
-from pyetcd.client.core.leases import Grant
+from pyetcd.client.core.leases import ClientLease
 from pyetcd.client.core.lock_queue import Candidate
 from pyetcd.client.core.prefix_cache import PrefixCache, ignore
 from pyetcd.client.core.rpc_methods import Message
@@ -110,7 +110,7 @@ def kept(seed: int, seconds: float) -> Renewed:
 
     member.before = answer
     member.answers["LeaseKeepAlive"] = rpc.LeaseKeepAliveResponse(ID=5, TTL=10)
-    grant = Grant(member.space().session)
+    grant = ClientLease(member.space().session)
     run(grant.open(10))
     run(grant.renew_until_lost())
     return Renewed(sent, member.clock)
@@ -126,7 +126,7 @@ def test_lease_with_failing_renewals_is_marked_lost_one_ttl_after_the_last_succe
 def test_lease_unknown_to_server_is_lost_immediately() -> None:
     member = Member()
     lost: list[float] = []
-    grant = Grant(member.space().session, lambda: lost.append(member.clock))
+    grant = ClientLease(member.space().session, lambda: lost.append(member.clock))
     run(grant.open(10))
     run(grant.renew_until_lost())
     assert lost == [pytest.approx(10 / 3)]
@@ -200,7 +200,7 @@ def test_prefix_cache_closed_during_reload_does_not_start_a_new_watch() -> None:
     member = Member()
     copy = PrefixCache(member.space(), "app/", bytes.decode, ignore, lambda: None)
     run(copy.open())
-    copy.follow()
+    copy.start_watching()
     member.before = close
     with suppress(Over):
         run(member.work.pop())

@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, Self, TypeVar, overload
 
 from pyetcd.client.channels import Places, Tls
-from pyetcd.client.core.argument_validation import seconds, text
+from pyetcd.client.core.argument_validation import validate_seconds, validate_text
 from pyetcd.client.core.auth import build_credentials
 from pyetcd.client.core.key_codec import KeyCodec, Text, to_bytes
 from pyetcd.client.core.key_value_types import Item
 from pyetcd.client.core.kv_operations import Store, commit
-from pyetcd.client.core.pagination import Order, Pages, Selection
+from pyetcd.client.core.pagination import Order, RangePaginator, Selection
 from pyetcd.client.core.prefix_cache import OnChange, ignore
 from pyetcd.client.core.service_registration import Instance, parse_instance
 from pyetcd.client.core.session import Namespace, Session
@@ -34,7 +34,7 @@ from .transport import AsyncTransport
 L = TypeVar("L")
 
 
-async def iter_items(pages: Pages) -> AsyncIterator[Item]:
+async def iter_items(pages: RangePaginator) -> AsyncIterator[Item]:
     """Yield items as they are read, one page at a time."""
     while page := await pages.next_page():
         for item in page:
@@ -100,7 +100,7 @@ class AsyncClient(Store):
                     self._transport,
                     endpoint_set.targets,
                     build_credentials(user, password),
-                    seconds(timeout, "timeout"),
+                    validate_seconds(timeout, "timeout"),
                     lambda: id(running_task()),
                 ),
                 KeyCodec(prefix),
@@ -152,7 +152,7 @@ class AsyncClient(Store):
             Compacted: During the iteration, if the revision is compacted before the last page is read.
             FutureRevision: During the iteration, if ``revision`` does not exist yet.
         """
-        return iter_items(Pages(self._space, prefix, revision, keys_only, Selection(limit, order)))
+        return iter_items(RangePaginator(self._space, prefix, revision, keys_only, Selection(limit, order)))
 
     def txn(self) -> AsyncTxn:
         """Start building a transaction.
@@ -271,7 +271,7 @@ class AsyncClient(Store):
         Raises:
             TypeError: If ``metadata`` is not JSON-serializable.
         """
-        return AsyncRegistration(self._space, service, Instance(text(address, "address"), metadata), ttl)
+        return AsyncRegistration(self._space, service, Instance(validate_text(address, "address"), metadata), ttl)
 
     def services(self, service: Text) -> AsyncLiveMapping[Instance]:
         """Discover the instances of a service.

@@ -17,7 +17,7 @@ from pyetcd.client.core.election_observer import LeaderWatch
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
 from pyetcd.client.core.key_codec import Text
 from pyetcd.client.core.key_value_types import Change, Item
-from pyetcd.client.core.leases import Grant, require_granted
+from pyetcd.client.core.leases import ClientLease, require_granted
 from pyetcd.client.core.locks import ReusableLock, resolve_timeout
 from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
 from pyetcd.client.core.service_registration import Instance, RegisteredKey
@@ -26,7 +26,7 @@ from pyetcd.client.core.transactions import Condition
 from pyetcd.client.core.watching import ResumingWatch
 
 from .cancel_on_lock_loss import Body
-from .local_mutex import TaskGate, running_task
+from .local_mutex import TaskMutex, running_task
 
 V = TypeVar("V")
 
@@ -90,7 +90,7 @@ class AsyncReusable(AsyncResource):
 
     async def open(self) -> Self:
         """Open the resource if it is not already open, and return it."""
-        self._session.check_process()
+        self._session.check_not_forked()
         async with self._opening:
             if not self._is_active():
                 await self._start()
@@ -203,12 +203,12 @@ class AsyncLease(AsyncReusable):
         super().__init__(space)
         self._lost = asyncio.Event()
         self._seconds = ttl
-        self._latest: Grant | None = None
+        self._latest: ClientLease | None = None
 
     async def _start(self) -> None:
         if self._latest is not None:
             self._lost = asyncio.Event()
-        grant = Grant(self._session, self._lost.set)
+        grant = ClientLease(self._session, self._lost.set)
         await grant.open(self._seconds)
         self._latest = grant
 
@@ -220,8 +220,8 @@ class AsyncLease(AsyncReusable):
         return self._is_open and self._grant.left > 0
 
     @property
-    def _grant(self) -> Grant:
-        self._session.check_process()
+    def _grant(self) -> ClientLease:
+        self._session.check_not_forked()
         return require_granted(self._latest)
 
     @property
@@ -230,7 +230,7 @@ class AsyncLease(AsyncReusable):
 
         The lease is lost if no server can be reached in time, if it is revoked externally, or if the client is closed.
         """
-        self._session.check_process()
+        self._session.check_not_forked()
         return self._lost
 
     @property
@@ -259,7 +259,7 @@ class AsyncLease(AsyncReusable):
 
     def keep(self) -> None:
         """Renew the lease in the background. This is an alias of ``keep_alive``."""
-        self._grant.keep()
+        self._grant.keep_alive()
 
     async def renew(self) -> None:
         """Renew the lease once, which resets its remaining time to the full TTL.
@@ -288,7 +288,7 @@ class AsyncLock:
     """
 
     def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
-        self._locking = ReusableLock(space, name, value, ttl, TaskGate(), asyncio.Event, self._cancel)
+        self._locking = ReusableLock(space, name, value, ttl, TaskMutex(), asyncio.Event, self._cancel)
         self._wait = wait
         self._body: Body | None = None  # the ``async with`` block that holds the lock
         self._bodies: dict[asyncio.Task[object] | None, Body] = {}
@@ -319,7 +319,7 @@ class AsyncLock:
             ValueError: If ``timeout`` is set although ``blocking`` is false, or if it is negative and not -1.
         """
         try:
-            await self._locking.take(resolve_timeout(blocking, timeout, self._wait))
+            await self._locking.acquire(resolve_timeout(blocking, timeout, self._wait))
         except NotAcquired:
             return False
         self._acquiring_task = None
@@ -348,7 +348,7 @@ class AsyncLock:
         Raises:
             NotHeld: If the lock has never been acquired.
         """
-        return self._locking.leader.token
+        return self._locking.holder.token
 
     def held(self) -> Condition:
         """Return a condition for ``txn().when(...)`` that is true only while this object holds the lock.
@@ -356,7 +356,7 @@ class AsyncLock:
         Raises:
             NotHeld: If the lock has never been acquired.
         """
-        return self._locking.leader.leads()
+        return self._locking.holder.held_condition()
 
     async def close(self) -> None:
         """Release the lock if it is held, and interrupt the tasks that are waiting for it through this object."""
@@ -367,14 +367,14 @@ class AsyncLock:
 
     async def _acquire_once(self) -> Self:
         if not self._was_awaited_by_current_task():
-            await self._locking.take(self._wait)
+            await self._locking.acquire(self._wait)
         self._acquiring_task = asyncio.current_task()
         return self
 
     def _was_awaited_by_current_task(self) -> bool:
         """Return whether the current task acquired the lock with ``await lock`` and still holds the lock."""
         acquirer, task = self._acquiring_task, asyncio.current_task()
-        if acquirer is None or not self._locking.is_taken:
+        if acquirer is None or not self._locking.is_acquired:
             return False
         # ``asyncio.gather(lock)`` awaits the lock in a helper task, and so does ``asyncio.wait_for`` in Python 3.11.
         # The helper task ends as soon as the lock is acquired. In that case, treat the task that created the lock
@@ -383,8 +383,8 @@ class AsyncLock:
 
     async def __aenter__(self) -> Self:
         if not self._was_awaited_by_current_task():
-            await self._locking.take(self._wait)
-        self._acquiring_task, self._locking.inside = None, True
+            await self._locking.acquire(self._wait)
+        self._acquiring_task, self._locking.in_with_block = None, True
         self._body = self._bodies[asyncio.current_task()] = body = Body()
         await body.enter()
         if self.lost.is_set():  # the lock was lost before the block could be cancelled
@@ -416,13 +416,13 @@ class AsyncOffice(AsyncLock):
         """Change the leader's value without a new election.
 
         Args:
-            value: Value that ``leader`` and ``observe`` return from now on.
+            value: Value that ``holder`` and ``observe`` return from now on.
 
         Raises:
             NotHeld: If this candidate has never been elected.
             LeaseLost: If this candidate is no longer the leader.
         """
-        await self._locking.leader.proclaim(value)
+        await self._locking.holder.proclaim(value)
 
 
 class AsyncObservation(AsyncResource):
@@ -491,7 +491,7 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
         copy = self._make()
         await copy.open()
         self._copy = copy
-        copy.follow()
+        copy.start_watching()
 
     async def _end(self) -> None:
         if self._copy is not None:
@@ -515,7 +515,7 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
             TypeError: If ``predicate`` is an ``async def`` function.
         """
         require_sync_function(predicate, "predicate")
-        self._session.check_process()
+        self._session.check_not_forked()
         try:
             async with asyncio.timeout(timeout):
                 while not predicate():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from pyetcd.client.core.transport import limit
+from pyetcd.client.core.transport import timeout_or_none
 
 
 def running_task() -> asyncio.Task[object] | None:
@@ -15,18 +15,18 @@ def running_task() -> asyncio.Task[object] | None:
         return None
 
 
-class TaskGate:
+class TaskMutex:
     """An in-process mutex that one asyncio task can hold at a time."""
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
 
-    async def enter(self, within: float | None) -> bool:
+    async def acquire(self, timeout: float | None) -> bool:
         try:
-            async with asyncio.timeout(limit(within)):
+            async with asyncio.timeout(timeout_or_none(timeout)):
                 return await self._lock.acquire()
         except TimeoutError:
             return False
 
-    def leave(self) -> None:
+    def release(self) -> None:
         self._lock.release()

@@ -15,7 +15,7 @@ import grpc.aio
 
 from pyetcd.client.channels import Places, client_closed_error, metadata, to_call_failed
 from pyetcd.client.core.failures import ClientClosed
-from pyetcd.client.core.transport import CANCELLED, UNAVAILABLE, CallFailed, Target, limit
+from pyetcd.client.core.transport import CANCELLED, UNAVAILABLE, CallFailed, Target, timeout_or_none
 
 A = TypeVar("A")
 
@@ -67,7 +67,7 @@ class AsyncTransport:
     """A transport with one connection per endpoint. Each connection is opened on first use."""
 
     def __init__(self, endpoint_set: Places) -> None:
-        self._places = endpoint_set
+        self._endpoint_set = endpoint_set
         self._channels: dict[str, grpc.aio.Channel] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._shared: dict[Hashable, asyncio.Task[Any]] = {}
@@ -77,13 +77,13 @@ class AsyncTransport:
         if self._closed:
             raise client_closed_error()
         if endpoint not in self._channels:
-            self._channels[endpoint] = self._places.connect(endpoint, grpc.aio)
+            self._channels[endpoint] = self._endpoint_set.connect(endpoint, grpc.aio)
         return self._channels[endpoint]
 
     async def call(self, target: Target, path: str, request: bytes) -> bytes:
         method = self._channel(target.endpoint).unary_unary(path)
         try:
-            response: bytes = await method(request, timeout=limit(target.timeout), metadata=metadata(target))
+            response: bytes = await method(request, timeout=timeout_or_none(target.timeout), metadata=metadata(target))
         except grpc.RpcError as error:
             raise to_call_failed(error, target) from None
         except asyncio.CancelledError:
@@ -94,7 +94,7 @@ class AsyncTransport:
 
     async def open(self, target: Target, path: str, request: bytes) -> AsyncStream:
         method = self._channel(target.endpoint).unary_stream(path)
-        return AsyncStream(method(request, timeout=limit(target.timeout), metadata=metadata(target)), target)
+        return AsyncStream(method(request, timeout=timeout_or_none(target.timeout), metadata=metadata(target)), target)
 
     async def pause(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -108,7 +108,7 @@ class AsyncTransport:
             asyncio.get_running_loop().call_soon(task.cancel)  # let the task start first, as ``close`` does
         return task
 
-    async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
+    async def run_shared(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
         if self._closed:
             raise client_closed_error()
         if key not in self._shared:
@@ -116,7 +116,7 @@ class AsyncTransport:
             self._tasks.add(task)
             task.add_done_callback(partial(self._end, key))
         task = self._shared[key]
-        done, _ = await asyncio.wait([task], timeout=limit(seconds))
+        done, _ = await asyncio.wait([task], timeout=timeout_or_none(seconds))
         if not done:
             raise TimeoutError
         if task.cancelled():  # cancelled by ``close``
@@ -133,7 +133,7 @@ class AsyncTransport:
     def now(self) -> float:
         return time.monotonic()
 
-    def chance(self) -> float:
+    def random(self) -> float:
         return random()
 
     async def close(self) -> None:

@@ -11,11 +11,11 @@ from typing import SupportsIndex
 INT64 = range(-(2**63), 2**63)
 
 
-def validate_int(value: SupportsIndex, name: str, least: int = INT64.start) -> int:
+def validate_int(value: SupportsIndex, name: str, minimum: int = INT64.start) -> int:
     """Return ``value`` as an int. ``name`` is the name of the argument in the error message.
 
-    Raises TypeError if ``value`` is a bool or is not an integer. Raises ValueError if ``value`` is less than ``least``
-    or does not fit in a signed 64-bit integer.
+    Raises TypeError if ``value`` is a bool or is not an integer. Raises ValueError if ``value`` is less than
+    ``minimum`` or does not fit in a signed 64-bit integer.
     """
     try:
         number = operator.index(value)
@@ -26,9 +26,9 @@ def validate_int(value: SupportsIndex, name: str, least: int = INT64.start) -> i
             f"wrong argument type: a valid value for {name} is a whole number, not {short(value)} "
             f"({type(value).__name__})"
         )
-    if number < least or number not in INT64:
+    if number < minimum or number not in INT64:
         raise ValueError(
-            f"argument out of range: a valid value for {name} is a number from {least} to {INT64[-1]}, not "
+            f"argument out of range: a valid value for {name} is a number from {minimum} to {INT64[-1]}, not "
             f"{short(number)}"
         )
     return number
@@ -42,7 +42,7 @@ def validate_revision(revision: SupportsIndex | None) -> int:
     return 0 if revision is None else validate_int(revision, "revision")
 
 
-def seconds(value: object, name: str) -> float:
+def validate_seconds(value: object, name: str) -> float:
     """Return ``value`` as a number of seconds, or infinity if ``value`` is None.
 
     Raises TypeError if ``value`` is a bool or is not a real number, and ValueError if ``value`` is NaN. ``name`` is the
@@ -59,7 +59,7 @@ def seconds(value: object, name: str) -> float:
     return float(value)
 
 
-def text(value: str | bytes, name: str) -> str:
+def validate_text(value: str | bytes, name: str) -> str:
     """Return ``value`` as a string, decoding bytes as UTF-8.
 
     Raises TypeError if ``value`` is neither str nor bytes, and ValueError if ``value`` is not valid UTF-8. ``name`` is

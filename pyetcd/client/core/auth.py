@@ -8,7 +8,7 @@ from functools import partial
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .argument_validation import text
+from .argument_validation import validate_text
 from .failures import KNOWN, NO_RESPONSE
 from .rpc_methods import AUTHENTICATE
 from .transport import DEADLINE_EXCEEDED, CallFailed, NotSent, Target, Transport
@@ -27,10 +27,10 @@ def build_credentials(user: str | None, password: str | None) -> Login | None:
 
     Raises TypeError if an argument is neither str nor bytes, and ValueError if an argument is not valid UTF-8.
     """
-    return Login(text(user, "user"), text(password or "", "password")) if user else None
+    return Login(validate_text(user, "user"), validate_text(password or "", "password")) if user else None
 
 
-class Tokens:
+class AuthTokenCache:
     """Provides the auth token for requests. The token is "" if no authentication is needed.
 
     Authentication costs the server about 50 ms of CPU time, so concurrent requests share one attempt. If the attempt
@@ -60,7 +60,7 @@ class Tokens:
             return token
         work = partial(self._log_in, login, endpoint, rejected_token)
         try:
-            return await self._transport.share(("login", endpoint), work, seconds)
+            return await self._transport.run_shared(("login", endpoint), work, seconds)
         except TimeoutError:
             raise NotSent(
                 DEADLINE_EXCEEDED, f"{endpoint} did not respond to the authentication request within {seconds:.3g} s"
@@ -75,7 +75,7 @@ class Tokens:
     async def _authenticate(self, login: Login, target: Target) -> str:
         request = rpc.AuthenticateRequest(name=login.user, password=login.password).SerializeToString()
         try:
-            return AUTHENTICATE.read(await self._transport.call(target, AUTHENTICATE.path, request)).token
+            return AUTHENTICATE.parse(await self._transport.call(target, AUTHENTICATE.path, request)).token
         except CallFailed as failure:
             if KNOWN.get(failure.text) is errors.AuthNotEnabled:
                 return ""

@@ -10,46 +10,48 @@ from contextlib import suppress
 
 from .transport import Transport
 
-FIRST, LONGEST = 0.1, 1.0  # seconds
+FIRST_DELAY, MAX_DELAY = 0.1, 1.0  # seconds
 
 
-def backoff_delays(chance: Callable[[], float], longest: float = LONGEST) -> Iterator[float]:
-    """Yield retry delays in seconds. The base delay doubles each time, up to ``longest``.
+def backoff_delays(random: Callable[[], float], max_delay: float = MAX_DELAY) -> Iterator[float]:
+    """Yield retry delays in seconds. The base delay doubles each time, up to ``max_delay``.
 
-    ``chance`` returns a random number from 0 to 1. That number adds jitter to the base delay, so that clients that fail
+    ``random`` returns a random number from 0 to 1. That number adds jitter to the base delay, so that clients that fail
     at the same time do not retry at the same time.
     """
-    pause = FIRST
+    pause = FIRST_DELAY
     while True:
-        yield pause * (0.5 + chance())
-        pause = min(2 * pause, longest)
+        yield pause * (0.5 + random())
+        pause = min(2 * pause, max_delay)
 
 
 class Outage:
     """Lets a client's requests wait together while no member responds.
 
-    Instead of each request retrying separately, one background task probes the members. The constructor's ``answers``
+    Instead of each request retrying separately, one background task probes the members. The constructor's ``probe``
     argument is the probe: an async function that returns whether any member is usable.
     """
 
-    def __init__(self, transport: Transport, answers: Callable[[], Awaitable[bool]]) -> None:
+    def __init__(self, transport: Transport, probe: Callable[[], Awaitable[bool]]) -> None:
         self.is_active = False  # true from a failure on every member until the next success
-        self._transport, self._probe = transport, answers
+        self._transport, self._probe = transport, probe
         self._deadline = 0.0  # the latest deadline of any waiting request
 
-    async def over(self, until: float) -> None:
-        """Wait until a member responds or the clock reaches the time ``until``.
+    async def wait_for_recovery(self, deadline: float) -> None:
+        """Wait until a member responds or the clock reaches the time ``deadline``.
 
         A timeout raises no error. In that case, ``is_active`` is still true.
         """
         self.is_active = True
-        self._deadline = max(self._deadline, until)
+        self._deadline = max(self._deadline, deadline)
         with suppress(TimeoutError):
-            await self._transport.share("outage", self._probe_until_available, max(0.0, until - self._transport.now()))
+            await self._transport.run_shared(
+                "outage", self._probe_until_available, max(0.0, deadline - self._transport.now())
+            )
 
     async def _probe_until_available(self) -> None:
         """Probe the members until a member responds or no request is waiting anymore."""
-        for pause in backoff_delays(self._transport.chance):
+        for pause in backoff_delays(self._transport.random):
             left = self._deadline - self._transport.now()
             if left <= 0:
                 return

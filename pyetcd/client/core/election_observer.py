@@ -6,7 +6,7 @@ from pyetcd import errors
 
 from .key_codec import Text, to_bytes
 from .key_value_types import Item
-from .pagination import Pages
+from .pagination import RangePaginator
 from .session import Namespace
 from .watching import ResumingWatch
 
@@ -77,11 +77,11 @@ class LeaderWatch:
         return self._leader()
 
     async def _read(self) -> Item | None:
-        pages = Pages(self._space, self._prefix)
+        pages = RangePaginator(self._space, self._prefix)
         self._candidates = {}
         while page := await pages.next_page():
             self._candidates.update({item.key: item for item in page})
-        self._watching = ResumingWatch(self._space, self._space.names.under(self._prefix), after=pages.revision)
+        self._watching = ResumingWatch(self._space, self._space.names.prefix_range(self._prefix), after=pages.revision)
         if self._closed:  # another thread called ``close`` and closed only the previous watch
             self._watching.close()
         return self._leader()

@@ -77,7 +77,7 @@ KNOWN: dict[str, type[errors.EtcdError]] = {
     "etcdserver: fenced: this member mirrors another cluster, which takes the writes": errors.Fenced,
 }
 """Exception classes by server message. Any other message becomes a plain EtcdError."""
-SIMILAR: dict[str, type[errors.EtcdError]] = {
+ERRORS_BY_PREFIX: dict[str, type[errors.EtcdError]] = {
     "grpc: received message larger than max": errors.RequestTooLarge,  # gRPC rejects the request before etcd sees it
     "auth: authentication failed, password was given for no password user": errors.AuthFailed,
 }
@@ -95,18 +95,18 @@ NO_RESPONSE = (CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE)
 WRAPPED = re.compile(r"^rpc error: code = \w+ desc = ")  # etcd wraps the reason for a rejected watch in this
 
 
-def classify_failure(failure: CallFailed, repeatable: bool) -> RetryAction:
-    """Return the action to take after ``failure``. ``repeatable`` is true if the request is idempotent."""
+def classify_failure(failure: CallFailed, idempotent: bool) -> RetryAction:
+    """Return the action to take after ``failure``. ``idempotent`` is true if the request is idempotent."""
     if KNOWN.get(failure.text) in TOKEN_ERRORS:
         return RetryAction.LOG_IN
     if isinstance(failure, NotSent) or failure.text in NOT_APPLIED:
         return RetryAction.GO_ON
-    return RetryAction.GO_ON if repeatable and failure.code in NO_RESPONSE else RetryAction.RAISE
+    return RetryAction.GO_ON if idempotent and failure.code in NO_RESPONSE else RetryAction.RAISE
 
 
 def may_have_been_applied(failure: CallFailed) -> bool:
     """Return whether the server may have applied the request without acknowledging it."""
-    return failure.code in NO_RESPONSE and classify_failure(failure, repeatable=False) is RetryAction.RAISE
+    return failure.code in NO_RESPONSE and classify_failure(failure, idempotent=False) is RetryAction.RAISE
 
 
 def to_client_error(failure: CallFailed, writes: bool = False) -> errors.EtcdError:
@@ -115,7 +115,7 @@ def to_client_error(failure: CallFailed, writes: bool = False) -> errors.EtcdErr
     Pass ``writes=True`` if the RPC was a write. If a write got no response but may have been applied, the result is the
     EtcdError subclass ``Unanswered``.
     """
-    known = KNOWN.get(failure.text) or _similar(failure.text)
+    known = KNOWN.get(failure.text) or _error_by_prefix(failure.text)
     if failure.code not in NO_RESPONSE:
         return (known or errors.EtcdError)(failure.text)
     if writes and may_have_been_applied(failure):
@@ -123,8 +123,8 @@ def to_client_error(failure: CallFailed, writes: bool = False) -> errors.EtcdErr
     return (known or errors.Unavailable)(failure.text)
 
 
-def _similar(text: str) -> type[errors.EtcdError] | None:
-    return next((kind for beginning, kind in SIMILAR.items() if text.startswith(beginning)), None)
+def _error_by_prefix(text: str) -> type[errors.EtcdError] | None:
+    return next((kind for beginning, kind in ERRORS_BY_PREFIX.items() if text.startswith(beginning)), None)
 
 
 def watch_rejection(reason: str) -> CallFailed:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from pyetcd import errors
 
 Text = str | bytes | bytearray | memoryview
-LAST = b"\0"  # as a range end, this means that the range has no upper bound
+NO_UPPER_BOUND = b"\0"  # as a range end, this means that the range has no upper bound
 
 
 def to_bytes(text: Text) -> bytes:
@@ -46,7 +46,7 @@ def _copy_buffer(argument: object) -> bytes:
         ) from None
 
 
-def one_key(key: Text | None) -> bytes:
+def key_to_bytes(key: Text | None) -> bytes:
     """Convert a key argument to bytes. None becomes an empty key, which etcd rejects."""
     return b"" if key is None else to_bytes(key)
 
@@ -66,28 +66,28 @@ class KeyCodec:
     def __init__(self, prefix: Text) -> None:
         self.prefix = to_bytes(prefix)
 
-    def full(self, key: Text) -> bytes:
+    def encode(self, key: Text) -> bytes:
         """Return the key with the client's prefix. Raises EmptyKey if ``key`` is empty or None."""
-        argument = one_key(key)
+        argument = key_to_bytes(key)
         if not argument:
             raise errors.EmptyKey("etcdserver: key is not provided")
         return self.prefix + argument
 
-    def short(self, key: bytes) -> str:
+    def decode(self, key: bytes) -> str:
         """Return the key without the client's prefix."""
         return key[len(self.prefix) :].decode("utf-8", "surrogateescape")
 
-    def under(self, prefix: Text) -> Range:
+    def prefix_range(self, prefix: Text) -> Range:
         """Return the range of all keys with ``prefix``. An empty prefix selects the entire namespace."""
         first = self.prefix + to_bytes(prefix)
         return Range(first or b"\0", prefix_range_end(first))
 
     def key_range(self, key: Text, exact: bool) -> Range:
         """Return the range of all keys that start with ``key``, or of ``key`` alone if ``exact`` is true."""
-        return Range(self.full(key)) if exact else self.under(key)
+        return Range(self.encode(key)) if exact else self.prefix_range(key)
 
 
 def prefix_range_end(prefix: bytes) -> bytes:
     """Return the end of the range of all keys with this prefix."""
     stem = prefix.rstrip(b"\xff")
-    return stem[:-1] + bytes([stem[-1] + 1]) if stem else LAST
+    return stem[:-1] + bytes([stem[-1] + 1]) if stem else NO_UPPER_BOUND

@@ -86,7 +86,7 @@ class Change:
 
 def to_item(pair: kv.KeyValue, names: KeyCodec) -> Item:
     """Convert a protobuf KeyValue to an Item."""
-    key = names.short(pair.key)
+    key = names.decode(pair.key)
     return Item(key, pair.value, pair.version, pair.create_revision, pair.mod_revision, pair.lease)
 
 

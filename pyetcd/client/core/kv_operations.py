@@ -11,8 +11,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from .argument_validation import validate_int, validate_revision
 from .key_codec import Range, Text, to_bytes
 from .key_value_types import Item, to_item
-from .leases import Grant
-from .rpc_methods import DELETE, PUT, RANGE, READING_TXN, TXN
+from .leases import ClientLease
+from .rpc_methods import DELETE, PUT, RANGE, READ_ONLY_TXN, TXN
 from .session import Namespace
 from .transactions import LeaseOrId, Outcome, TxnBuilder, count_request, lease_id, only_reads, to_outcome
 
@@ -41,7 +41,7 @@ class Store:
             Compacted: If ``revision`` has been compacted.
             FutureRevision: If ``revision`` does not exist yet.
         """
-        request = rpc.RangeRequest(key=self._names.full(key), revision=validate_revision(revision))
+        request = rpc.RangeRequest(key=self._names.encode(key), revision=validate_revision(revision))
         found = (await self._session.call(RANGE, request)).kvs
         return to_item(found[0], self._names) if found else None
 
@@ -80,10 +80,10 @@ class Store:
             LeaseNotFound: If the lease has expired or does not exist.
             OutcomeUnknown: If the request was sent and no response arrived.
         """
-        put = rpc.PutRequest(key=self._names.full(key), value=to_bytes(value), lease=lease_id(lease))
+        put = rpc.PutRequest(key=self._names.encode(key), value=to_bytes(value), lease=lease_id(lease))
 
-        async def write(within: float | None) -> int:
-            return (await self._session.call(PUT, put, within=within)).header.revision
+        async def write(timeout: float | None) -> int:
+            return (await self._session.call(PUT, put, timeout=timeout)).header.revision
 
         return await self._write(put, ttl, write)
 
@@ -108,13 +108,13 @@ class Store:
 
     async def put_new(self, key: Text, value: Text, *, lease: LeaseOrId = None, ttl: int | None = None) -> bool:
         """Create a key if it does not exist. This is an alias of ``put_if_absent``."""
-        request = compare_and_swap_request(self._names.full(key), to_bytes(value), 0)
+        request = compare_and_swap_request(self._names.encode(key), to_bytes(value), 0)
         request.ClearField("failure")
         put = request.success[0].request_put
         put.lease = lease_id(lease)
 
-        async def write(within: float | None) -> bool:
-            return (await self._session.call(TXN, request, within=within)).succeeded
+        async def write(timeout: float | None) -> bool:
+            return (await self._session.call(TXN, request, timeout=timeout)).succeeded
 
         return await self._write(put, ttl, write)
 
@@ -140,8 +140,8 @@ class Store:
             raise ValueError("cannot specify both lease and ttl: a key expires either with its lease or after its ttl")
         now = self._session.transport.now
         end = now() + self._session.timeout
-        grant = Grant(self._session)
-        await grant.open(validate_int(ttl, "ttl", least=1))
+        grant = ClientLease(self._session)
+        await grant.open(validate_int(ttl, "ttl", minimum=1))
         put.lease = grant.id
         try:
             written = await write(end - now())
@@ -166,7 +166,7 @@ class Store:
         Raises:
             OutcomeUnknown: If the request was sent and no response arrived.
         """
-        return bool(await self._delete(Range(self._names.full(key))))
+        return bool(await self._delete(Range(self._names.encode(key))))
 
     async def delete_prefix(self, prefix: Text) -> int:
         """Delete all keys with a prefix.
@@ -184,7 +184,7 @@ class Store:
 
     async def delete_all(self, prefix: Text) -> int:
         """Delete all keys with a prefix. This is an alias of ``delete_prefix``."""
-        return await self._delete(self._names.under(prefix))
+        return await self._delete(self._names.prefix_range(prefix))
 
     async def _delete(self, keys: Range) -> int:
         request = rpc.DeleteRangeRequest(key=keys.key, range_end=keys.end)
@@ -209,7 +209,7 @@ class Store:
             OutcomeUnknown: If the write was sent and no response arrived.
         """
         self._session.unused_locks.warn_before_write()
-        full = self._names.full(key)
+        full = self._names.encode(key)
         current = (await self._session.call(RANGE, rpc.RangeRequest(key=full))).kvs
         while True:
             result = function(current[0].value if current else None)
@@ -227,7 +227,7 @@ class Store:
 
         Every write that was acknowledged before this call has this revision or an earlier revision.
         """
-        request = rpc.RangeRequest(key=self._names.under("").key, keys_only=True)
+        request = rpc.RangeRequest(key=self._names.prefix_range("").key, keys_only=True)
         return (await self._session.call(RANGE, request)).header.revision
 
     async def leader(self, name: Text) -> Item | None:
@@ -239,7 +239,7 @@ class Store:
         Returns:
             The leader's item, whose value is the proclaimed value, or None if there is no leader.
         """
-        first, end = self._names.under(to_bytes(name) + b"/")
+        first, end = self._names.prefix_range(to_bytes(name) + b"/")
         oldest = rpc.RangeRequest(
             key=first, range_end=end, limit=1,
             sort_order=rpc.RangeRequest.ASCEND, sort_target=rpc.RangeRequest.CREATE,
@@ -248,10 +248,10 @@ class Store:
         return to_item(found[0], self._names) if found else None
 
 
-async def commit(space: Namespace, draft: TxnBuilder) -> Outcome:
-    """Send the transaction that the builder ``draft`` describes, and return its outcome."""
-    request = draft.request(space.names)
-    method = READING_TXN if only_reads(request) else TXN
+async def commit(space: Namespace, builder: TxnBuilder) -> Outcome:
+    """Send the transaction that the builder ``builder`` describes, and return its outcome."""
+    request = builder.request(space.names)
+    method = READ_ONLY_TXN if only_reads(request) else TXN
     if method is TXN:
         space.session.unused_locks.warn_before_write()
     response = await space.session.call(method, request)

@@ -20,7 +20,7 @@ MIN_RENEWAL_TIMEOUT = 0.2  # minimum timeout in seconds for renewing a lease tha
 REVOKE_TIMEOUT = 2.0  # timeout in seconds for revoking a lease, which otherwise expires
 
 
-def require_granted(grant: Grant | None) -> Grant:
+def require_granted(grant: ClientLease | None) -> ClientLease:
     """Return ``grant``. Raises NotHeld if the lease has not been granted yet."""
     if grant is None:
         raise NotHeld(
@@ -30,7 +30,7 @@ def require_granted(grant: Grant | None) -> Grant:
     return grant
 
 
-class Grant:
+class ClientLease:
     """The client-side state of one lease, with methods that grant, renew and revoke the lease.
 
     If the lease is lost while background renewal is running, this object calls ``on_lost()``. Closing the client also
@@ -46,17 +46,17 @@ class Grant:
         self._expires_at = 0.0
         self._task: Task | None = None
 
-    async def open(self, ttl: int, *, patient: bool = False) -> None:
+    async def open(self, ttl: int, *, wait_for_ready: bool = False) -> None:
         """Ask the server to grant the lease. The server may grant a longer TTL than requested.
 
-        If ``patient`` is true and all members are unavailable, retries pause until a member responds again. Background
-        tasks use this option.
+        If ``wait_for_ready`` is true and all members are unavailable, retries pause until a member responds again.
+        Background tasks use this option.
 
         Raises EtcdError if the server rejects the request, or if no member responds within the client's timeout.
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseGrantRequest(TTL=validate_int(ttl, "ttl"))
-        response = await self._session.call(GRANT, request, patient=patient)
+        response = await self._session.call(GRANT, request, wait_for_ready=wait_for_ready)
         self.id, self.ttl, self._expires_at = response.ID, response.TTL, sent_at + response.TTL
 
     @property
@@ -64,10 +64,10 @@ class Grant:
         """The seconds until the lease expires unless it is renewed, or 0 if it has ended."""
         return max(0.0, self._expires_at - self._session.transport.now())
 
-    async def renew(self, within: float | None = None) -> None:
+    async def renew(self, timeout: float | None = None) -> None:
         """Reset the lease to its full TTL.
 
-        Background renewals pass a timeout in seconds as ``within``, which has two effects:
+        Background renewals pass a timeout in seconds as ``timeout``, which has two effects:
 
         - The value overrides the client's timeout.
         - If all members are unavailable, retries pause until a member responds again.
@@ -76,14 +76,14 @@ class Grant:
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseKeepAliveRequest(ID=self.id)
-        response = await self._session.call(KEEP_ALIVE, request, within=within, patient=within is not None)
+        response = await self._session.call(KEEP_ALIVE, request, timeout=timeout, wait_for_ready=timeout is not None)
         if response.TTL <= 0:
             raise LeaseLost("etcdserver: requested lease not found")
         # Count the TTL from when the request was sent. The server starts counting later, when the request arrives, so
         # the client considers the lease expired before the server does.
         self._expires_at = sent_at + response.TTL
 
-    def keep(self) -> None:
+    def keep_alive(self) -> None:
         """Renew the lease in the background, each time a third of its remaining TTL has passed."""
         if self._task is None:
             self._task = self._session.transport.start(self.renew_until_lost())
@@ -94,7 +94,7 @@ class Grant:
             with suppress(errors.LeaseNotFound, ClientClosed):
                 while self.left:
                     await self._sleep(self.left / 3)
-                    await self._renew_in_time()
+                    await self._renew_with_retries()
             self._expires_at = 0.0
         finally:  # also runs when closing the client cancels this task
             self.lost = True
@@ -108,13 +108,13 @@ class Grant:
             seconds -= step
         expired_leases.ids.discard(self.id)
 
-    async def _renew_in_time(self) -> None:
+    async def _renew_with_retries(self) -> None:
         """Renew the lease, and retry after failures until the lease expires.
 
         LeaseNotFound and ClientClosed are raised immediately, without a retry.
         """
         transport = self._session.transport
-        for pause in backoff_delays(transport.chance):
+        for pause in backoff_delays(transport.random):
             try:
                 return await self.renew(max(self.left / 2, MIN_RENEWAL_TIMEOUT))
             except (errors.LeaseNotFound, ClientClosed):
@@ -134,4 +134,4 @@ class Grant:
         left, self._expires_at = self.left, 0.0
         if left:
             with suppress(errors.Unavailable, errors.LeaseNotFound, ClientClosed):
-                await self._session.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.id), within=min(left, REVOKE_TIMEOUT))
+                await self._session.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.id), timeout=min(left, REVOKE_TIMEOUT))

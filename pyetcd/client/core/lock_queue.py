@@ -11,11 +11,11 @@ from collections.abc import Callable
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .argument_validation import seconds
+from .argument_validation import validate_seconds
 from .failures import LeaseLost, NotAcquired
 from .key_codec import Range, Text, to_bytes
-from .leases import Grant
-from .rpc_methods import READING_TXN, TXN
+from .leases import ClientLease
+from .rpc_methods import READ_ONLY_TXN, TXN
 from .session import Namespace
 from .transactions import Condition, create_revision
 from .watching import ResumingWatch
@@ -33,7 +33,7 @@ class Candidate:
         self._space, self._on_lost = space, on_lost
         self._session, self._names = space
         self._name, self._value = to_bytes(name) + b"/", to_bytes(value)
-        self._grant = Grant(space.session)
+        self._grant = ClientLease(space.session)
         self._watching: ResumingWatch | None = None
         self._closed = False
 
@@ -49,27 +49,27 @@ class Candidate:
 
         Raises NotAcquired if the wait times out or ``close`` is called, and another EtcdError if a request fails.
         """
-        until = None if wait is None else self._session.transport.now() + seconds(wait, "wait")
-        while not await self._try_acquire(ttl, until):
+        deadline = None if wait is None else self._session.transport.now() + validate_seconds(wait, "wait")
+        while not await self._try_acquire(ttl, deadline):
             pass
         self._grant.on_lost = self._on_lost
         if self._grant.lost:  # the lease was lost before the callback was installed
             self._on_lost()
 
-    async def _try_acquire(self, ttl: int, until: float | None) -> bool:
+    async def _try_acquire(self, ttl: int, deadline: float | None) -> bool:
         """Join the queue with a new lease, and wait until this candidate is first in the queue.
 
         Return True once the candidate holds the lock, or False if the lease is lost during the wait.
         """
-        self._grant = Grant(self._session)
+        self._grant = ClientLease(self._session)
         try:
             await self._grant.open(ttl)
-            self._grant.keep()
+            self._grant.keep_alive()
             self._check_open()
             self.key = self._name + f"{self._grant.id:x}".encode()
             self.token = await self._enqueue()
             while older := await self._predecessor():
-                await self._wait_for_deletion(older, until)
+                await self._wait_for_deletion(older, deadline)
             self._check_open()
         except errors.LeaseNotFound:
             await self._grant.close()
@@ -100,9 +100,9 @@ class Candidate:
 
         Raises EtcdError, such as LeaseLost if the candidate is no longer the leader.
         """
-        put = rpc.PutRequest(key=self._names.full(self.key), value=to_bytes(value), lease=self._grant.id)
-        request = rpc.TxnRequest(compare=[self.leads()(self._names)], success=[rpc.RequestOp(request_put=put)])
-        if not (await self._session.call(TXN, request, repeatable=True)).succeeded:
+        put = rpc.PutRequest(key=self._names.encode(self.key), value=to_bytes(value), lease=self._grant.id)
+        request = rpc.TxnRequest(compare=[self.held_condition()(self._names)], success=[rpc.RequestOp(request_put=put)])
+        if not (await self._session.call(TXN, request, idempotent=True)).succeeded:
             raise LeaseLost("election: not leader")
 
     async def _enqueue(self) -> int:
@@ -110,21 +110,21 @@ class Candidate:
 
         If an interrupted earlier attempt has already created the key, the existing key is used.
         """
-        key = self._names.full(self.key)
+        key = self._names.encode(self.key)
         put = rpc.PutRequest(key=key, value=self._value, lease=self._grant.id)
         request = rpc.TxnRequest(
             compare=[(create_revision(self.key) == 0)(self._names)],
             success=[rpc.RequestOp(request_put=put)],
             failure=[rpc.RequestOp(request_range=rpc.RangeRequest(key=key))],
         )
-        response = await self._session.call(TXN, request, repeatable=True)
+        response = await self._session.call(TXN, request, idempotent=True)
         return (
             response.header.revision
             if response.succeeded
             else response.responses[0].response_range.kvs[0].create_revision
         )
 
-    def leads(self) -> Condition:
+    def held_condition(self) -> Condition:
         """Return a transaction condition that checks whether this candidate still holds the lock.
 
         The condition checks only that the candidate's key still exists, so the caller must have acquired the lock
@@ -137,35 +137,37 @@ class Candidate:
 
         Return None if this candidate is first in the queue. Raises LeaseLost if this candidate's key was deleted.
         """
-        first, end = self._names.under(self._name)
+        first, end = self._names.prefix_range(self._name)
         older = rpc.RangeRequest(
             key=first, range_end=end, max_create_revision=self.token - 1, limit=1, keys_only=True,
             sort_order=rpc.RangeRequest.DESCEND, sort_target=rpc.RangeRequest.CREATE,
         )  # fmt: skip
-        request = rpc.TxnRequest(compare=[self.leads()(self._names)], success=[rpc.RequestOp(request_range=older)])
-        response = await self._session.call(READING_TXN, request)
+        request = rpc.TxnRequest(
+            compare=[self.held_condition()(self._names)], success=[rpc.RequestOp(request_range=older)]
+        )
+        response = await self._session.call(READ_ONLY_TXN, request)
         if not response.succeeded:
             raise LeaseLost("etcdserver: requested lease not found")
         found = response.responses[0].response_range
         found.header.CopyFrom(response.header)
         return found if found.kvs else None
 
-    async def _wait_for_deletion(self, older: rpc.RangeResponse, until: float | None) -> None:
+    async def _wait_for_deletion(self, predecessor: rpc.RangeResponse, deadline: float | None) -> None:
         """Wait until the key directly ahead of this candidate in the queue is deleted.
 
         The caller must then check the queue again. This method can also return without seeing a deletion, for example
         after a compaction.
 
         Args:
-            older: The Range response that contains the key to wait for.
-            until: The deadline, or None to wait indefinitely.
+            predecessor: The Range response that contains the key to wait for.
+            deadline: The deadline, or None to wait indefinitely.
 
         Raises:
             NotAcquired: If the deadline passes or ``close`` is called.
             EtcdError: If the watch on the key fails.
         """
-        key, revision = Range(older.kvs[0].key), older.header.revision
-        self._watching = watching = ResumingWatch(self._space, key, after=revision, until=until)
+        key, revision = Range(predecessor.kvs[0].key), predecessor.header.revision
+        self._watching = watching = ResumingWatch(self._space, key, after=revision, deadline=deadline)
         try:
             self._check_open()  # a concurrent ``close`` may have closed only the previous watch
             while change := await watching.next():
@@ -176,8 +178,8 @@ class Candidate:
         finally:
             watching.close()
         self._check_open()
-        if until is not None and self._session.transport.now() >= until:
+        if deadline is not None and self._session.transport.now() >= deadline:
             raise NotAcquired(
                 "timed out waiting for the lock or leadership: "
-                f"{self._names.short(older.kvs[0].key)} is ahead in the queue"
+                f"{self._names.decode(predecessor.kvs[0].key)} is ahead in the queue"
             )

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Generic, Protocol, TypeVar
 
-from .argument_validation import seconds, validate_int
+from .argument_validation import validate_int, validate_seconds
 from .failures import LeaseLost, NotAcquired, NotHeld
 from .key_codec import Text
 from .lock_queue import Candidate
@@ -22,19 +22,19 @@ class Event(Protocol):
     def set(self) -> object: ...
 
 
-class Gate(Protocol):
+class LocalMutex(Protocol):
     """The interface of the in-process mutex that guards a lock object.
 
     Threads or tasks that share the lock object wait for this mutex before they join the lock's queue on the server.
     """
 
-    async def enter(self, within: float | None) -> bool:
-        """Acquire the mutex. Return False if the mutex is not acquired within ``within`` seconds.
+    async def acquire(self, timeout: float | None) -> bool:
+        """Acquire the mutex. Return False if the mutex is not acquired within ``timeout`` seconds.
 
-        If ``within`` is None, wait indefinitely.
+        If ``timeout`` is None, wait indefinitely.
         """
 
-    def leave(self) -> None: ...
+    def release(self) -> None: ...
 
 
 E = TypeVar("E", bound=Event)
@@ -71,27 +71,27 @@ class ReusableLock(Generic[E]):
         name: Text,
         value: Text,
         ttl: int,
-        gate: Gate,
+        mutex: LocalMutex,
         new_event: Callable[[], E],
         on_lost: Callable[[], None] = lambda: None,
     ) -> None:
         self._lost = new_event()
         self._space, self._name, self._value, self._ttl = space, name, value, validate_int(ttl, "ttl")
-        self._gate, self._new_event, self._on_lost = gate, new_event, on_lost
+        self._mutex, self._new_event, self._on_lost = mutex, new_event, on_lost
         self._waiting_candidate: Candidate | None = None  # the candidate that is currently waiting
         self._latest: Candidate | None = None  # the last candidate that acquired the lock
-        self.is_taken = False
-        self.inside = False  # whether a ``with`` block holds the lock and will release it
-        self._closings = 0
+        self.is_acquired = False
+        self.in_with_block = False  # whether a ``with`` block holds the lock and will release it
+        self._close_count = 0
         self._unused = space.session.unused_locks.add(self)
 
     @property
-    def leader(self) -> Candidate:
+    def holder(self) -> Candidate:
         """The Candidate that most recently acquired the lock for this object. In an election, this is the leader.
 
         Raises NotHeld if this object has never acquired the lock.
         """
-        self._space.session.check_process()
+        self._space.session.check_not_forked()
         if self._latest is None:
             raise NotHeld(NEVER_TAKEN)
         return self._latest
@@ -103,38 +103,38 @@ class ReusableLock(Generic[E]):
         Each acquisition has its own event. Before the first acquisition, this property returns the event that the first
         acquisition will use.
         """
-        self._space.session.check_process()
+        self._space.session.check_not_forked()
         self._unused.warn()
         return self._lost
 
     @property
     def is_held(self) -> bool:
         """Whether this object acquired the lock and has neither released nor lost it."""
-        self._space.session.check_process()
-        return self.is_taken and self._latest is not None and self._latest.holds_lock
+        self._space.session.check_not_forked()
+        return self.is_acquired and self._latest is not None and self._latest.holds_lock
 
-    async def take(self, wait: float | None, *, inside: bool = False) -> None:
+    async def acquire(self, wait: float | None, *, in_with_block: bool = False) -> None:
         """Acquire the lock, waiting at most ``wait`` seconds.
 
-        Pass ``inside=True`` when acquiring the lock for a ``with`` block. The ``close`` method then releases only the
-        lock on the server, and the block releases the in-process mutex on exit.
+        Pass ``in_with_block=True`` when acquiring the lock for a ``with`` block. The ``close`` method then releases
+        only the lock on the server, and the block releases the in-process mutex on exit.
 
         Raises NotAcquired if the wait times out or ``close`` is called, and another EtcdError if a request fails.
         """
         self._unused.cancel()
-        self._space.session.check_process()
-        now, closings = self._space.session.transport.now, self._closings
-        until = now() + seconds(wait, "wait")
-        if not await self._gate.enter(wait):
+        self._space.session.check_not_forked()
+        now, close_count = self._space.session.transport.now, self._close_count
+        deadline = now() + validate_seconds(wait, "wait")
+        if not await self._mutex.acquire(wait):
             raise NotAcquired("timed out waiting for the lock: another thread or task is using this lock object")
         try:
-            await self._wait_in_queue(closings, None if wait is None else until - now())
+            await self._wait_in_queue(close_count, None if wait is None else deadline - now())
         except BaseException:
-            self._gate.leave()
+            self._mutex.release()
             raise
-        self.inside = inside
+        self.in_with_block = in_with_block
 
-    async def _wait_in_queue(self, closings: int, wait: float | None) -> None:
+    async def _wait_in_queue(self, close_count: int, wait: float | None) -> None:
         lost = self._lost if self._latest is None else self._new_event()
 
         def lose() -> None:
@@ -143,27 +143,27 @@ class ReusableLock(Generic[E]):
 
         self._waiting_candidate = candidate = Candidate(self._space, self._name, self._value, lose)
         try:
-            if self._closings != closings:
+            if self._close_count != close_count:
                 raise NotAcquired("the lock object was closed before the lock was acquired")
             await candidate.open(self._ttl, wait)
-            self._latest, self.is_taken, self._lost = candidate, True, lost
+            self._latest, self.is_acquired, self._lost = candidate, True, lost
         finally:
             self._waiting_candidate = None
 
     async def release_if_held(self) -> None:
         """Release the lock if it is held."""
-        if self._latest is None or not self.is_taken:
+        if self._latest is None or not self.is_acquired:
             return
-        self.is_taken = self.inside = False
+        self.is_acquired = self.in_with_block = False
         try:
             await self._latest.close()
         finally:
-            self._gate.leave()
+            self._mutex.release()
 
     async def release(self) -> None:
         """Release the lock. Raises NotHeld if it is not held, or LeaseLost if it was already lost."""
-        leader = self.leader
-        if not self.is_taken:
+        leader = self.holder
+        if not self.is_acquired:
             raise NotHeld("cannot release a lock that is not held")
         was_lost = not leader.holds_lock
         await self.release_if_held()
@@ -173,10 +173,10 @@ class ReusableLock(Generic[E]):
     async def close(self) -> None:
         """Release the lock, and interrupt every caller that is waiting for it through this object."""
         self._unused.warn()
-        self._closings += 1
+        self._close_count += 1
         if self._waiting_candidate is not None:
             await self._waiting_candidate.close()
-        if not self.inside:
+        if not self.in_with_block:
             await self.release_if_held()
         elif self._latest is not None:
             await self._latest.close()  # the ``with`` block releases the local mutex on exit

@@ -59,8 +59,8 @@ class Selection(NamedTuple):
             raise ValueError(
                 f"invalid 'order' argument: a valid order is one of {', '.join(get_args(Order))}, not {self.order!r}"
             )
-        key, end = names.under(prefix)
-        limit = 0 if self.limit is None else validate_int(self.limit, "limit", least=1)
+        key, end = names.prefix_range(prefix)
+        limit = 0 if self.limit is None else validate_int(self.limit, "limit", minimum=1)
         request = rpc.RangeRequest(key=key, range_end=end, limit=limit)
         if self.order != "key":  # etcd returns keys in ascending order by default
             request.sort_target = TARGETS[self.field]
@@ -68,7 +68,7 @@ class Selection(NamedTuple):
         return request
 
 
-class Pages:
+class RangePaginator:
     """Reads the items of a range in order, all at the same revision.
 
     The page size adapts to the size of the items, so that both many small items and a few large items are read quickly.

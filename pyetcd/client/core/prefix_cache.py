@@ -13,7 +13,7 @@ from .backoff import backoff_delays
 from .failures import NotHeld
 from .key_codec import Text, to_bytes
 from .key_value_types import Item
-from .pagination import Pages
+from .pagination import RangePaginator
 from .session import Namespace
 from .transport import Task
 from .watching import ResumingWatch
@@ -41,7 +41,7 @@ class PrefixCache(Generic[V]):
     modifying it. The constructor takes three callbacks:
 
     - ``load(raw)`` decodes a value.
-    - ``changed()`` is called once after each update.
+    - ``on_update()`` is called once after each update.
     - ``on_change(key, value)`` is then called for each changed key. ``value`` is None for a deletion. If the callback
       returns an awaitable, the cache awaits it.
     """
@@ -52,16 +52,16 @@ class PrefixCache(Generic[V]):
         prefix: Text,
         load: Callable[[bytes], V],
         on_change: OnChange[V],
-        changed: Callable[[], None],
+        on_update: Callable[[], None],
     ) -> None:
         self.data: dict[str, V] = {}
         self._space, self._prefix = space, to_bytes(prefix)
-        self._load, self._on_change, self._changed = load, on_change, changed
+        self._load, self._on_change, self._on_update = load, on_change, on_update
         self._revisions: dict[str, int] = {}  # the mod revision of each key
         self._watching: ResumingWatch | None = None
         self._task: Task | None = None
         self._closed = False
-        self._retries = backoff_delays(space.session.transport.chance, MAX_BACKOFF_SECONDS)
+        self._retries = backoff_delays(space.session.transport.random, MAX_BACKOFF_SECONDS)
 
     async def open(self) -> None:
         """Read all keys. Raises EtcdError, or any exception from ``load``."""
@@ -74,19 +74,19 @@ class PrefixCache(Generic[V]):
         self._revisions = {key: item.mod_revision for key, item in found.items()}
         self._watch(revision)
 
-    def follow(self) -> None:
+    def start_watching(self) -> None:
         """Start a background task that keeps the cache up to date.
 
         The caller must first fill the cache by calling ``open``.
         """
-        self._task = self._space.session.transport.start(self._follow())
+        self._task = self._space.session.transport.start(self._watch_loop())
 
-    def present(self) -> dict[str, V]:
+    def contents(self) -> dict[str, V]:
         """Return the latest contents of the cache.
 
         Raises ClientClosed in a forked child, where the cache is never updated.
         """
-        self._space.session.check_process()
+        self._space.session.check_not_forked()
         return self.data
 
     async def close(self) -> None:
@@ -100,28 +100,28 @@ class PrefixCache(Generic[V]):
             self._task.cancel()
 
     def _watch(self, revision: int) -> None:
-        self._watching = ResumingWatch(self._space, self._space.names.under(self._prefix), after=revision)
+        self._watching = ResumingWatch(self._space, self._space.names.prefix_range(self._prefix), after=revision)
         if self._closed:  # another thread called ``close`` and closed only the previous watch
             self._watching.close()
 
     async def _read(self) -> tuple[dict[str, Item], int]:
         """Read all items under the prefix. Return the items by key, together with the revision of the read."""
-        pages = Pages(self._space, self._prefix)
+        pages = RangePaginator(self._space, self._prefix)
         found = {}
         while page := await pages.next_page():
-            found.update({self._short(item): item for item in page})
+            found.update({self._relative_key(item): item for item in page})
         return found, pages.revision
 
-    def _short(self, item: Item) -> str:
+    def _relative_key(self, item: Item) -> str:
         return to_bytes(item.key)[len(self._prefix) :].decode("utf-8", "surrogateescape")
 
-    async def _follow(self) -> None:
+    async def _watch_loop(self) -> None:
         """Apply the watched changes to the cache until ``close`` is called."""
         assert self._watching is not None
         while True:
             try:
-                while changes := await self._watching.batch():
-                    await self._apply([(self._short(change.item), change.item) for change in changes])
+                while changes := await self._watching.next_batch():
+                    await self._apply([(self._relative_key(change.item), change.item) for change in changes])
                 return
             except errors.Compacted:
                 await self._read_again()
@@ -147,7 +147,7 @@ class PrefixCache(Generic[V]):
 
     async def _apply(self, changes: Iterable[tuple[str, Item]]) -> None:
         """Apply the changes atomically, and then call the callbacks."""
-        self._retries = backoff_delays(self._space.session.transport.chance, MAX_BACKOFF_SECONDS)
+        self._retries = backoff_delays(self._space.session.transport.random, MAX_BACKOFF_SECONDS)
         data = dict(self.data)
         notifications: list[tuple[str, V | None]] = []
         for key, item in changes:
@@ -169,7 +169,7 @@ class PrefixCache(Generic[V]):
                 continue
             notifications.append((key, data[key]))
         self.data = data
-        self._changed()
+        self._on_update()
         await self._call_on_change(notifications)
 
     async def _call_on_change(self, notifications: Iterable[tuple[str, V | None]]) -> None:
@@ -197,7 +197,7 @@ class Readable(Mapping[str, V]):
                 f"this {type(self).__name__} has not begun loading its keys. Before you read from the mapping, await "
                 "it or use it in an `async with` statement"
             )
-        return self._copy.present()
+        return self._copy.contents()
 
     def __getitem__(self, key: str) -> V:
         return self._data[key]

@@ -19,19 +19,19 @@ class Message(Protocol):
 class Method(NamedTuple, Generic[A]):
     """The description of one etcd RPC: its gRPC path and the function that parses its response.
 
-    ``repeatable`` is true if the RPC is safe to retry. An RPC that modifies keys is not safe to retry.
+    ``idempotent`` is true if the RPC is safe to retry. An RPC that modifies keys is not safe to retry.
     """
 
     path: str
-    read: Callable[[bytes], A]
-    repeatable: bool = True
+    parse: Callable[[bytes], A]
+    idempotent: bool = True
 
 
 RANGE = Method("/etcdserverpb.KV/Range", rpc.RangeResponse.FromString)
 PUT = Method("/etcdserverpb.KV/Put", rpc.PutResponse.FromString, False)
 DELETE = Method("/etcdserverpb.KV/DeleteRange", rpc.DeleteRangeResponse.FromString, False)
 TXN = Method("/etcdserverpb.KV/Txn", rpc.TxnResponse.FromString, False)
-READING_TXN = Method(TXN.path, TXN.read)
+READ_ONLY_TXN = Method(TXN.path, TXN.parse)
 WATCH = Method("/etcdserverpb.Watch/Watch", rpc.WatchResponse.FromString)
 GRANT = Method("/etcdserverpb.Lease/LeaseGrant", rpc.LeaseGrantResponse.FromString)  # a duplicate lease just expires
 REVOKE = Method("/etcdserverpb.Lease/LeaseRevoke", rpc.LeaseRevokeResponse.FromString)

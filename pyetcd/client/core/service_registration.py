@@ -14,7 +14,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from .backoff import backoff_delays
 from .failures import ClientClosed
 from .key_codec import Text, to_bytes
-from .leases import Grant
+from .leases import ClientLease
 from .prefix_cache import SkipValue
 from .rpc_methods import PUT
 from .session import Namespace
@@ -58,8 +58,8 @@ class RegisteredKey:
 
     def __init__(self, space: Namespace, service: Text, instance: Instance, ttl: int) -> None:
         self._session, self._value, self._ttl = space.session, instance.stored(), ttl
-        self._key = space.names.full(to_bytes(service) + b"/" + to_bytes(instance.address))
-        self._grant = Grant(space.session)
+        self._key = space.names.encode(to_bytes(service) + b"/" + to_bytes(instance.address))
+        self._grant = ClientLease(space.session)
         self._task: Task | None = None
         self._closed = False
 
@@ -68,7 +68,7 @@ class RegisteredKey:
 
         Raises EtcdError if the lease grant or the put fails, and ClientClosed if ``close`` was called before the put.
         """
-        await self._put(patient=False)
+        await self._put(wait_for_ready=False)
         self._task = self._session.transport.start(self._keep_registered())
 
     async def close(self) -> None:
@@ -80,38 +80,38 @@ class RegisteredKey:
             self._task.cancel()
         await self._grant.close()
 
-    async def _put(self, patient: bool) -> None:
+    async def _put(self, wait_for_ready: bool) -> None:
         """Grant a new lease, and put the key with that lease. If the put fails, revoke the lease.
 
-        If ``patient`` is true and all members are unavailable, retries of the lease request pause until a member
+        If ``wait_for_ready`` is true and all members are unavailable, retries of the lease request pause until a member
         responds again. Background tasks use this option.
 
         Raises EtcdError if the server rejects either request, or if no member responds within the client's timeout.
         Raises ClientClosed if ``close`` was called before the put.
         """
-        self._grant = grant = Grant(self._session)
+        self._grant = grant = ClientLease(self._session)
         try:
-            await grant.open(self._ttl, patient=patient)
+            await grant.open(self._ttl, wait_for_ready=wait_for_ready)
             if self._closed:  # ``close`` may have run before this lease was granted
                 raise ClientClosed("cannot register the key, because the registration object was closed")
             request = rpc.PutRequest(key=self._key, value=self._value, lease=grant.id)
-            await self._session.call(PUT, request, repeatable=True)
+            await self._session.call(PUT, request, idempotent=True)
         except BaseException:
-            self._grant = Grant(self._session)
+            self._grant = ClientLease(self._session)
             await grant.close()  # the put may have been applied despite the error
             raise
 
     async def _keep_registered(self) -> None:
         """Keep the key registered until ``close``, which another thread may call at any time."""
         transport = self._session.transport
-        retries = backoff_delays(transport.chance, MAX_BACKOFF_SECONDS)
+        retries = backoff_delays(transport.random, MAX_BACKOFF_SECONDS)
         while True:
             await self._grant.renew_until_lost()
             if self._closed:
                 return
             try:
-                await self._put(patient=True)
-                retries = backoff_delays(transport.chance, MAX_BACKOFF_SECONDS)
+                await self._put(wait_for_ready=True)
+                retries = backoff_delays(transport.random, MAX_BACKOFF_SECONDS)
             except ClientClosed:
                 return
             except errors.EtcdError:

@@ -8,7 +8,7 @@ from typing import NamedTuple, TypeVar
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .auth import Login, Tokens
+from .auth import AuthTokenCache, Login
 from .backoff import Outage
 from .failures import NO_RESPONSE, ClientClosed, RetryAction, classify_failure, may_have_been_applied, to_client_error
 from .key_codec import KeyCodec
@@ -43,7 +43,7 @@ class Session:
         self.endpoints = list(endpoints)
         self.timeout = timeout
         self.unused_locks = UnusedLocks(transport.now, caller)
-        self._tokens = Tokens(transport, login, timeout)
+        self._tokens = AuthTokenCache(transport, login, timeout)
         self._current = 0
         self._outage = Outage(transport, self._probe_members)
         self._process = os.getpid()
@@ -63,7 +63,7 @@ class Session:
         """Whether this process is a forked child of the process that owns the connections."""
         return os.getpid() != self._process
 
-    def check_process(self) -> None:
+    def check_not_forked(self) -> None:
         """Raise ClientClosed in a forked child, where the client receives no responses and renews no leases."""
         if self.is_inherited:
             raise ClientClosed(
@@ -76,18 +76,18 @@ class Session:
         method: Method[A],
         request: Message,
         *,
-        repeatable: bool = False,
-        within: float | None = None,
-        patient: bool = False,
+        idempotent: bool = False,
+        timeout: float | None = None,
+        wait_for_ready: bool = False,
     ) -> A:
         """Send a unary request and return the response.
 
         Args:
             method: The RPC to call.
             request: The message to send.
-            repeatable: If true, treat the request as safe to retry even if it is a write.
-            within: A timeout in seconds that overrides the client's timeout.
-            patient: If true and all members are unavailable, pause the retries until a member responds again.
+            idempotent: If true, treat the request as safe to retry even if it is a write.
+            timeout: A timeout in seconds that overrides the client's timeout.
+            wait_for_ready: If true and all members are unavailable, pause the retries until a member responds again.
 
         Raises:
             OutcomeUnknown: If a write was sent and no response arrived.
@@ -99,12 +99,14 @@ class Session:
         async def attempt(target: Target) -> bytes:
             return await self.transport.call(target, method.path, body)
 
-        end = self.transport.now() + (self.timeout if within is None else within)
-        writes = not method.repeatable
-        return method.read(await self._attempts(attempt, repeatable or not writes, end, writes, patient))
+        deadline = self.transport.now() + (self.timeout if timeout is None else timeout)
+        writes = not method.idempotent
+        return method.parse(
+            await self._send_with_retries(attempt, idempotent or not writes, deadline, writes, wait_for_ready)
+        )
 
     async def open(
-        self, method: Method[A], request: Message, accept: Callable[[A], None], *, until: float | None = None
+        self, method: Method[A], request: Message, accept: Callable[[A], None], *, deadline: float | None = None
     ) -> Stream:
         """Open a streaming RPC and return the stream.
 
@@ -113,7 +115,7 @@ class Session:
             request: The first message to send.
             accept: A callback that checks the stream's first response. The callback rejects the response by raising
                 CallFailed. If that failure is retryable, this method opens a new stream.
-            until: The deadline for the entire stream, on the clock of ``Transport.now``, or None for no limit.
+            deadline: The deadline for the entire stream, on the clock of ``Transport.now``, or None for no limit.
 
         Raises:
             Unavailable: If the client's timeout or the deadline passes before any member sends a first response.
@@ -123,20 +125,23 @@ class Session:
         default_deadline = self.transport.now() + self.timeout
 
         async def attempt(target: Target) -> Stream:
-            timeout = None if until is None else max(0.0, until - self.transport.now())
+            timeout = None if deadline is None else max(0.0, deadline - self.transport.now())
             stream = await self.transport.open(Target(target.endpoint, target.token, timeout), method.path, body)
             try:
-                accept(method.read(await self._first(stream, target)))
+                accept(method.parse(await self._first_response(stream, target)))
             except BaseException:
                 stream.cancel()
                 raise
             return stream
 
-        return await self._attempts(
-            attempt, True, default_deadline if until is None else min(default_deadline, until), patient=True
+        return await self._send_with_retries(
+            attempt,
+            True,
+            default_deadline if deadline is None else min(default_deadline, deadline),
+            wait_for_ready=True,
         )
 
-    async def _first(self, stream: Stream, target: Target) -> bytes:
+    async def _first_response(self, stream: Stream, target: Target) -> bytes:
         """Return the first response of a stream.
 
         Raises CallFailed if the stream fails or ends, or if no response arrives within ``target.timeout`` seconds.
@@ -150,7 +155,7 @@ class Session:
             late = True
             stream.cancel()
 
-        exit_error = self.transport.start(end())
+        timer = self.transport.start(end())
         try:
             return await stream.read()
         except CallFailed:
@@ -158,65 +163,65 @@ class Session:
                 raise CallFailed(DEADLINE_EXCEEDED, f"{target.endpoint} did not respond before the timeout") from None
             raise
         finally:
-            exit_error.cancel()
+            timer.cancel()
 
     # -- attempts ---------------------------------------------------------------------------------------------------
 
-    async def _attempts(
+    async def _send_with_retries(
         self,
         attempt: Callable[[Target], Awaitable[A]],
-        repeatable: bool,
-        end: float,
+        idempotent: bool,
+        deadline: float,
         writes: bool = False,
-        patient: bool = False,
+        wait_for_ready: bool = False,
     ) -> A:
         """Send one request with retries and failover, and return the first successful result.
 
         Args:
             attempt: A function that sends the request once.
-            repeatable: Whether the request is safe to send again after it may have reached a server.
-            end: The deadline for all attempts.
+            idempotent: Whether the request is safe to send again after it may have reached a server.
+            deadline: The deadline for all attempts.
             writes: Whether the request modifies data.
-            patient: If true, wait during an outage until a member responds again, and only then retry.
+            wait_for_ready: If true, wait during an outage until a member responds again, and only then retry.
 
         Raises:
             OutcomeUnknown: If a write got no response and may have been applied.
             EtcdError: If a failure is not retryable, or if the deadline is reached.
         """
-        self.check_process()
+        self.check_not_forked()
         attempts = 0
         ambiguous_failure: CallFailed | None = None
         token: str | None = None
         rejected_token: str | None = None
         while True:
-            if patient and self._outage.is_active:
-                await self._wait_for_recovery(end)
+            if wait_for_ready and self._outage.is_active:
+                await self._wait_for_recovery(deadline)
             endpoint = self.endpoint
             try:
-                token = await self._tokens.token(endpoint, self._attempt_timeout(end, True), rejected_token)
-                response = await attempt(Target(endpoint, token, self._attempt_timeout(end, repeatable)))
+                token = await self._tokens.token(endpoint, self._attempt_timeout(deadline, True), rejected_token)
+                response = await attempt(Target(endpoint, token, self._attempt_timeout(deadline, idempotent)))
                 self._outage.is_active = False
                 return response
             except CallFailed as failure:
                 attempts += 1
                 rejected_token = (
-                    token if self._handle_failure(failure, endpoint, repeatable) is RetryAction.LOG_IN else None
+                    token if self._handle_failure(failure, endpoint, idempotent) is RetryAction.LOG_IN else None
                 )
-                self._outage.is_active |= patient and rejected_token is None
+                self._outage.is_active |= wait_for_ready and rejected_token is None
                 if writes and may_have_been_applied(failure):
                     ambiguous_failure = failure
-                if self.transport.now() + PAUSE > end:
+                if self.transport.now() + PAUSE > deadline:
                     raise to_client_error(ambiguous_failure or failure, writes) from None
             if attempts > 1 and attempts % len(self.endpoints) == 0:
-                await self._outage.over(end - PAUSE / 2)  # leave time for one last attempt
+                await self._outage.wait_for_recovery(deadline - PAUSE / 2)  # leave time for one last attempt
 
-    async def _wait_for_recovery(self, end: float) -> None:
+    async def _wait_for_recovery(self, deadline: float) -> None:
         """Wait until an outage is over.
 
         One background check looks for a usable member on behalf of all waiting requests. Raises Unavailable if no
-        member has responded by the deadline ``end``.
+        member has responded by the deadline ``deadline``.
         """
-        await self._outage.over(end)
+        await self._outage.wait_for_recovery(deadline)
         if self._outage.is_active:
             raise to_client_error(NotSent(UNAVAILABLE, f"{self.endpoint} cannot be reached"))
 
@@ -230,34 +235,34 @@ class Session:
             try:
                 await self.transport.call(Target(endpoint, "", min(PROBE_TIMEOUT, self.timeout)), RANGE.path, ANY_KEY)
             except CallFailed as failure:  # rejecting the unauthenticated probe also counts as a response
-                if classify_failure(failure, repeatable=True) is RetryAction.GO_ON:
+                if classify_failure(failure, idempotent=True) is RetryAction.GO_ON:
                     self._fail_over(endpoint)
                     continue
             return True
         return False
 
-    def _attempt_timeout(self, end: float, repeatable: bool) -> float:
+    def _attempt_timeout(self, deadline: float, idempotent: bool) -> float:
         """Return the timeout in seconds for one attempt to send a request.
 
-        The timeout is normally all the time that remains until the deadline ``end``. If the request is safe to retry
-        (``repeatable``) and there are several endpoints, the timeout is half of that time. The other half is left for a
-        retry on another member.
+        The timeout is normally all the time that remains until the deadline ``deadline``. If the request is safe to
+        retry (``idempotent``) and there are several endpoints, the timeout is half of that time. The other half is left
+        for a retry on another member.
         """
-        left = max(end - self.transport.now(), PAUSE)
-        return left / 2 if repeatable and len(self.endpoints) > 1 else left
+        left = max(deadline - self.transport.now(), PAUSE)
+        return left / 2 if idempotent and len(self.endpoints) > 1 else left
 
-    def _handle_failure(self, failure: CallFailed, endpoint: str, repeatable: bool) -> RetryAction:
+    def _handle_failure(self, failure: CallFailed, endpoint: str, idempotent: bool) -> RetryAction:
         """Handle a failed attempt, and return the RetryAction for the next attempt.
 
         Raises EtcdError if the request is not retried.
         """
-        action = classify_failure(failure, repeatable)
+        action = classify_failure(failure, idempotent)
         if action is RetryAction.LOG_IN and self.has_credentials:
             return action
         if action is RetryAction.GO_ON or failure.code in NO_RESPONSE:
             self._fail_over(endpoint)
         if action is not RetryAction.GO_ON:
-            raise to_client_error(failure, writes=not repeatable) from None
+            raise to_client_error(failure, writes=not idempotent) from None
         return action
 
     def _fail_over(self, endpoint: str) -> None:

@@ -16,7 +16,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .argument_validation import validate_int
 from .failures import LeaseLost
-from .key_codec import KeyCodec, Text, one_key, to_bytes
+from .key_codec import KeyCodec, Text, key_to_bytes, to_bytes
 from .key_value_types import Item, to_item
 from .pagination import Order, Selection
 
@@ -57,36 +57,36 @@ class Field:
     """The value, version or revision of a key. Compare it with ``==``, ``!=``, ``<`` or ``>`` to get a condition."""
 
     def __init__(self, key: Text, target: rpc.Compare.CompareTarget, field: str) -> None:
-        self._key, self._target, self._field = one_key(key), target, field
+        self._key, self._target, self._field = key_to_bytes(key), target, field
 
-    def _compared(self, result: rpc.Compare.CompareResult, with_: Text | int) -> Condition:
-        """Return the transaction condition that compares this field with ``with_``.
+    def _compare(self, result: rpc.Compare.CompareResult, other: Text | int) -> Condition:
+        """Return the transaction condition that compares this field with ``other``.
 
-        Raises TypeError if ``with_`` has the wrong type. A key's value is compared with str or bytes, and every other
+        Raises TypeError if ``other`` has the wrong type. A key's value is compared with str or bytes, and every other
         field is compared with an integer. Raises ValueError if the integer does not fit in 64 bits, or if the string
         cannot be encoded as UTF-8.
         """
         is_number = self._field != "value"
-        operand = validate_int(with_, self._field) if is_number else to_bytes(with_)  # type: ignore[arg-type]
+        operand = validate_int(other, self._field) if is_number else to_bytes(other)  # type: ignore[arg-type]
 
         def condition(names: KeyCodec) -> rpc.Compare:
-            compare = rpc.Compare(key=names.full(self._key), target=self._target, result=result)
+            compare = rpc.Compare(key=names.encode(self._key), target=self._target, result=result)
             setattr(compare, self._field, operand)
             return compare
 
         return condition
 
     def __eq__(self, other: Text | int) -> Condition:  # type: ignore[override]
-        return self._compared(rpc.Compare.EQUAL, other)
+        return self._compare(rpc.Compare.EQUAL, other)
 
     def __ne__(self, other: Text | int) -> Condition:  # type: ignore[override]
-        return self._compared(rpc.Compare.NOT_EQUAL, other)
+        return self._compare(rpc.Compare.NOT_EQUAL, other)
 
     def __lt__(self, other: Text | int) -> Condition:
-        return self._compared(rpc.Compare.LESS, other)
+        return self._compare(rpc.Compare.LESS, other)
 
     def __gt__(self, other: Text | int) -> Condition:
-        return self._compared(rpc.Compare.GREATER, other)
+        return self._compare(rpc.Compare.GREATER, other)
 
     __hash__ = None  # type: ignore[assignment]
 
@@ -154,8 +154,8 @@ def get(key: Text) -> Operation:
     Returns:
         An operation whose result is in ``Result.item``.
     """
-    argument = one_key(key)
-    return lambda names: rpc.RequestOp(request_range=rpc.RangeRequest(key=names.full(argument)))
+    argument = key_to_bytes(key)
+    return lambda names: rpc.RequestOp(request_range=rpc.RangeRequest(key=names.encode(argument)))
 
 
 def items(prefix: Text, *, limit: int | None = None, order: Order = "key") -> Operation:
@@ -192,7 +192,7 @@ def count(prefix: Text) -> Operation:
 
 def count_request(names: KeyCodec, prefix: Text) -> rpc.RangeRequest:
     """Return a Range request that only counts the keys with ``prefix``."""
-    first, end = names.under(prefix)
+    first, end = names.prefix_range(prefix)
     return rpc.RangeRequest(key=first, range_end=end, count_only=True)
 
 
@@ -211,10 +211,10 @@ def put(key: Text, value: Text, *, lease: LeaseOrId = None) -> Operation:
         NotHeld: If the lease has not been granted yet.
         LeaseLost: If the lease has expired or was revoked.
     """
-    argument, stored, id_ = one_key(key), to_bytes(value), lease_id(lease)
+    argument, stored, id_ = key_to_bytes(key), to_bytes(value), lease_id(lease)
 
     def operation(names: KeyCodec) -> rpc.RequestOp:
-        return rpc.RequestOp(request_put=rpc.PutRequest(key=names.full(argument), value=stored, lease=id_))
+        return rpc.RequestOp(request_put=rpc.PutRequest(key=names.encode(argument), value=stored, lease=id_))
 
     return operation
 
@@ -228,8 +228,8 @@ def delete(key: Text) -> Operation:
     Returns:
         An operation that reports the number of deleted keys in ``Result.deleted``.
     """
-    argument = one_key(key)
-    return lambda names: rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=names.full(argument)))
+    argument = key_to_bytes(key)
+    return lambda names: rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=names.encode(argument)))
 
 
 def delete_prefix(prefix: Text) -> Operation:
@@ -252,7 +252,7 @@ def delete_all(prefix: Text) -> Operation:
     argument = to_bytes(prefix)
 
     def operation(names: KeyCodec) -> rpc.RequestOp:
-        first, end = names.under(argument)
+        first, end = names.prefix_range(argument)
         return rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=first, range_end=end))
 
     return operation
@@ -300,16 +300,16 @@ OPERATION = (
 )
 
 
-def callables(given: Sequence[F], sentence: str) -> Sequence[F]:
+def require_callables(values: Sequence[F], message: str) -> Sequence[F]:
     """Check the arguments of ``when``, ``then`` or ``otherwise``, and return them unchanged.
 
-    Raises TypeError if an element of ``given`` is not callable. The ``sentence`` argument is the start of the error
+    Raises TypeError if an element of ``values`` is not callable. The ``message`` argument is the start of the error
     message. A typical cause is to pass ``client.put(...)`` instead of the module-level ``put(...)``.
     """
-    for each in given:
+    for each in values:
         if not callable(each):
-            raise TypeError(f"{sentence}, and not {short(each)}")
-    return given
+            raise TypeError(f"{message}, and not {short(each)}")
+    return values
 
 
 class TxnBuilder:
@@ -334,7 +334,7 @@ class TxnBuilder:
         Raises:
             TypeError: If an argument is not a condition.
         """
-        self._when += callables(
+        self._when += require_callables(
             conditions,
             "invalid transaction condition: a condition is made by comparing the result of version(), value(), "
             "create_revision() or mod_revision(). Pass a condition such as version('a') == 0",
@@ -354,7 +354,7 @@ class TxnBuilder:
         Raises:
             TypeError: If an argument is not an operation.
         """
-        self._then += callables(operations, OPERATION)
+        self._then += require_callables(operations, OPERATION)
         return self
 
     def otherwise(self, *operations: Operation) -> Self:
@@ -369,7 +369,7 @@ class TxnBuilder:
         Raises:
             TypeError: If an argument is not an operation.
         """
-        self._otherwise += callables(operations, OPERATION)
+        self._otherwise += require_callables(operations, OPERATION)
         return self
 
     def request(self, names: KeyCodec) -> rpc.TxnRequest:

@@ -8,12 +8,12 @@ from typing import Protocol, TypeVar
 
 A = TypeVar("A")
 CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, UNAVAILABLE = 1, 2, 4, 12, 14
-LONGEST = 1e9  # approximately the longest timeout, in seconds, that threading and grpcio support
+MAX_TIMEOUT = 1e9  # approximately the longest timeout, in seconds, that threading and grpcio support
 
 
-def limit(seconds: float | None) -> float | None:
+def timeout_or_none(seconds: float | None) -> float | None:
     """Convert a timeout to the form that threading and grpcio accept, in which None means no limit."""
-    return None if seconds is None or seconds > LONGEST else seconds
+    return None if seconds is None or seconds > MAX_TIMEOUT else seconds
 
 
 class CallFailed(Exception):
@@ -74,7 +74,7 @@ class Transport(Protocol):
     def start(self, work: Coroutine[object, object, None]) -> Task:
         """Start the coroutine as a background task, and return without waiting. Closing the client cancels the task."""
 
-    async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
+    async def run_shared(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
         """Run ``work()`` once for all concurrent callers that pass the same ``key``, and return its result.
 
         Raises TimeoutError if the result is not ready within ``seconds``. If ``work()`` raises an exception, the
@@ -84,5 +84,5 @@ class Transport(Protocol):
     def now(self) -> float:
         """Return the time in seconds on a monotonic clock."""
 
-    def chance(self) -> float:
+    def random(self) -> float:
         """Return a random number from 0 to 1."""

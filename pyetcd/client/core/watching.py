@@ -8,7 +8,7 @@ from contextlib import suppress
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .argument_validation import seconds, validate_int
+from .argument_validation import validate_int, validate_seconds
 from .failures import KNOWN, TOKEN_EXPIRED, ClientClosed, to_client_error, watch_rejection
 from .key_codec import Range
 from .key_value_types import Change, to_change
@@ -25,7 +25,7 @@ class ResumingWatch:
         keys: The key range to watch.
         after: The revision after which the watch starts, or None to start with the next change.
         previous: Whether each change includes the key's previous item.
-        until: The time at which the watch ends (see ``Transport.now``), or None for no limit.
+        deadline: The time at which the watch ends (see ``Transport.now``), or None for no limit.
     """
 
     def __init__(
@@ -35,10 +35,10 @@ class ResumingWatch:
         *,
         after: int | None = None,
         previous: bool = False,
-        until: float | None = None,
+        deadline: float | None = None,
     ) -> None:
         self._session, self._names = space
-        self._keys, self._previous, self._until = keys, bool(previous), until
+        self._keys, self._previous, self._deadline = keys, bool(previous), deadline
         # The first revision that has not been delivered yet. 0 means the store's next revision.
         self._next = 0 if after is None else validate_int(validate_int(after, "after") + 1, "after")
         self._stream: Stream | None = None
@@ -56,7 +56,7 @@ class ResumingWatch:
             EtcdError: If the server rejects the watch for another reason, such as a missing permission.
         """
         self._token_may_be_expired = self._session.has_credentials
-        self._stream = await self._session.open(WATCH, self._request(), self._accept, until=self._until)
+        self._stream = await self._session.open(WATCH, self._request(), self._accept, deadline=self._deadline)
         if self._closed:
             self._stream.cancel()
 
@@ -73,33 +73,33 @@ class ResumingWatch:
         lost. Raises EtcdError if the watch fails, for example after a compaction.
         """
         self._in_background |= timeout is not None
-        until = self._session.transport.now() + seconds(timeout, "timeout")
+        deadline = self._session.transport.now() + validate_seconds(timeout, "timeout")
         while True:
             with suppress(IndexError):
                 return self._unread.popleft()
-            if not await self._wait_for_changes(until):
+            if not await self._wait_for_changes(deadline):
                 return None
 
-    async def _wait_for_changes(self, until: float) -> bool:
+    async def _wait_for_changes(self, deadline: float) -> bool:
         """Wait for changes. Return False if the watch has ended.
 
-        Raises TimeoutError if no change arrives before the deadline ``until``. Raises EtcdError if the server rejects
-        or cancels the watch, for example after a compaction.
+        Raises TimeoutError if no change arrives before the deadline ``deadline``. Raises EtcdError if the server
+        rejects or cancels the watch, for example after a compaction.
         """
         if not self._in_background:
             return await self._fetch()
         transport = self._session.transport
         try:
-            return await transport.share(self, self._fetch, max(0.0, until - transport.now()))
+            return await transport.run_shared(self, self._fetch, max(0.0, deadline - transport.now()))
         except ClientClosed:
             return False
 
     async def _fetch(self) -> bool:
-        changes = await self.batch()
+        changes = await self.next_batch()
         self._unread.extend(changes)
         return bool(changes)
 
-    async def batch(self) -> list[Change]:
+    async def next_batch(self) -> list[Change]:
         """Return the changes of one or more complete revisions, or an empty list if the watch has ended."""
         while not self._is_finished():
             try:
@@ -112,7 +112,7 @@ class ResumingWatch:
         return []
 
     def _is_finished(self) -> bool:
-        return self._closed or (self._until is not None and self._session.transport.now() >= self._until)
+        return self._closed or (self._deadline is not None and self._session.transport.now() >= self._deadline)
 
     async def _read(self) -> list[Change]:
         """Read one watch response and return its changes. Return an empty list if the connection is lost.
@@ -124,7 +124,7 @@ class ResumingWatch:
             await self.open()
         assert self._stream is not None
         try:
-            return self._changes(WATCH.read(await self._stream.read()))
+            return self._changes(WATCH.parse(await self._stream.read()))
         except CallFailed:
             self._stream = None
             if not self._is_finished():
@@ -145,10 +145,14 @@ class ResumingWatch:
         another reason.
         """
         if response.canceled:
-            raise compacted(response) if response.compact_revision else self._refusal(response.cancel_reason)
+            raise (
+                compacted_error(response)
+                if response.compact_revision
+                else self._rejection_error(response.cancel_reason)
+            )
         self._next = self._next or response.header.revision + 1
 
-    def _refusal(self, reason: str) -> CallFailed:
+    def _rejection_error(self, reason: str) -> CallFailed:
         """Return the error for a watch that the server rejected with ``reason``.
 
         Before 3.5.5, etcd reports an expired auth token as "permission denied". If the client has credentials, this
@@ -169,7 +173,7 @@ class ResumingWatch:
         if response.canceled:
             self._stream = None
             raise (
-                compacted(response)
+                compacted_error(response)
                 if response.compact_revision
                 else to_client_error(watch_rejection(response.cancel_reason))
             )
@@ -180,7 +184,7 @@ class ResumingWatch:
         return [to_change(event, self._names) for event in response.events]
 
 
-def compacted(response: rpc.WatchResponse) -> errors.Compacted:
+def compacted_error(response: rpc.WatchResponse) -> errors.Compacted:
     """Return the Compacted error for a watch whose undelivered changes were compacted.
 
     The error has the same message that etcd sends for a read of a compacted revision.

@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Self, TypeVar, overload
 
 from pyetcd.client.channels import Places, Tls
-from pyetcd.client.core.argument_validation import seconds, text
+from pyetcd.client.core.argument_validation import validate_seconds, validate_text
 from pyetcd.client.core.auth import build_credentials
 from pyetcd.client.core.callback_validation import require_sync_function
 from pyetcd.client.core.key_codec import KeyCodec, Text, to_bytes
 from pyetcd.client.core.key_value_types import Item
 from pyetcd.client.core.kv_operations import Store, V, commit
-from pyetcd.client.core.pagination import Order, Pages, Selection
+from pyetcd.client.core.pagination import Order, RangePaginator, Selection
 from pyetcd.client.core.prefix_cache import OnChange, ignore
 from pyetcd.client.core.service_registration import Instance, parse_instance
 from pyetcd.client.core.session import Namespace, Session
@@ -27,7 +27,7 @@ from .transport import SyncTransport
 L = TypeVar("L")
 
 
-def iter_items(pages: Pages) -> Iterator[Item]:
+def iter_items(pages: RangePaginator) -> Iterator[Item]:
     """Yield items as they are read, one page at a time."""
     while page := run(pages.next_page()):
         yield from page
@@ -96,7 +96,7 @@ class Client:
                 self._transport,
                 endpoint_set.targets,
                 build_credentials(user, password),
-                seconds(timeout, "timeout"),
+                validate_seconds(timeout, "timeout"),
                 threading.get_ident,
             ),
             KeyCodec(prefix),
@@ -164,7 +164,7 @@ class Client:
             Compacted: During the iteration, if the revision is compacted before the last page is read.
             FutureRevision: During the iteration, if ``revision`` does not exist yet.
         """
-        return iter_items(Pages(self._space, prefix, revision, keys_only, Selection(limit, order)))
+        return iter_items(RangePaginator(self._space, prefix, revision, keys_only, Selection(limit, order)))
 
     def count(self, prefix: Text = "", *, revision: int = 0) -> int:
         """Count the keys with a prefix.
@@ -409,7 +409,7 @@ class Client:
         Raises:
             TypeError: If ``metadata`` is not JSON-serializable.
         """
-        return Registration(self._space, service, Instance(text(address, "address"), metadata), ttl)
+        return Registration(self._space, service, Instance(validate_text(address, "address"), metadata), ttl)
 
     def services(self, service: Text) -> LiveMapping[Instance]:
         """Discover the instances of a service.

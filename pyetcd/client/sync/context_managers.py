@@ -12,7 +12,7 @@ from pyetcd.client.core.election_observer import LeaderWatch
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
 from pyetcd.client.core.key_codec import Text
 from pyetcd.client.core.key_value_types import Change, Item
-from pyetcd.client.core.leases import Grant, require_granted
+from pyetcd.client.core.leases import ClientLease, require_granted
 from pyetcd.client.core.locks import ReusableLock, resolve_timeout
 from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
 from pyetcd.client.core.service_registration import Instance, RegisteredKey
@@ -21,7 +21,7 @@ from pyetcd.client.core.transactions import Condition
 from pyetcd.client.core.watching import ResumingWatch
 
 from .coroutine_runner import run
-from .local_mutex import ThreadGate
+from .local_mutex import ThreadMutex
 
 V = TypeVar("V")
 
@@ -73,7 +73,7 @@ class Reusable(Resource):
 
     def open(self) -> Self:
         """Open the resource if it is not already open, and return it."""
-        self._session.check_process()
+        self._session.check_not_forked()
         with self._opening:
             if not self._is_active():
                 self._start()
@@ -164,13 +164,13 @@ class Lease(Reusable):
         super().__init__(space)
         self._lost = threading.Event()
         self._seconds = ttl
-        self._latest: Grant | None = None
+        self._latest: ClientLease | None = None
         self.open()
 
     def _start(self) -> None:
         if self._latest is not None:
             self._lost = threading.Event()
-        grant = Grant(self._session, self._lost.set)
+        grant = ClientLease(self._session, self._lost.set)
         run(grant.open(self._seconds))
         self._latest = grant
 
@@ -182,8 +182,8 @@ class Lease(Reusable):
         return self._is_open and self._grant.left > 0
 
     @property
-    def _grant(self) -> Grant:
-        self._session.check_process()
+    def _grant(self) -> ClientLease:
+        self._session.check_not_forked()
         return require_granted(self._latest)
 
     @property
@@ -192,7 +192,7 @@ class Lease(Reusable):
 
         The lease is lost if no server can be reached in time, if it is revoked externally, or if the client is closed.
         """
-        self._session.check_process()
+        self._session.check_not_forked()
         return self._lost
 
     @property
@@ -221,7 +221,7 @@ class Lease(Reusable):
 
     def keep(self) -> None:
         """Renew the lease in the background. This is an alias of ``keep_alive``."""
-        self._grant.keep()
+        self._grant.keep_alive()
 
     def renew(self) -> None:
         """Renew the lease once, which resets its remaining time to the full TTL.
@@ -236,7 +236,7 @@ class Lease(Reusable):
         super().close()
 
     def __enter__(self) -> Self:
-        super().__enter__()._grant.keep()
+        super().__enter__()._grant.keep_alive()
         return self
 
 
@@ -248,7 +248,7 @@ class Lock(Resource):
     """
 
     def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
-        self._locking = ReusableLock(space, name, value, ttl, ThreadGate(), threading.Event)
+        self._locking = ReusableLock(space, name, value, ttl, ThreadMutex(), threading.Event)
         self._wait = wait
 
     @property
@@ -275,7 +275,7 @@ class Lock(Resource):
             ValueError: If ``timeout`` is set although ``blocking`` is false, or if it is negative and not -1.
         """
         try:
-            run(self._locking.take(resolve_timeout(blocking, timeout, self._wait)))
+            run(self._locking.acquire(resolve_timeout(blocking, timeout, self._wait)))
         except NotAcquired:
             return False
         return True
@@ -303,7 +303,7 @@ class Lock(Resource):
         Raises:
             NotHeld: If the lock has never been acquired.
         """
-        return self._locking.leader.token
+        return self._locking.holder.token
 
     def held(self) -> Condition:
         """Return a condition for ``txn().when(...)`` that is true only while this object holds the lock.
@@ -311,14 +311,14 @@ class Lock(Resource):
         Raises:
             NotHeld: If the lock has never been acquired.
         """
-        return self._locking.leader.leads()
+        return self._locking.holder.held_condition()
 
     def close(self) -> None:
         """Release the lock if it is held, and interrupt the threads that are waiting for it through this object."""
         run(self._locking.close())
 
     def __enter__(self) -> Self:
-        run(self._locking.take(self._wait, inside=True))
+        run(self._locking.acquire(self._wait, in_with_block=True))
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -335,13 +335,13 @@ class Office(Lock):
         """Change the leader's value without a new election.
 
         Args:
-            value: Value that ``leader`` and ``observe`` return from now on.
+            value: Value that ``holder`` and ``observe`` return from now on.
 
         Raises:
             NotHeld: If this candidate has never been elected.
             LeaseLost: If this candidate is no longer the leader.
         """
-        run(self._locking.leader.proclaim(value))
+        run(self._locking.holder.proclaim(value))
 
 
 class Observation(Resource):
@@ -418,7 +418,7 @@ class LiveMapping(Readable[V], Reusable):
         copy = self._make()
         run(copy.open())
         self._copy = copy
-        copy.follow()
+        copy.start_watching()
 
     def _end(self) -> None:
         if self._copy is not None:
@@ -442,7 +442,7 @@ class LiveMapping(Readable[V], Reusable):
             TypeError: If ``predicate`` is an ``async def`` function.
         """
         require_sync_function(predicate, "predicate")
-        self._session.check_process()
+        self._session.check_not_forked()
         with self._changed:
             return self._changed.wait_for(predicate, timeout)
 

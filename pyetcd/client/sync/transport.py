@@ -13,7 +13,7 @@ from typing import Any, Protocol, TypeVar
 import grpc
 
 from pyetcd.client.channels import Places, client_closed_error, metadata, to_call_failed
-from pyetcd.client.core.transport import LONGEST, UNAVAILABLE, CallFailed, Target, limit
+from pyetcd.client.core.transport import MAX_TIMEOUT, UNAVAILABLE, CallFailed, Target, timeout_or_none
 
 from .background_threads import Cancelled, SyncTask, pause
 
@@ -50,7 +50,7 @@ class SyncTransport:
     """A thread-safe transport with one connection per endpoint. Each connection is opened on first use."""
 
     def __init__(self, endpoint_set: Places) -> None:
-        self._places = endpoint_set
+        self._endpoint_set = endpoint_set
         self._channels: dict[str, grpc.Channel] = {}
         self._calls: dict[tuple[str, str], Callable[..., bytes]] = {}
         self._tasks: list[SyncTask] = []
@@ -63,7 +63,7 @@ class SyncTransport:
             if self._closed:
                 raise client_closed_error()
             if endpoint not in self._channels:
-                self._channels[endpoint] = self._places.connect(endpoint)
+                self._channels[endpoint] = self._endpoint_set.connect(endpoint)
             return self._channels[endpoint]
 
     async def call(self, target: Target, path: str, request: bytes) -> bytes:
@@ -71,7 +71,7 @@ class SyncTransport:
         if method is None:
             method = self._calls[target.endpoint, path] = self._channel(target.endpoint).unary_unary(path)
         try:
-            return method(request, timeout=limit(target.timeout), metadata=metadata(target))
+            return method(request, timeout=timeout_or_none(target.timeout), metadata=metadata(target))
         except grpc.RpcError as error:
             if self._closed:
                 raise client_closed_error() from None
@@ -82,12 +82,14 @@ class SyncTransport:
     async def open(self, target: Target, path: str, request: bytes) -> SyncStream:
         method = self._channel(target.endpoint).unary_stream(path)
         try:
-            return SyncStream(method(request, timeout=limit(target.timeout), metadata=metadata(target)), target)
+            return SyncStream(
+                method(request, timeout=timeout_or_none(target.timeout), metadata=metadata(target)), target
+            )
         except ValueError:  # grpcio raises this for a closed channel
             raise client_closed_error() from None
 
     async def pause(self, seconds: float) -> None:
-        pause(min(seconds, LONGEST))
+        pause(min(seconds, MAX_TIMEOUT))
 
     def start(self, work: Coroutine[object, object, None]) -> SyncTask:
         task = SyncTask(work)
@@ -98,7 +100,7 @@ class SyncTransport:
             task.cancel()
         return task
 
-    async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
+    async def run_shared(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
         with self._lock:
             if self._closed:
                 raise client_closed_error()
@@ -107,7 +109,7 @@ class SyncTransport:
                 self.start(self._finish(key, work(), result))
                 self._shared[key] = result
             in_flight: Future[A] = self._shared[key]
-        return in_flight.result(limit(seconds))
+        return in_flight.result(timeout_or_none(seconds))
 
     async def _finish(self, key: Hashable, work: Coroutine[object, object, A], result: Future[A]) -> None:
         done: Callable[[], None]
@@ -124,7 +126,7 @@ class SyncTransport:
     def now(self) -> float:
         return time.monotonic()
 
-    def chance(self) -> float:
+    def random(self) -> float:
         return random()
 
     def close(self) -> None:
