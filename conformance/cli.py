@@ -434,7 +434,7 @@ def _add_connection_options(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--cert", metavar="FILE", help="Client certificate for mutual TLS with a running server.")
     parser.add_argument("--key", metavar="FILE", help="Private key for --cert.")
-    add_credential_flags(parser, whose="User with the root role, if the server requires authentication")
+    add_credential_flags(parser, user_help="User with the root role, if the server requires authentication")
 
 
 def _command(name: str) -> Callable[[argparse.Namespace], int]:

@@ -26,13 +26,13 @@ class UserCredentials(NamedTuple):
     password: str = ""
 
 
-def add_credential_flags(parser: ArgumentParser, prefix: str = "", whose: str = "User to authenticate as") -> None:
+def add_credential_flags(parser: ArgumentParser, prefix: str = "", user_help: str = "User to authenticate as") -> None:
     """Add ``--user``, ``--password`` and ``--password-file`` to a parser.
 
     Args:
         parser: The parser of the command.
         prefix: Text that is prepended to the option names. For example, ``to-`` turns ``--user`` into ``--to-user``.
-        whose: The first sentence of the help for ``--user``, without the final period.
+        user_help: The first sentence of the help for ``--user``, without the final period.
     """
     add = parser.add_argument
     user_default, password_default = ("none", "none") if prefix else (f"${USER}", f"${PASSWORD}")
@@ -40,7 +40,7 @@ def add_credential_flags(parser: ArgumentParser, prefix: str = "", whose: str = 
         f"--{prefix}user",
         default="",
         metavar="NAME[:PASSWORD]",
-        help=f"{whose} (default: {user_default}). If you provide no password, the command prompts for it.",
+        help=f"{user_help} (default: {user_default}). If you provide no password, the command prompts for it.",
     )
     add(
         f"--{prefix}password",
