@@ -183,7 +183,7 @@ class Leadership:
     def _promote(self) -> None:
         self.is_primary = True
         self._lessor.promote(self._loop.now(), self._lease_extension())
-        if self._consensus.engine.is_alone:
+        if self._consensus.engine.is_single_node:
             self.confirmed_until = inf
         if self._expires_leases:
             self._revoker.start()
@@ -294,7 +294,7 @@ class Leadership:
         Only the member of a single-node cluster can be certain without asking a quorum.
         """
         engine = self._consensus.engine
-        return engine.is_alone and engine.applied_index >= engine.commit_index
+        return engine.is_single_node and engine.applied_index >= engine.commit_index
 
     def _wait(self, waiter: Waiter) -> None:
         if not self.is_primary:
@@ -303,7 +303,7 @@ class Leadership:
         self._waiters.append(waiter)
         self.awaits_applier = True
         engine = self._consensus.engine
-        if engine.is_alone:
+        if engine.is_single_node:
             waiter.index = engine.commit_index
         else:
             self._ask_quorum(waiter)

@@ -84,7 +84,7 @@ class Member:
         self.header = self.applier.header
         self.leadership = Leadership(consensus, self.lessor, self.pending, loop, limits, events.raft_log, self)
         self.leaders_seen = self.late_heartbeats = self.promotions = 0
-        self.reads = None if engine.is_alone else Reads(consensus, loop, limits.request_timeout, events.log)
+        self.reads = None if engine.is_single_node else Reads(consensus, loop, limits.request_timeout, events.log)
         self.peers: PeerAccess = NoPeers()
         self.flush_answers: Callable[[], object] = bool
         """The callback that sends responses to clients at the end of the current event loop iteration.
@@ -95,7 +95,7 @@ class Member:
         self._events = events
         self.log = events.log
         self._commit_broadcaster = CommitBroadcaster(
-            loop, lambda: self.engine.tell_commit(), lambda: self.next_turn(self.engine.tell_commit)
+            loop, lambda: self.engine.broadcast_commit(), lambda: self.next_turn(self.engine.broadcast_commit)
         )
         self._pacer = ProposalPacer(loop, self.wake)
         self._has_answers = False
@@ -261,7 +261,7 @@ class Member:
         """Record that another member's process has exited. If that member was the leader, there is now no leader."""
         if id == self.leader:
             self.leadership.leader_refuses_connections()
-        self._call_engine(self.engine.process_ended, id)
+        self._call_engine(self.engine.peer_exited, id)
 
     def members_changed(self) -> None:
         """Update the peer connections to match the new membership."""
@@ -269,7 +269,7 @@ class Member:
 
     def undelivered(self, message: bytes) -> None:
         """Requeue the proposals in a raftpb.Message that was never delivered."""
-        self.pending.take_back(self.engine.take_back(message))
+        self.pending.take_back(self.engine.reclaim_proposals(message))
 
     def transfer_leader(self, target: int) -> None:
         """Try to transfer leadership to the voter ``target``.
@@ -336,7 +336,7 @@ class Member:
         """
         if peers is not None:
             self.peers = peers
-        if self.engine.is_alone:
+        if self.engine.is_single_node:
             self.engine.campaign()
         self._turn()
         self.pending.watch_deadlines()
@@ -411,7 +411,7 @@ class Member:
                 break
             has_own = bool(pending.requests or pending.changes)
             if (has_own or engine.has_forwarded) and consensus.leader and consensus.successor is None:
-                if engine.is_alone:
+                if engine.is_single_node:
                     pending.submit()
                 else:
                     self._submit_in_cluster(engine, has_own)
@@ -467,7 +467,7 @@ class Member:
             if ready.lost:
                 self.pending.fail_lost(ready.lost)
             engine = self.consensus.engine
-            if not engine.is_alone:
+            if not engine.is_single_node:
                 if self.consensus.leader == self.id:
                     self._commit_broadcaster.committed(ready.committed)
                 if not self._pacer.is_near and not engine.is_replicating:
@@ -492,7 +492,7 @@ class Member:
         if error is None:
             self._persisted(ready)
             self._turn()
-        elif self.engine.is_alone:
+        elif self.engine.is_single_node:
             self._fail_all(error)
         else:  # the other members would rely on entries that were not stored
             self._events.crash(error)
@@ -535,7 +535,7 @@ class Member:
 
         In a multi-node cluster, the process also exits, because the other members can continue to accept writes.
         """
-        (self._events.disk_failed if self.engine.is_alone else self._events.crash)(failure)
+        (self._events.disk_failed if self.engine.is_single_node else self._events.crash)(failure)
 
     def _fail_all(self, error: BaseException) -> None:
         """Fail all waiting proposals because the WAL cannot be written.

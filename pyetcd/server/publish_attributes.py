@@ -76,7 +76,7 @@ class Publisher:
             self._retry(result, self._attributes)
             return
         self.log.info(messages.PUBLISHED, self._log_fields({"cluster-id": format_id(self.member.cluster_id)}))
-        if self.member.engine.is_alone:
+        if self.member.engine.is_single_node:
             self.versions.update(self._have_version)
         else:  # the leader updates the cluster version
             self._end(None)

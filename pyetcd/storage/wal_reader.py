@@ -24,7 +24,7 @@ from pyetcd.consensus.raft.wal_records import (
     decode_conf_state,
     decode_entry,
     decode_hard_state,
-    raise_term,
+    with_min_term,
 )
 from pyetcd.pb.varint import fields, varint
 from pyetcd.storage.directory_handle import readable
@@ -237,7 +237,7 @@ class LogReplay:
         last = contents.base_index + len(contents.entries)
         if contents.last_index > last:
             raise CorruptWal(f"{contents.segments[-1].path}: entries {last + 1} to {contents.last_index} are missing")
-        contents.hard_state = raise_term(contents.hard_state, contents.last_term)
+        contents.hard_state = with_min_term(contents.hard_state, contents.last_term)
         if self._earlier and self._earlier[-1].index == contents.base_index:
             contents.earlier = list(self._earlier)
 

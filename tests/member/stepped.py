@@ -11,7 +11,7 @@ from typing import Any
 
 from pyetcd.consensus.raft.conf_change import bootstrap_entries
 from pyetcd.consensus.raft.ready import Ready
-from pyetcd.consensus.raft.single_node_engine import SoloEngine
+from pyetcd.consensus.raft.single_node_engine import SingleNodeEngine
 from pyetcd.consensus.raft.wal_records import Entry, HardState
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
@@ -150,11 +150,11 @@ class World:
             Events(crash=self.crashes.append, committed=ignore, disk_failed=ignore),
         )
 
-    def _engine(self) -> SoloEngine:
+    def _engine(self) -> SingleNodeEngine:
         if not self.log.entries:
-            return SoloEngine.bootstrap(MEMBER_ID, bootstrap_entries([(MEMBER_ID, CONTEXT)]))
+            return SingleNodeEngine.bootstrap(MEMBER_ID, bootstrap_entries([(MEMBER_ID, CONTEXT)]))
         applied = int.from_bytes(self.backend.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
-        return SoloEngine(MEMBER_ID, self.log.hard_state, self.log.entries[applied:], applied)
+        return SingleNodeEngine(MEMBER_ID, self.log.hard_state, self.log.entries[applied:], applied)
 
     def elect(self) -> None:
         """Start the member, and complete WAL writes until the member accepts proposals."""

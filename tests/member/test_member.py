@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.consensus.raft import SoloEngine
+from pyetcd.consensus.raft import SingleNodeEngine
 from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType
 from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.wal_records import Entry, HardState
@@ -155,7 +155,7 @@ def test_rejected_membership_change_is_not_applied_to_the_raft_configuration(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     heard: list[ConfChange] = []
-    monkeypatch.setattr(SoloEngine, "apply_conf_change", lambda engine, change: heard.append(change))
+    monkeypatch.setattr(SingleNodeEngine, "apply_conf_change", lambda engine, change: heard.append(change))
     learner = membership_changes.addition(MemberInfo(77, ("http://l:1",), is_learner=True))
     results: list[object] = []
     for _ in range(2):
@@ -198,7 +198,7 @@ def test_member_of_a_multi_node_cluster_reports_a_fatal_error_if_a_database_comm
         raise DiskFailure("full")
 
     monkeypatch.setattr(world.member.backend, "commit", commit)
-    monkeypatch.setattr(type(world.member.engine), "is_alone", False)
+    monkeypatch.setattr(type(world.member.engine), "is_single_node", False)
     world.put(b"a")
     world.settle()
     assert [type(error) for error in world.crashes] == [DiskFailure]
@@ -227,7 +227,7 @@ def test_every_component_uses_the_new_raft_engine_after_the_engine_is_replaced(w
 
     def successor(engine: Engine) -> Engine:
         last = engine.last_index
-        following = SoloEngine(engine.node_id, HardState(engine.term, engine.node_id, last), (), last)
+        following = SingleNodeEngine(engine.node_id, HardState(engine.term, engine.node_id, last), (), last)
         following.campaign()
         return following
 

@@ -54,7 +54,7 @@ def started(state: list[MemberInfo], log: list[ConfChange], commit: int) -> Engi
 def test_member_that_is_the_only_voter_can_restart_without_the_raft_extension(
     state: list, log: list, commit: int
 ) -> None:
-    assert started(state, log, commit).is_alone
+    assert started(state, log, commit).is_single_node
 
 
 @pytest.mark.parametrize(

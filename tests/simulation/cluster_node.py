@@ -7,7 +7,7 @@ from functools import partial
 from random import Random
 from typing import Any
 
-from pyetcd.consensus.rafthttp.out_of_order_appends import EarlyAppends
+from pyetcd.consensus.rafthttp.out_of_order_appends import AppendReorderBuffer
 from pyetcd.log_interface import NO_LOG
 from pyetcd.member.single_node_peer_stub import SingleNodePeers
 from pyetcd.pb import raft_pb2 as raftpb
@@ -63,7 +63,7 @@ class ClusterNode(Node):
         super().lose_unsynced(random)
 
     def start_member(self) -> None:
-        if self.member.engine.is_alone:
+        if self.member.engine.is_single_node:
             self.member.start(SingleNodePeers(self._become_multi_node))
         else:
             peers = self._connect_peers()
@@ -84,7 +84,7 @@ class ClusterNode(Node):
 
     def _connect_peers(self) -> SimulatedPeers:
         member = self.member
-        self._append_reorder = EarlyAppends(lambda: member.engine.last_index, member.receive, member.later)
+        self._append_reorder = AppendReorderBuffer(lambda: member.engine.last_index, member.receive, member.later)
         self.raw_contexts = RawReadContexts() if self.has_old_reads else None
         peers = SimulatedPeers(self, self.others, self.network)
         self.exit_callbacks.append(peers.announce_exit)
@@ -100,7 +100,7 @@ class ClusterNode(Node):
         if state is not None:
             self.received[raftpb.Message.FromString(message).snapshot.metadata.index] = state
         if delivered := self.raw_contexts.incoming(message) if self.raw_contexts else message:
-            self._append_reorder.take(delivered)
+            self._append_reorder.receive(delivered)
 
     def install(self, snapshot: bytes, done: Done) -> None:
         def installed(error: BaseException | None) -> None:

@@ -18,7 +18,7 @@ from pyetcd.api.rpc.lease_renewal import Renewal
 from pyetcd.consensus.raft import Ready
 from pyetcd.consensus.raft.cluster_engine import ClusterEngine
 from pyetcd.consensus.raft.engine import Role
-from pyetcd.consensus.raft.in_flight_requests import SharedReads
+from pyetcd.consensus.raft.in_flight_requests import ReadIndexBatcher
 from pyetcd.consensus.raft.wal_records import decode_entry
 from pyetcd.member.leadership import Leadership
 from pyetcd.member.linearizable_reads import Reads
@@ -69,7 +69,7 @@ def _never_asks_a_quorum() -> Change:
 @mutation
 def read_retry_reuses_context() -> list[Change]:
     """A ReadIndex retry repeats its context, which makes a leader of etcd 3.6 serve stale reads."""
-    return [(SharedReads, "_retry_context", lambda reads, original, batch: batch.contexts[0])]
+    return [(ReadIndexBatcher, "_retry_context", lambda reads, original, batch: batch.contexts[0])]
 
 
 @mutation

@@ -11,7 +11,7 @@ import asyncio
 import sys
 from random import Random
 
-from pyetcd.consensus.raft import ConfState, Ready, SoloEngine, bootstrap_entries
+from pyetcd.consensus.raft import ConfState, Ready, SingleNodeEngine, bootstrap_entries
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.checkpoint import Checkpointer
 from pyetcd.storage.data_directory import DataDirectory
@@ -39,9 +39,9 @@ class KillableWriter:
             create_wal(self.directory.wal, b"metadata", files, SEGMENT)
         contents = recover(self.directory.wal, applied, files)
         if contents.is_blank:
-            self.engine = SoloEngine.bootstrap(ME, bootstrap_entries([(ME, b"{}")]))
+            self.engine = SingleNodeEngine.bootstrap(ME, bootstrap_entries([(ME, b"{}")]))
         else:
-            self.engine = SoloEngine(ME, contents.hard_state, contents.entries, applied)
+            self.engine = SingleNodeEngine(ME, contents.hard_state, contents.entries, applied)
         known = [int(entry.data.split(b".")[0]) for entry in contents.entries if entry.data and not entry.type]
         self.next = max([self._number(b"count"), *known]) + 1
         worker = ThreadWorker(loop.call_soon_threadsafe, "log")

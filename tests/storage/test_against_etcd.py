@@ -7,7 +7,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from pyetcd.consensus.raft import SoloEngine, bootstrap_entries
+from pyetcd.consensus.raft import SingleNodeEngine, bootstrap_entries
 from pyetcd.pb import metadata_pb2, raft_internal_pb2
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.storage.wal_reader import list_segments, read_wal
@@ -31,7 +31,7 @@ def put(number: int) -> bytes:
 def write_log(path: Path) -> None:
     """Write the WAL of a member that ran, restarted, and wrote KEYS keys over several segments."""
     context = MemberInfo(ME, ("http://localhost:2380",), "default").to_json()
-    engine = SoloEngine.bootstrap(ME, bootstrap_entries([(ME, context)]))
+    engine = SingleNodeEngine.bootstrap(ME, bootstrap_entries([(ME, context)]))
     path.parent.mkdir(parents=True)
     log = SteppedLog(path)
     engine.campaign()

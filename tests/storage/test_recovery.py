@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from pyetcd.consensus.raft import Entry, EntryType, HardState
-from pyetcd.consensus.raft.wal_records import raise_term
+from pyetcd.consensus.raft.wal_records import with_min_term
 from pyetcd.server.datadir.check.report import Part
 from pyetcd.server.datadir.check.wal import check_position, check_wal
 from pyetcd.server.datadir.etcd_directory import read_tail
@@ -124,7 +124,7 @@ class Follower:
                 assert [entry for entry in contents.entries if entry.index > applied] == expected
                 assert contents.last_index == self.last
                 assert contents.earlier == [self.log.get(entry.index) for entry in contents.earlier]
-                assert raise_term(contents.hard_state, self.term_at(applied)).term == self.term
+                assert with_min_term(contents.hard_state, self.term_at(applied)).term == self.term
         self.flushed = self.random.randint(self.flushed, self.commit)
         self.wal = SteppedLog(self.directory, self.wal.files, segment_size=self.segment_size, applied=self.flushed)
 

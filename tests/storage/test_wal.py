@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.consensus.raft import ConfState, Entry, HardState, Ready, SoloEngine
+from pyetcd.consensus.raft import ConfState, Entry, HardState, Ready, SingleNodeEngine
 from pyetcd.consensus.raft.wal_records import EntryType, decode_entry, decode_hard_state
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.snap_files import decode_snap, purge_snaps, write_snap
@@ -63,7 +63,7 @@ def test_first_start_writes_the_same_wal_bytes_as_etcd(stepped: OpenLog) -> None
             proposals.append(decode_entry(record.data))
         if record.type == RecordType.STATE:
             vote = decode_hard_state(record.data).vote
-    engine = SoloEngine.bootstrap(vote, proposals[:1])
+    engine = SingleNodeEngine.bootstrap(vote, proposals[:1])
     log = stepped()
     engine.campaign()
 

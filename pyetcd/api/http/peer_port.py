@@ -37,7 +37,7 @@ from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.learner_promotion import count_rejection, promote, rejection_reason
 from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
 from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
-from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, MemberIdentity, Refusal
+from pyetcd.consensus.rafthttp.headers import CLUSTER_MISMATCH, INCOMPATIBLE, MemberIdentity, PeerRejection
 from pyetcd.consensus.rafthttp.transport import Transport
 from pyetcd.errors import (
     ApplyWaitTimeout,
@@ -356,13 +356,13 @@ class PeerHandlers:
             code, text = self._single_node_rejection(request)
             done(self._error_response(code, text, **{"X-Server-Version": self._version}))
 
-    def _single_node_rejection(self, request: Request) -> Refusal:
+    def _single_node_rejection(self, request: Request) -> PeerRejection:
         """Return the error that rejects a Raft request when this member is a single node without peers."""
         identity = MemberIdentity(self._member.id, self._member.membership.cluster_id, self._version, ())
         with suppress(ValueError):  # an invalid version
-            if identity.check_request(request.headers) == OTHER_CLUSTER:
+            if identity.check_request(request.headers) == CLUSTER_MISMATCH:
                 self._mismatches.rejected(identity, request.headers)
-                return OTHER_CLUSTER
+                return CLUSTER_MISMATCH
         return INCOMPATIBLE
 
     def probing(self, _request: Request, done: Done) -> None:

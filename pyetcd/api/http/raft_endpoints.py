@@ -17,16 +17,16 @@ from pyetcd.api.http.response_writer import (
     http_error,
     method_not_allowed,
 )
-from pyetcd.consensus.rafthttp.headers import MemberIdentity, Refusal
+from pyetcd.consensus.rafthttp.headers import MemberIdentity, PeerRejection
 from pyetcd.consensus.rafthttp.incoming_snapshot import IncomingSnapshot
 from pyetcd.consensus.rafthttp.transport import Transport
 
 
-def _delivery_response(identity: MemberIdentity, rejection: Refusal | None) -> Response:
+def _delivery_response(identity: MemberIdentity, rejection: PeerRejection | None) -> Response:
     return Response(204, headers=_cluster(identity)) if rejection is None else _error_response(identity, rejection)
 
 
-def _error_response(identity: MemberIdentity, rejection: Refusal, **headers: str) -> Response:
+def _error_response(identity: MemberIdentity, rejection: PeerRejection, **headers: str) -> Response:
     return http_error(rejection.status, rejection.text, **_cluster(identity), **headers)
 
 
@@ -51,10 +51,12 @@ class RaftMessages:
         except ValueError:
             done(HANG_UP)
             return
-        done(_delivery_response(self._transport.own, rejection or self._receive(request.body)))
+        done(_delivery_response(self._transport.identity, rejection or self._receive(request.body)))
 
-    def _receive(self, body: bytes | None) -> Refusal | None:
-        return Refusal(400, "error reading raft message") if body is None else self._transport.take_message(body)
+    def _receive(self, body: bytes | None) -> PeerRejection | None:
+        return (
+            PeerRejection(400, "error reading raft message") if body is None else self._transport.receive_message(body)
+        )
 
 
 class RaftSnapshots:
@@ -68,15 +70,15 @@ class RaftSnapshots:
 
         Only such invalid requests reach this method. The server passes valid requests to the ``upload`` method.
         """
-        self._transport.refused_snapshots += 1
+        self._transport.rejected_snapshots += 1
         done(HANG_UP if request.method == "POST" else method_not_allowed("POST"))
 
     def upload(self, method: str, headers: Mapping[str, str]) -> Upload | None:
         try:
-            incoming = self._transport.take_snapshot(headers) if method == "POST" else None
+            incoming = self._transport.receive_snapshot(headers) if method == "POST" else None
         except ValueError:
             return None
-        return None if incoming is None else _SnapshotUpload(incoming, self._transport.own)
+        return None if incoming is None else _SnapshotUpload(incoming, self._transport.identity)
 
 
 class _SnapshotUpload:
@@ -110,9 +112,9 @@ class RaftStreams:
         except ValueError:
             writer.respond(HANG_UP)
             return
-        identity = self._transport.own
-        if isinstance(validated, Refusal):
-            writer.respond(_error_response(identity, validated, **{"X-Server-Version": identity.release}))
+        identity = self._transport.identity
+        if isinstance(validated, PeerRejection):
+            writer.respond(_error_response(identity, validated, **{"X-Server-Version": identity.version}))
             return
         stream = self._transport.open_stream(validated, writer.upgrade(_stream_headers(identity), _DiscardInput()))
         writer.on_lost = partial(self._transport.close_stream, validated, stream)
@@ -120,7 +122,7 @@ class RaftStreams:
 
 def _stream_headers(identity: MemberIdentity) -> bytes:
     date = datetimeToString().decode()
-    headers = {**_cluster(identity), "X-Server-Version": identity.release, "Date": date, "Transfer-Encoding": "chunked"}
+    headers = {**_cluster(identity), "X-Server-Version": identity.version, "Date": date, "Transfer-Encoding": "chunked"}
     lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
     return f"HTTP/1.1 200 OK\r\n{lines}\r\n".encode()
 

@@ -252,7 +252,7 @@ class KeepAliveSession:
                 self._service.guard.check_renewal(self.call, id)
             ttl = renew_immediately(member, id)
             if not ttl:
-                if not (member.lessor.primary or member.engine.is_alone):
+                if not (member.lessor.primary or member.engine.is_single_node):
                     self._forward(id)
                     return False
                 ttl = Renewal(member, id, self._renewed_here, self.call, partial(self._permit, id)).start()

@@ -11,7 +11,7 @@ which order.
 from pyetcd.consensus.raft.conf_change import bootstrap_entries, decode_conf_change, encode_conf_change
 from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.ready import ReadState, Ready
-from pyetcd.consensus.raft.single_node_engine import SoloEngine
+from pyetcd.consensus.raft.single_node_engine import SingleNodeEngine
 from pyetcd.consensus.raft.wal_records import ConfState, Entry, EntryType, HardState
 
 __all__ = [
@@ -23,7 +23,7 @@ __all__ = [
     "ReadState",
     "Ready",
     "Role",
-    "SoloEngine",
+    "SingleNodeEngine",
     "bootstrap_entries",
     "decode_conf_change",
     "encode_conf_change",

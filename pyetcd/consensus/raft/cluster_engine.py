@@ -13,11 +13,11 @@ from typing import Final
 from pyetcd.consensus.raft.conf_change import ConfChange, decode_conf_change
 from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.fast_failover import EarlyElection
-from pyetcd.consensus.raft.in_flight_requests import ForwardedProposals, Requests, SharedReads
+from pyetcd.consensus.raft.in_flight_requests import ForwardedProposals, InFlightProposals, ReadIndexBatcher
 from pyetcd.consensus.raft.raftcore import Core
 from pyetcd.consensus.raft.ready import ReadState, Ready
 from pyetcd.consensus.raft.rust_extension_check import check_extension
-from pyetcd.consensus.raft.wal_records import ConfState, Entry, HardState, raise_term
+from pyetcd.consensus.raft.wal_records import ConfState, Entry, HardState, with_min_term
 from pyetcd.errors import NoLeader
 from pyetcd.pb import raft_pb2
 
@@ -48,7 +48,7 @@ class ClusterEngine:
         ValueError: If the log and the hard state are inconsistent.
     """
 
-    is_alone = False
+    is_single_node = False
 
     def __init__(
         self,
@@ -77,8 +77,8 @@ class ClusterEngine:
             [entry.row() for entry in earlier],
         )
         self._waiting = list(entries)  # returned in a Ready, but not committed yet
-        self._requests = Requests()
-        self._reads = SharedReads(chance(1 << 64))
+        self._requests = InFlightProposals()
+        self._reads = ReadIndexBatcher(chance(1 << 64))
         self._forwarded = ForwardedProposals()
         self._transfer_ticks = 0  # ticks until Raft abandons the leadership transfer
         self._early_election = EarlyElection()
@@ -116,9 +116,9 @@ class ClusterEngine:
         return engine
 
     @classmethod
-    def succeed(
+    def from_single_node(
         cls,
-        alone: Engine,
+        old_engine: Engine,
         members: ConfState,
         *,
         chance: Callable[[int], int],
@@ -127,13 +127,13 @@ class ClusterEngine:
     ) -> ClusterEngine:
         """Create a multi-node engine that replaces this member's single-node engine.
 
-        The ``alone`` argument is the single-node engine. The caller must first apply all of that engine's log entries.
-        This member remains the leader in the same term, and the switch appends no log entry.
+        The ``old_engine`` argument is the single-node engine. The caller must first apply all of that engine's log
+        entries. This member remains the leader in the same term, and the switch appends no log entry.
         """
-        term, last = alone.term, alone.last_index
+        term, last = old_engine.term, old_engine.last_index
         engine = cls(
-            alone.node_id,
-            HardState(term, alone.node_id, last),
+            old_engine.node_id,
+            HardState(term, old_engine.node_id, last),
             (),
             last,
             applied_term=term,
@@ -173,7 +173,7 @@ class ClusterEngine:
 
     @property
     def may_have_ready(self) -> bool:
-        return self._core.may_have_ready() or bool(self._forwarded.messages or self._reads.new)
+        return self._core.may_have_ready() or bool(self._forwarded.messages or self._reads.unsent)
 
     @property
     def is_replicating(self) -> bool:
@@ -210,9 +210,9 @@ class ClusterEngine:
         else:
             self._core.step(message)
             if message.startswith(READ_INDEX):
-                self.tell_commit()  # the sender cannot serve the read until it knows the commit index
+                self.broadcast_commit()  # the sender cannot serve the read until it knows the commit index
 
-    def _has_destination(self) -> bool:
+    def _can_propose(self) -> bool:
         """Return whether there is a leader that would accept a proposal now.
 
         Return False if there is no leader, or if this member is the leader and is transferring its leadership.
@@ -221,7 +221,7 @@ class ClusterEngine:
         return leader != 0 and not (self._transfer_ticks and leader == self.node_id)
 
     def _step_forwarded(self) -> None:
-        if self._forwarded.messages and self._has_destination():
+        if self._forwarded.messages and self._can_propose():
             for message in self._forwarded.take():
                 self._core.step(message)
 
@@ -268,7 +268,7 @@ class ClusterEngine:
             self._transfer_ticks = self._election_ticks + 1
         self._core.transfer_leader(member)
 
-    def process_ended(self, member: int) -> None:
+    def peer_exited(self, member: int) -> None:
         """Record that the process of ``member`` has exited.
 
         If that member was the leader, schedule an election without waiting for the election timeout (see
@@ -280,13 +280,13 @@ class ClusterEngine:
         if (before := self._core.forget_leader(member)) is not None:
             self._early_election.begin(before, len(self._core.progress()) - 1, self.term)
 
-    def take_back(self, message: bytes) -> list[tuple[bytes, object]]:
+    def reclaim_proposals(self, message: bytes) -> list[tuple[bytes, object]]:
         if not message.startswith(PROPOSAL):
             return []
         found = [entry.Data for entry in raft_pb2.Message.FromString(message).entries if not entry.Type]
-        return [(data, request) for data in found if (request := self._requests.take_back(data)) is not None]
+        return [(data, request) for data in found if (request := self._requests.reclaim(data)) is not None]
 
-    def tell_commit(self) -> None:
+    def broadcast_commit(self) -> None:
         self._core.tell_commit()
 
     def report_unreachable(self, member: int) -> None:
@@ -309,7 +309,7 @@ class ClusterEngine:
     def ready(self) -> Ready | None:
         if self._forwarded.messages and not self.holds_forwarded:
             self._step_forwarded()  # immediately before use, so that no other message intervenes
-        if self._reads.new and (context := self._reads.ask(self.term)) is not None:
+        if self._reads.unsent and (context := self._reads.start_request(self.term)) is not None:
             self._core.read_index(context)
         batch = self._core.ready()
         if batch is None:
@@ -317,7 +317,7 @@ class ClusterEngine:
         number, must_sync, hard_state, rows, committed, messages, messages_after_persist, reads, snapshot = batch
         if snapshot is not None:
             self._waiting.clear()
-        entries = self._wait_for(rows) if rows else []
+        entries = self._queue_uncommitted(rows) if rows else []
         ready = Ready(number, HardState(*hard_state) if hard_state else None, entries, [], must_sync)
         if committed is not None:
             self._take_committed(ready, committed[1] - committed[0] + 1)
@@ -331,11 +331,11 @@ class ClusterEngine:
             elif not message[1].startswith(SNAPSHOT):
                 ready.messages_after_persist.append(message)
         for context, index in reads:
-            ready.reads += [ReadState(asked, index) for asked in self._reads.answered(context)]
+            ready.reads += [ReadState(asked, index) for asked in self._reads.pop_reads(context)]
         ready.snapshot = snapshot
         return ready
 
-    def _wait_for(self, rows: list[tuple[int, int, int, bytes]]) -> list[Entry]:
+    def _queue_uncommitted(self, rows: list[tuple[int, int, int, bytes]]) -> list[Entry]:
         """Convert newly appended log entries from tuples to Entry objects, queue them, and return them.
 
         The entries stay in ``self._waiting`` until they are committed. They replace any queued entries at the same or
@@ -357,7 +357,7 @@ class ClusterEngine:
                 # If a power loss undid a removal, this member would wait forever for the vote of the removed member.
                 ready.must_sync = True
         if self._requests.possibly_lost:
-            ready.lost = self._requests.lost(taken[-1].term)
+            ready.lost = self._requests.pop_lost(taken[-1].term)
 
     def _randomize_timeout(self) -> None:
         self._timeout = self._election_ticks + self._chance(self._election_ticks)
@@ -369,5 +369,5 @@ def _advance_hard_state(state: HardState, applied: int, applied_term: int) -> Ha
     The update is needed after a crash, which can leave the stored term and commit index too low.
     """
     # Increasing the term is safe, because this member cannot have voted in a term that it never stored.
-    term, vote, commit = raise_term(state, applied_term)
+    term, vote, commit = with_min_term(state, applied_term)
     return HardState(term, vote, max(commit, applied))

@@ -25,7 +25,7 @@ class Engine(Protocol):
     """While this is set, :meth:`ready` does not append the proposals that other members have forwarded."""
 
     @property
-    def is_alone(self) -> bool:
+    def is_single_node(self) -> bool:
         """Whether this is the only member.
 
         If so, an entry is committed once it is on disk, and reads need no quorum.
@@ -98,20 +98,20 @@ class Engine(Protocol):
     def transfer_leader(self, member: int) -> None:
         """Transfer leadership to ``member`` as soon as its log is up to date. The transfer can fail silently."""
 
-    def process_ended(self, member: int) -> None:
+    def peer_exited(self, member: int) -> None:
         """Record that the process of ``member`` has exited.
 
         If that member was the leader, the cluster now has no leader. This holds even if the member restarts
         immediately, because a member always restarts as a follower.
         """
 
-    def take_back(self, message: bytes) -> list[tuple[bytes, object]]:
+    def reclaim_proposals(self, message: bytes) -> list[tuple[bytes, object]]:
         """Extract this member's proposals from a raftpb.Message that could not be delivered.
 
         Return ``(data, request)`` pairs, which the caller can pass to :meth:`propose` again.
         """
 
-    def tell_commit(self) -> None:
+    def broadcast_commit(self) -> None:
         """Send the current commit index to each follower that has not received that index yet."""
 
     def report_unreachable(self, member: int) -> None:

@@ -24,15 +24,15 @@ class EarlyElection:
     def __init__(self) -> None:
         self._every = self._term = self._ticks = 0
 
-    def begin(self, before: int, voters: int, term: int) -> None:
+    def begin(self, position: int, voters: int, term: int) -> None:
         """Schedule the elections that this member starts. The voters start elections one after another, in rotation.
 
         Args:
-            before: The number of voters that come before this member in the rotation.
+            position: The number of voters that come before this member in the rotation.
             voters: The number of voters in the rotation.
             term: The term of the leader that exited.
         """
-        self._ticks = 1 + _APART * before
+        self._ticks = 1 + _APART * position
         self._every = _APART * voters
         self._term = term
 

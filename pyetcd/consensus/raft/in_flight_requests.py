@@ -16,7 +16,7 @@ MAX_FORWARDED_BYTES: Final = 64 << 20
 """The maximum bytes of forwarded proposals that may wait for a leader."""
 
 
-class Requests:
+class InFlightProposals:
     """Tracks the requests that this member has proposed, keyed by the data of their log entries.
 
     The data is a unique key, because it contains a request ID. The log index cannot be the key, because the index is
@@ -58,7 +58,7 @@ class Requests:
         """Remove and return the request whose log entry has the payload ``data``. Return None if none is tracked."""
         return self._requests.pop(data, (0, None))[1] if self._requests else None
 
-    def take_back(self, data: bytes) -> object:
+    def reclaim(self, data: bytes) -> object:
         """Stop tracking the entry whose payload is ``data``, and return the request that proposed the entry.
 
         Call this if the entry never reached the leader and will be proposed again.
@@ -70,7 +70,7 @@ class Requests:
         """Mark all tracked requests as possibly lost, because the leader has exited. ``term`` is that leader's term."""
         self.possibly_lost, self._term = set(self._requests), term
 
-    def lost(self, term: int) -> list[object]:
+    def pop_lost(self, term: int) -> list[object]:
         """Remove and return the requests that can never be committed, because the leader that received them has exited.
 
         ``term`` is the term of the latest committed entry. The requests count as lost only after an entry from a newer
@@ -106,7 +106,7 @@ class ReadBatch:
         self.contexts: list[bytes] = []
 
 
-class SharedReads:
+class ReadIndexBatcher:
     """Groups linearizable reads into ReadIndex requests.
 
     As in etcd, all reads that arrive while a ReadIndex request is in flight share the next ReadIndex request.
@@ -114,25 +114,25 @@ class SharedReads:
     Each ReadIndex request has a unique ID, which Raft calls the context. A retry also gets a new context.
 
     Args:
-        run: A number that identifies this process and is part of every context. The number prevents collisions with the
-            contexts of other members, and with this member's contexts from before a restart.
+        run_id: A number that identifies this process and is part of every context. The number prevents collisions with
+            the contexts of other members, and with this member's contexts from before a restart.
     """
 
-    __slots__ = ("_batches", "_last_context", "_newest", "_now", "_number", "_run", "_term", "new")
+    __slots__ = ("_batches", "_last_context", "_newest", "_now", "_number", "_run_id", "_term", "unsent")
 
-    def __init__(self, run: int) -> None:
-        self._run = run.to_bytes(8, "big")
+    def __init__(self, run_id: int) -> None:
+        self._run_id = run_id.to_bytes(8, "big")
         self._number = 0
         self._now = 0
-        self.new: list[object] = []  # the reads whose ReadIndex request has not been sent
+        self.unsent: list[object] = []  # the reads whose ReadIndex request has not been sent
         self._batches: dict[bytes, ReadBatch] = {}  # the unanswered batches, by each of their contexts
         self._newest = self._last_context = b""  # the first context of the newest batch, and the last context sent
         self._term = 0  # the term in which the newest batch was sent
 
     def add(self, read: object) -> None:
-        self.new.append(read)
+        self.unsent.append(read)
 
-    def ask(self, term: int) -> bytes | None:
+    def start_request(self, term: int) -> bytes | None:
         """Group all unsent reads into one ReadIndex request, and return that request's ID.
 
         ``term`` is the current Raft term. If the previous request was sent in the same term and is still unanswered, do
@@ -140,13 +140,13 @@ class SharedReads:
         """
         if self._term == term and self._newest in self._batches:
             return None
-        self._term, self._newest = term, self._new_context(ReadBatch(self.new, self._now))
-        self.new = []
+        self._term, self._newest = term, self._new_context(ReadBatch(self.unsent, self._now))
+        self.unsent = []
         return self._newest
 
     def _new_context(self, batch: ReadBatch) -> bytes:
         self._number += 1
-        self._last_context = context = self._run + self._number.to_bytes(8, "big")
+        self._last_context = context = self._run_id + self._number.to_bytes(8, "big")
         batch.contexts.append(context)
         self._batches[context] = batch
         return context
@@ -165,7 +165,7 @@ class SharedReads:
         context = self._last_context
         return (int.from_bytes(context[:8]) + int.from_bytes(context[8:])) % (1 << 64)
 
-    def answered(self, context: bytes) -> list[object]:
+    def pop_reads(self, context: bytes) -> list[object]:
         """Return the reads that waited for a ReadIndex response. ``context`` is the request ID in that response.
 
         If the request was retried, the same reads can get several responses. This method returns the reads for the

@@ -25,7 +25,7 @@ from pyetcd.consensus.raft.wal_records import Entry, EntryType, HardState
 from pyetcd.errors import NoLeader
 
 
-class SoloEngine:
+class SingleNodeEngine:
     """The Raft engine for a cluster with one voter.
 
     For the first start of a member, call :meth:`bootstrap` instead of the constructor. The constructor raises
@@ -38,7 +38,7 @@ class SoloEngine:
         applied: The index of the last applied entry.
     """
 
-    is_alone = True
+    is_single_node = True
     may_have_ready = True
     is_replicating = False
     has_forwarded = False
@@ -101,7 +101,7 @@ class SoloEngine:
             )
 
     @classmethod
-    def bootstrap(cls, node_id: int, entries: Sequence[Entry]) -> SoloEngine:
+    def bootstrap(cls, node_id: int, entries: Sequence[Entry]) -> SingleNodeEngine:
         """Create the Raft engine of a new member.
 
         ``entries`` are the initial log entries from bootstrap_entries(). The engine treats those entries as committed.
@@ -162,11 +162,11 @@ class SoloEngine:
     def transfer_leader(self, member: int) -> None:
         """Do nothing, because a single node has no other member to transfer leadership to."""
 
-    def process_ended(self, member: int) -> None: ...
-    def take_back(self, message: bytes) -> list[tuple[bytes, object]]:
+    def peer_exited(self, member: int) -> None: ...
+    def reclaim_proposals(self, message: bytes) -> list[tuple[bytes, object]]:
         return []
 
-    def tell_commit(self) -> None: ...
+    def broadcast_commit(self) -> None: ...
     def report_unreachable(self, member: int) -> None: ...
     def report_snapshot(self, member: int, arrived: bool) -> None: ...
     def compact(self, index: int) -> None: ...
@@ -185,7 +185,7 @@ class SoloEngine:
                 self.commit_index = self._persisted_index
         elif self.role is Role.CANDIDATE and ready.hard_state is not None and ready.hard_state.term == self.term:
             self._become_leader()
-        self._release()
+        self._queue_committed()
 
     def applied(self, index: int) -> None:
         """Record the applied index. Raises ValueError if the index is not committed or has decreased."""
@@ -243,7 +243,7 @@ class SoloEngine:
         self._term_start = self.last_index + 1
         self._append(EntryType.NORMAL, b"", None)
 
-    def _release(self) -> None:
+    def _queue_committed(self) -> None:
         """Queue entries to be applied once they are both committed and on disk."""
         waiting = self._waiting
         count = min(self.commit_index, self._persisted_index) - waiting[0].index + 1 if waiting else 0

@@ -64,7 +64,7 @@ class HardState(NamedTuple):
     commit: int = 0
 
 
-def raise_term(state: HardState, term: int) -> HardState:
+def with_min_term(state: HardState, term: int) -> HardState:
     """Return a hard state whose term is at least ``term``, which is the term of an entry or a snapshot on disk.
 
     If ``state`` has a lower term, the result has the new term, no vote and the same commit index. Otherwise, the result
@@ -92,10 +92,10 @@ class ConfState(NamedTuple):
 def encode_entry(entry: Entry) -> bytes:
     """Encode a raftpb.Entry. The type is omitted for a normal entry, and the data is omitted if it is empty."""
     kind = b"\x08" + varint(entry.type) if entry.type else b""
-    head = kind + b"\x10" + varint(entry.term) + b"\x18" + varint(entry.index)
+    prefix = kind + b"\x10" + varint(entry.term) + b"\x18" + varint(entry.index)
     if not entry.data:
-        return head
-    return b"".join((head, b"\x22", varint(len(entry.data)), entry.data))
+        return prefix
+    return b"".join((prefix, b"\x22", varint(len(entry.data)), entry.data))
 
 
 def decode_entry(data: bytes) -> Entry:

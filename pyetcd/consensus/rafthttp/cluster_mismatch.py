@@ -24,7 +24,7 @@ class MismatchLog:
         self._log = log
         self._logged: set[tuple[str, ...]] = set()
 
-    def rejected(self, own: MemberIdentity, headers: Mapping[str, str]) -> None:
+    def rejected(self, identity: MemberIdentity, headers: Mapping[str, str]) -> None:
         """Log that the request with these headers was rejected because of its cluster ID."""
         remote = {field: headers.get(header, "")[:_LONGEST_VALUE] for field, header in _REMOTE_FIELDS.items()}
         sender = tuple(remote.values())
@@ -34,9 +34,9 @@ class MismatchLog:
             self._logged.clear()
         self._logged.add(sender)
         local = {
-            "local-member-id": f"{own.id:x}",
-            "local-member-cluster-id": f"{own.cluster_id:x}",
-            "local-member-server-version": own.release,
+            "local-member-id": f"{identity.id:x}",
+            "local-member-cluster-id": f"{identity.cluster_id:x}",
+            "local-member-server-version": identity.version,
             "local-member-server-minimum-cluster-version": MIN_CLUSTER_VERSION,
         }
         self._log.warn("request cluster ID mismatch", local | remote)

@@ -25,7 +25,7 @@ _USER_TIMEOUT = 5.0
 """Seconds for which sent bytes may remain unacknowledged."""
 
 
-class Contexts(Structural):
+class TLSContextProvider(Structural):
     """The interface through which a Dialer gets a TLS context and verifies a server. ClientContexts implements it."""
 
     def current(self) -> ssl.SSLContext: ...
@@ -39,7 +39,7 @@ class Dialer:
     ``timeout`` limits each connection attempt, in seconds. To match etcd, pass the election timeout plus one second.
     """
 
-    def __init__(self, reactor: Reactor, timeout: float, contexts: Contexts | None = None) -> None:
+    def __init__(self, reactor: Reactor, timeout: float, contexts: TLSContextProvider | None = None) -> None:
         self.reactor = reactor
         self._timeout = timeout
         self._contexts = contexts
@@ -83,7 +83,7 @@ class Dialer:
 
     async def _open_at(self, address: Address, host: str, protocol: Protocol) -> None:
         try:
-            await self._endpoint(address, host).connect(_Once(protocol))
+            await self._endpoint(address, host).connect(_SingleUseFactory(protocol))
         except ConnectingCancelledError:
             raise CancelledError from None
         except Late:
@@ -100,7 +100,7 @@ class Dialer:
         return TCP4ClientEndpoint(self.reactor, host, address.port, self._timeout)
 
 
-class _Once(Factory):
+class _SingleUseFactory(Factory):
     """A Twisted factory that returns an existing protocol object for a single connection.
 
     Unlike Twisted's default factory, this factory does not set the protocol's ``factory`` attribute.

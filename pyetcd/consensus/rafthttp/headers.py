@@ -16,23 +16,23 @@ MIN_CLUSTER_VERSION = "3.0.0"
 _DEFAULT_VERSION = "2.0.0"
 _FIRST_WITH_STREAMS = ClusterVersion(2, 1)
 _STREAMS = "/raft/stream/"
-TABLES = "X-Pyetcd-Tables"
+TABLES_HEADER = "X-Pyetcd-Tables"
 """The header in which a member advertises support for RocksDB snapshots. Upstream etcd ignores this header."""
 _KINDS = ("message", "msgapp")
 _HEXADECIMAL = re.compile("[0-9a-fA-F]+")
 
 
-class Refusal(NamedTuple):
+class PeerRejection(NamedTuple):
     """The response that rejects a peer's request."""
 
     status: int
     text: str
 
 
-INCOMPATIBLE = Refusal(412, "incompatible version")
-OTHER_CLUSTER = Refusal(412, "cluster ID mismatch")
-REMOVED = Refusal(410, "removed member")
-UNKNOWN_SENDER = Refusal(404, "error sender not found")
+INCOMPATIBLE = PeerRejection(412, "incompatible version")
+CLUSTER_MISMATCH = PeerRejection(412, "cluster ID mismatch")
+REMOVED = PeerRejection(410, "removed member")
+UNKNOWN_SENDER = PeerRejection(404, "error sender not found")
 
 
 class MemberIdentity(NamedTuple):
@@ -40,31 +40,31 @@ class MemberIdentity(NamedTuple):
 
     Attributes:
         peer_urls: The member's advertised peer URLs.
-        tables: If the member also accepts snapshots as RocksDB tables, the name of that snapshot format. If the member
-            accepts only etcd's snapshot format, an empty string.
+        table_format: If the member also accepts snapshots as RocksDB tables, the name of that snapshot format. If the
+            member accepts only etcd's snapshot format, an empty string.
     """
 
     id: int
     cluster_id: int
-    release: str
+    version: str
     peer_urls: tuple[str, ...]
-    tables: str = ""
+    table_format: str = ""
 
     def request_headers(self, to: int | None = None) -> dict[str, str]:
         """Return the headers of a Raft request. For a stream request, pass the recipient's member ID as ``to``."""
         named = {} if to is None else {"X-Raft-To": f"{to:x}"}
-        if self.tables:
-            named[TABLES] = self.tables
+        if self.table_format:
+            named[TABLES_HEADER] = self.table_format
         return {
             "X-Server-From": f"{self.id:x}",
-            "X-Server-Version": self.release,
+            "X-Server-Version": self.version,
             "X-Min-Cluster-Version": MIN_CLUSTER_VERSION,
             "X-Etcd-Cluster-ID": f"{self.cluster_id:x}",
             "X-PeerURLs": ",".join(self.peer_urls),
             **named,
         }
 
-    def check_request(self, headers: Mapping[str, str]) -> Refusal | None:
+    def check_request(self, headers: Mapping[str, str]) -> PeerRejection | None:
         """Check the version and cluster ID headers of a Raft request.
 
         Return None if the headers are acceptable, and otherwise the error response to send. Raises ValueError if a
@@ -72,9 +72,9 @@ class MemberIdentity(NamedTuple):
         """
         server = parse_semver(headers.get("x-server-version") or _DEFAULT_VERSION)
         minimum = parse_semver(headers.get("x-min-cluster-version") or _DEFAULT_VERSION)
-        if server < parse_semver(MIN_CLUSTER_VERSION) or minimum > parse_semver(self.release):
+        if server < parse_semver(MIN_CLUSTER_VERSION) or minimum > parse_semver(self.version):
             return INCOMPATIBLE
-        return None if headers.get("x-etcd-cluster-id") == f"{self.cluster_id:x}" else OTHER_CLUSTER
+        return None if headers.get("x-etcd-cluster-id") == f"{self.cluster_id:x}" else CLUSTER_MISMATCH
 
 
 def supports_streams(headers: Mapping[str, str]) -> bool:
@@ -114,31 +114,31 @@ class StreamRequest(NamedTuple):
 
 
 def validate_stream_request(
-    path: str, headers: Mapping[str, str], own: MemberIdentity, known: MemberRegistry
-) -> StreamRequest | Refusal:
+    path: str, headers: Mapping[str, str], identity: MemberIdentity, registry: MemberRegistry
+) -> StreamRequest | PeerRejection:
     """Validate a peer's request to open a Raft message stream.
 
     Return the parsed request if it is valid, and otherwise the error response to send. Raises ValueError if a version
     header is malformed.
 
     Args:
-        own: The identity of this member.
-        known: Looks up whether the sender is a current or a removed member.
+        identity: The identity of this member.
+        registry: Looks up whether the sender is a current or a removed member.
     """
     # The checks run in etcd's order (docs/protocol/peers.md#streams).
-    refusal = own.check_request(headers)
-    if refusal is not None:
-        return refusal
+    rejection = identity.check_request(headers)
+    if rejection is not None:
+        return rejection
     kind, _, name = path.removeprefix(_STREAMS).rpartition("/")
     if kind not in _KINDS:
-        return Refusal(404, "invalid path")
+        return PeerRejection(404, "invalid path")
     sender = parse_id(name)
     if sender is None:
-        return Refusal(404, "invalid from")
-    if known.is_removed(sender):
+        return PeerRejection(404, "invalid from")
+    if registry.is_removed(sender):
         return REMOVED
-    if not known.has_peer(sender):
+    if not registry.has_peer(sender):
         return UNKNOWN_SENDER
-    if headers.get("x-raft-to") != f"{own.id:x}":
-        return Refusal(412, "to field mismatch")
+    if headers.get("x-raft-to") != f"{identity.id:x}":
+        return PeerRejection(412, "to field mismatch")
     return StreamRequest(kind, sender)

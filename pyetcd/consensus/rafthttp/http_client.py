@@ -3,7 +3,7 @@
 Ordinary requests go through the h11 library (http_exchange.py).
 
 A Raft message stream is a long-lived response with one HTTP chunk per message. For a stream, this module only formats
-the request headers (``request_head``) and parses the response headers (``read_head``).
+the request headers (``encode_request_headers``) and parses the response headers (``parse_response_headers``).
 
 Twisted's HTTP client is not used, because it takes twice as long to read a chunk: 5.1 µs instead of 2.5 µs
 (tests/consensus/rafthttp/bench_streams.py).
@@ -21,7 +21,7 @@ from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.transport.net.address import tune
 
 if TYPE_CHECKING:
-    from pyetcd.consensus.rafthttp.http_exchange import Exchange
+    from pyetcd.consensus.rafthttp.http_exchange import HTTPExchange
 
 PROGRESS_TIMEOUT = 5.0
 """The maximum seconds for which a connection may make no progress in reading or writing."""
@@ -35,16 +35,16 @@ class HTTPResponse(NamedTuple):
     body: bytes = b""
 
 
-def request_head(method: str, url: str, path: str, headers: Mapping[str, str]) -> bytes:
+def encode_request_headers(method: str, url: str, path: str, headers: Mapping[str, str]) -> bytes:
     """Return the request line and the headers of a stream request. ``url`` is the peer's URL."""
     lines = [f"{method} {path} HTTP/1.1", f"Host: {urlsplit(url).netloc}"]
     lines += [f"{name}: {value}" for name, value in headers.items()]
     return "\r\n".join([*lines, "\r\n"]).encode("latin-1")
 
 
-def read_head(head: bytes) -> HTTPResponse:
+def parse_response_headers(raw_headers: bytes) -> HTTPResponse:
     """Parse the status and the headers of a stream's response. Raises ValueError if they are malformed."""
-    first, *lines = head.decode("latin-1").split("\r\n")
+    first, *lines = raw_headers.decode("latin-1").split("\r\n")
     version, _, rest = first.partition(" ")
     if not version.startswith("HTTP/1."):
         raise ValueError("malformed HTTP response")
@@ -62,32 +62,32 @@ class PeerConnection:
     def __init__(self, dialer: Dialer) -> None:
         self._dialer = dialer
         self._url = ""
-        self._exchange: Exchange | None = None
+        self._exchange: HTTPExchange | None = None
 
-    async def ask(
+    async def request(
         self,
         method: str,
         url: str,
         path: str,
         headers: Mapping[str, str],
         body: bytes = b"",
-        more: AsyncIterable[bytes] | None = None,
+        body_stream: AsyncIterable[bytes] | None = None,
     ) -> HTTPResponse:
         """Send a request and return its response.
 
-        To stream a long request body, pass an async iterable of bytes as the argument ``more``. Those bytes are sent
-        after ``body`` with chunked transfer encoding. A streamed request has no timeout.
+        To stream a long request body, pass an async iterable of bytes as the argument ``body_stream``. Those bytes are
+        sent after ``body`` with chunked transfer encoding. A streamed request has no timeout.
         """
         exchange = await self._open(url)
-        if more is not None:
+        if body_stream is not None:
             tune(exchange.transport.getHandle())
         headers = {"Host": urlsplit(url).netloc, **headers}
         try:
-            response = exchange.request(method, path, headers, body, is_complete=more is None)
-            if more is None:
+            response = exchange.request(method, path, headers, body, is_complete=body_stream is None)
+            if body_stream is None:
                 response.addTimeout(PROGRESS_TIMEOUT, self._dialer.reactor)
             else:
-                await _write_blocks(exchange, more)
+                await _write_blocks(exchange, body_stream)
             return HTTPResponse(*await response)
         except Late:
             self.close()
@@ -105,17 +105,17 @@ class PeerConnection:
         if exchange is not None:
             exchange.abort()
 
-    async def _open(self, url: str) -> Exchange:
+    async def _open(self, url: str) -> HTTPExchange:
         if self._exchange is None or self._exchange.closed or url != self._url:
-            from pyetcd.consensus.rafthttp.http_exchange import Exchange  # a member starts without importing h11
+            from pyetcd.consensus.rafthttp.http_exchange import HTTPExchange  # a member starts without importing h11
 
             self.close()
-            self._exchange = await self._dialer.connect(url, Exchange())
+            self._exchange = await self._dialer.connect(url, HTTPExchange())
             self._url = url
         return self._exchange
 
 
-async def _write_blocks(exchange: Exchange, blocks: AsyncIterable[bytes]) -> None:
+async def _write_blocks(exchange: HTTPExchange, blocks: AsyncIterable[bytes]) -> None:
     """Send the rest of a request's body. Stop early if the peer rejects the request or closes the connection."""
     async for block in blocks:
         if exchange.closed:

@@ -16,7 +16,7 @@ Response = tuple[int, dict[str, str], bytes]
 """The status, the headers with names in lower case, and the body."""
 
 
-class Exchange(Protocol):
+class HTTPExchange(Protocol):
     """A connection that carries one request at a time, and closes itself when it cannot carry another request."""
 
     transport: Any
@@ -27,7 +27,7 @@ class Exchange(Protocol):
         """Fires when the write buffer has drained. None while writing is not paused."""
         self._http = h11.Connection(h11.CLIENT)
         self._pending: Deferred[Response] | None = None
-        self._head: h11.Response | None = None
+        self._response: h11.Response | None = None
         self._body: list[bytes] = []
 
     def connectionMade(self) -> None:
@@ -44,11 +44,11 @@ class Exchange(Protocol):
         try:
             pairs = (*headers.items(), framing)
             fields = [(name.encode(), value.strip(" \t").encode("latin-1")) for name, value in pairs]
-            head = self._http.send(h11.Request(method=method, target=path, headers=fields))
+            raw_headers = self._http.send(h11.Request(method=method, target=path, headers=fields))
         except (h11.LocalProtocolError, UnicodeError):  # the error's text could contain an authentication token
             raise ConnectionError(f"cannot send {method} {path}: a header has an invalid character") from None
         pending = self._pending = Deferred()
-        self.transport.write(head + self._encode(body, is_complete))
+        self.transport.write(raw_headers + self._encode(body, is_complete))
         return pending
 
     def write(self, block: bytes, *, is_last: bool = False) -> None:
@@ -107,13 +107,13 @@ class Exchange(Protocol):
         while True:
             event = self._http.next_event()
             if isinstance(event, h11.Response):
-                self._head = event
+                self._response = event
             elif isinstance(event, h11.Data):
                 self._body.append(event.data)
-            elif isinstance(event, h11.EndOfMessage) and self._head is not None:
-                headers = {name.decode(): value.decode("latin-1") for name, value in self._head.headers}
+            elif isinstance(event, h11.EndOfMessage) and self._response is not None:
+                headers = {name.decode(): value.decode("latin-1") for name, value in self._response.headers}
                 body, self._body = b"".join(self._body), []
-                return self._head.status_code, headers, body
+                return self._response.status_code, headers, body
             elif not isinstance(event, h11.InformationalResponse):
                 return None
 

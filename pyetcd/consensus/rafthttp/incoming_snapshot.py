@@ -5,13 +5,13 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from pyetcd.consensus.rafthttp.headers import Refusal
+from pyetcd.consensus.rafthttp.headers import PeerRejection
 from pyetcd.consensus.rafthttp.message import MessageType, read_header
-from pyetcd.consensus.rafthttp.peer_status import Transfers
+from pyetcd.consensus.rafthttp.peer_status import TransferCounters
 from pyetcd.consensus.rafthttp.shared_transport_state import Raft, SnapshotSink
 from pyetcd.consensus.rafthttp.snapshot_body import SnapshotBody, Write
 
-WRONG_TYPE = Refusal(400, "wrong raft message type")
+WRONG_TYPE = PeerRejection(400, "wrong raft message type")
 
 
 UNKNOWN_SENDER_ID = 0
@@ -22,14 +22,16 @@ class IncomingSnapshot:
     """Receives one incoming snapshot from the body of an HTTP request.
 
     Args:
-        refusal: The error response if the request was already rejected because of its headers, or else None.
+        rejection: The error response if the request was already rejected because of its headers, or else None.
         transfers_of: A function that takes a sender's ID and returns the object that counts that sender's snapshot
             transfers.
     """
 
-    def __init__(self, raft: Raft, refusal: Refusal | None, transfers_of: Callable[[int], Transfers]) -> None:
+    def __init__(
+        self, raft: Raft, rejection: PeerRejection | None, transfers_of: Callable[[int], TransferCounters]
+    ) -> None:
         self._raft = raft
-        self._refusal = refusal
+        self._rejection = rejection
         self._transfers_of = transfers_of
         self._body = SnapshotBody(self._begin)
         self._sink: SnapshotSink | None = None
@@ -40,23 +42,23 @@ class IncomingSnapshot:
         If the result is False, the caller must pause. The snapshot writer calls ``resume`` when the caller may
         continue.
         """
-        if self._refusal is None:
+        if self._rejection is None:
             try:
                 self._body.feed(data)
             except ValueError as error:
-                self._refusal = self._undecodable(str(error))
+                self._rejection = self._undecodable(str(error))
         return self._sink is None or self._sink.ready(resume)
 
-    def end(self, done: Callable[[Refusal | None], object]) -> None:
+    def end(self, done: Callable[[PeerRejection | None], object]) -> None:
         """Handle the end of the request body.
 
         ``done`` receives None once the snapshot is on disk and the snapshot message has been passed to Raft. If the
-        snapshot is rejected, ``done`` receives a Refusal.
+        snapshot is rejected, ``done`` receives a PeerRejection.
         """
-        if self._refusal is None and self._body.missing:
-            self._refusal = self._undecodable(self._body.missing)
-        if self._refusal is not None or self._sink is None:
-            done(self._refusal)
+        if self._rejection is None and self._body.eof_error:
+            self._rejection = self._undecodable(self._body.eof_error)
+        if self._rejection is not None or self._sink is None:
+            done(self._rejection)
         else:
             self._sink.finish(lambda error: done(self._stored(error)))
 
@@ -72,7 +74,7 @@ class IncomingSnapshot:
         except ValueError:
             raise ValueError("proto:\N{NO-BREAK SPACE}cannot parse invalid wire-format data") from None
         if header.type != MessageType.SNAP:
-            self._refusal = WRONG_TYPE
+            self._rejection = WRONG_TYPE
             return lambda _: None
         self._message, self._sender, self._began = message, header.sender, time.monotonic()
         self._transfers = self._transfers_of(header.sender)
@@ -80,27 +82,27 @@ class IncomingSnapshot:
         try:
             self._sink = self._raft.snapshot_begins(message)
         except OSError as error:
-            self._refusal = _unsaved(error)
+            self._rejection = _save_error(error)
             self._count(False)
             return lambda _: None
         return self._sink.write
 
-    def _stored(self, error: BaseException | None) -> Refusal | None:
+    def _stored(self, error: BaseException | None) -> PeerRejection | None:
         self._count(error is None)
         if error is None:
             self._raft.received(self._sender, self._message)
             return None
         if self._sink is not None:
             self._sink.abort()
-        return _unsaved(error)
+        return _save_error(error)
 
-    def _undecodable(self, reason: str) -> Refusal:
+    def _undecodable(self, reason: str) -> PeerRejection:
         self._transfers_of(UNKNOWN_SENDER_ID).failures += 1
-        return Refusal(400, f"failed to decode raft message ({reason})")
+        return PeerRejection(400, f"failed to decode raft message ({reason})")
 
     def _count(self, arrived: bool) -> None:
         self._transfers.end(arrived, time.monotonic() - self._began)
 
 
-def _unsaved(error: BaseException) -> Refusal:
-    return Refusal(500, f"failed to save KV snapshot ({error})")
+def _save_error(error: BaseException) -> PeerRejection:
+    return PeerRejection(500, f"failed to save KV snapshot ({error})")

@@ -25,7 +25,7 @@ The missing appends may never arrive. For example, a leader that is only probing
 """
 
 
-class EarlyAppends:
+class AppendReorderBuffer:
     """A buffer between the transport and Raft that holds out-of-order append messages until the earlier ones arrive.
 
     Args:
@@ -50,7 +50,7 @@ class EarlyAppends:
         self._lowest: int | None = None
         """The lowest preceding index among the held appends at the last check."""
 
-    def take(self, message: bytes) -> None:
+    def receive(self, message: bytes) -> None:
         """Pass a message to Raft. An append that arrives too early is buffered until the preceding entries arrive."""
         if not message.startswith(_APPEND):
             self._step(message)

@@ -8,7 +8,7 @@ from functools import partial
 
 from pyetcd.consensus.rafthttp.http_client import PeerConnection
 from pyetcd.consensus.rafthttp.message import MessageType
-from pyetcd.consensus.rafthttp.peer_exit_detection import PeerProcess
+from pyetcd.consensus.rafthttp.peer_exit_detection import PeerExitDetector
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.pipeline import Pipeline, check_accepted
 from pyetcd.consensus.rafthttp.prober import Prober
@@ -33,7 +33,7 @@ class Peer:
 
     def __init__(
         self,
-        local: TransportContext,
+        context: TransportContext,
         status: PeerStatus,
         urls: Sequence[str],
         lost: Callable[[], object],
@@ -41,15 +41,15 @@ class Peer:
         remote: bool = False,
     ) -> None:
         self.remote = remote
-        self.takes_tables = False
+        self.accepts_tables = False
         """Whether the peer's last request advertised RocksDB snapshots. The peer may restart as a different binary."""
         self.status = status
         self.urls = Urls(urls)
-        self._local = local
+        self._context = context
         self._lost = lost
         self._writers: dict[str, StreamWriter] = {}
-        self._pipeline = Pipeline(local, status, self.urls, lost)
-        self._tasks = TaskGroup(local.dialer.reactor)
+        self._pipeline = Pipeline(context, status, self.urls, lost)
+        self._tasks = TaskGroup(context.dialer.reactor)
         self._start = self._tasks.start
         if not remote:
             self._open_streams()
@@ -86,8 +86,8 @@ class Peer:
     def _log_dropped(self, kind: int) -> None:
         active = self.status.active_since is not None
         text = "dropped internal Raft message since sending buffer is full" + " (overloaded network)" * active
-        ids = {"local-member-id": f"{self._local.own.id:x}", "remote-peer-id": f"{self.status.id:x}"}
-        self._local.log.warn(
+        ids = {"local-member-id": f"{self._context.identity.id:x}", "remote-peer-id": f"{self.status.id:x}"}
+        self._context.log.warn(
             text, {"message-type": raft_pb2.MessageType.Name(kind), **ids, "remote-peer-active": active}
         )
 
@@ -108,10 +108,10 @@ class Peer:
         if self._writers.get(writer.kind) is writer:
             del self._writers[writer.kind]
 
-    def beat(self) -> None:
+    def send_heartbeats(self) -> None:
         """Send a heartbeat on each stream."""
         for writer in tuple(self._writers.values()):
-            writer.beat()
+            writer.send_heartbeat()
 
     def close(self) -> None:
         """Close all connections to the peer."""
@@ -122,19 +122,19 @@ class Peer:
             writer.close()
 
     def _open_streams(self) -> None:
-        process = PeerProcess(self.urls, partial(self._local.raft.process_ended, self.status.id))
+        process = PeerExitDetector(self.urls, partial(self._context.raft.peer_exited, self.status.id))
         for kind in ("msgapp", "message"):
-            self._start(StreamReader(self._local, kind, self.status, self.urls, process).run())
-        self._start(Prober(self._local, self.status, self.urls).run())
+            self._start(StreamReader(self._context, kind, self.status, self.urls, process).run())
+        self._start(Prober(self._context, self.status, self.urls).run())
 
     async def _post_snapshot(self, message: bytes, database: AsyncIterable[bytes]) -> None:
-        connection, url = PeerConnection(self._local.dialer), self.urls.current
-        headers = {"Content-Type": "application/octet-stream", **self._local.own.request_headers()}
+        connection, url = PeerConnection(self._context.dialer), self.urls.current
+        headers = {"Content-Type": "application/octet-stream", **self._context.identity.request_headers()}
         transfers, arrived, start_time = self.status.sent_snapshots, False, time.monotonic()
         transfers.begin()
         try:
             body = encode_snapshot_message(message)
-            check_accepted(await connection.ask("POST", url, "/raft/snapshot", headers, body, database))
+            check_accepted(await connection.request("POST", url, "/raft/snapshot", headers, body, database))
             self.status.activate()
             arrived = True
         except OSError as error:
@@ -144,4 +144,4 @@ class Peer:
         finally:
             connection.close()
             transfers.end(arrived, time.monotonic() - start_time)
-        self._local.raft.snapshot_sent(self.status.id, arrived)
+        self._context.raft.snapshot_sent(self.status.id, arrived)

@@ -12,18 +12,18 @@ from collections.abc import Callable
 from pyetcd.consensus.rafthttp.urls import Urls
 
 
-class PeerProcess:
+class PeerExitDetector:
     """Detects the exit of one peer's process.
 
-    The callback ``ended`` is called when all streams to the peer are closed and every URL of the peer refuses
+    The callback ``on_exit`` is called when all streams to the peer are closed and every URL of the peer refuses
     connections.
     """
 
-    def __init__(self, urls: Urls, ended: Callable[[], object]) -> None:
+    def __init__(self, urls: Urls, on_exit: Callable[[], object]) -> None:
         self._urls = urls
-        self._ended = ended
+        self._on_exit = on_exit
         self._streams = 0
-        self._known = False
+        self._was_connected = False
         """Whether a stream to the peer has been open since the peer's last detected exit.
 
         No exit is reported otherwise, because a peer that was never reached may still be running.
@@ -32,13 +32,13 @@ class PeerProcess:
 
     def stream_begins(self) -> None:
         self._streams += 1
-        self._known = True
+        self._was_connected = True
         self._refused.clear()
 
     def stream_ends(self) -> None:
         self._streams -= 1
 
-    def refuses(self, url: str) -> None:
+    def connection_refused(self, url: str) -> None:
         """Record that a connection to ``url`` was refused, and report the peer's exit if all of the following are true:
 
         - The peer was connected earlier.
@@ -46,6 +46,6 @@ class PeerProcess:
         - All URLs of the peer refuse connections.
         """
         self._refused.add(url)
-        if self._known and not self._streams and self._refused.issuperset(self._urls.all):
-            self._known = False
-            self._ended()
+        if self._was_connected and not self._streams and self._refused.issuperset(self._urls.all):
+            self._was_connected = False
+            self._on_exit()

@@ -8,7 +8,7 @@ from pyetcd.latency_histogram import Histogram, exponential_buckets
 from pyetcd.log_interface import LineLog
 
 
-class Transfers:
+class TransferCounters:
     """Counts the snapshot transfers in one direction."""
 
     def __init__(self) -> None:
@@ -41,7 +41,7 @@ class PeerStatus:
         """The number of times that the peer became unreachable."""
         self.sent_bytes = self.received_bytes = self.sent_failures = 0
         self.round_trips = Histogram(exponential_buckets(0.0001, 16))
-        self.sent_snapshots, self.received_snapshots = Transfers(), Transfers()
+        self.sent_snapshots, self.received_snapshots = TransferCounters(), TransferCounters()
         self._log = log
         self._now = now
 

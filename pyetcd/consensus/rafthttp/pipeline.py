@@ -27,14 +27,14 @@ class Pipeline:
     The callback ``lost`` is called for each request that fails.
     """
 
-    def __init__(self, local: TransportContext, status: PeerStatus, urls: Urls, lost: Callable[[], object]) -> None:
-        self._local = local
+    def __init__(self, context: TransportContext, status: PeerStatus, urls: Urls, lost: Callable[[], object]) -> None:
+        self._context = context
         self._status = status
         self._urls = urls
         self._lost = lost
         self._waiting: deque[bytes] = deque()
-        self._idle = [PeerConnection(local.dialer) for _ in range(_CONNECTIONS)]
-        self._workers = TaskGroup(local.dialer.reactor)
+        self._idle = [PeerConnection(context.dialer) for _ in range(_CONNECTIONS)]
+        self._workers = TaskGroup(context.dialer.reactor)
 
     @property
     def has_waiting(self) -> bool:
@@ -71,15 +71,15 @@ class Pipeline:
 
     async def _post(self, connection: PeerConnection, message: bytes) -> None:
         url = self._urls.current
-        headers = {"Content-Type": "application/protobuf", **self._local.own.request_headers()}
+        headers = {"Content-Type": "application/protobuf", **self._context.identity.request_headers()}
         try:
-            check_accepted(await connection.ask("POST", url, "/raft", headers, message))
+            check_accepted(await connection.request("POST", url, "/raft", headers, message))
         except OSError as error:
             self._urls.failed(url)
             self._status.deactivate("post", error)
             self._status.sent_failures += 1
             if isinstance(error, ConnectionRefusedError):
-                self._local.raft.undelivered(message)
+                self._context.raft.undelivered(message)
             self._lost()
         else:
             self._status.activate()

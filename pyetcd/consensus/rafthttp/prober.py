@@ -21,25 +21,25 @@ _DRIFT = 1.0
 class Prober:
     """Measures the round-trip time to a peer and the drift of its clock."""
 
-    def __init__(self, local: TransportContext, status: PeerStatus, urls: Urls) -> None:
-        self._local = local
+    def __init__(self, context: TransportContext, status: PeerStatus, urls: Urls) -> None:
+        self._context = context
         self._status = status
         self._urls = urls
-        self._connection = PeerConnection(local.dialer)
+        self._connection = PeerConnection(context.dialer)
 
     async def run(self) -> None:
         """Probe the peer periodically until this coroutine is canceled."""
         try:
             while True:
-                await deferLater(self._local.dialer.reactor, INTERVAL)
+                await deferLater(self._context.dialer.reactor, INTERVAL)
                 await self._probe()
         finally:
             self._connection.close()
 
     async def _probe(self) -> None:
-        peer, log, start_time = f"{self._status.id:x}", self._local.log, time.monotonic()
+        peer, log, start_time = f"{self._status.id:x}", self._context.log, time.monotonic()
         try:
-            response = await self._connection.ask("GET", self._urls.current, "/raft/probing", {})
+            response = await self._connection.request("GET", self._urls.current, "/raft/probing", {})
             drift = time.time() - datetime.fromisoformat(json.loads(response.body)["Now"]).timestamp()
         except (OSError, ValueError, LookupError, TypeError) as error:
             log.warn("prober detected unhealthy status", remote_peer_id=peer, error=str(error))

@@ -53,7 +53,7 @@ class Raft(Protocol):
         sender.
         """
 
-    def process_ended(self, id: int) -> object:
+    def peer_exited(self, id: int) -> object:
         """Record that a member's process has exited. The member may restart."""
 
     def undelivered(self, message: bytes) -> object:
@@ -74,12 +74,12 @@ class TransportContext(NamedTuple):
     """The objects that every peer connection needs.
 
     Attributes:
-        own: This member's identity.
+        identity: This member's identity.
         raft: The receiver of incoming messages and of reports about lost messages.
         dialer: The object that opens connections to peers.
     """
 
-    own: MemberIdentity
+    identity: MemberIdentity
     raft: Raft
     dialer: Dialer
     log: LineLog

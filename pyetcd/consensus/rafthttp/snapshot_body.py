@@ -28,7 +28,7 @@ class SnapshotBody:
         self._message = bytearray()
 
     @property
-    def missing(self) -> str:
+    def eof_error(self) -> str:
         """The error text to report if the request body ends now, or "" if the Raft message in the body is complete.
 
         As in etcd, the text is "EOF" or "unexpected EOF".

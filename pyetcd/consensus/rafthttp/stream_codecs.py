@@ -16,12 +16,12 @@ from pyetcd.consensus.rafthttp.message import log_end
 from pyetcd.consensus.rafthttp.read_buffer import Decoder
 from pyetcd.pb.varint import varint
 
-LARGEST = 512 << 20
+MAX_MESSAGE_BYTES = 512 << 20
 """The maximum size of a message in bytes."""
 APPEND_HEARTBEAT = b"\x00"
 MESSAGE_HEARTBEAT = b"\x00\x00\x00\x00\x00\x00\x00\x02\x08\x08"
 _HEARTBEAT = b"\x08\x08"
-_CONTINUED, _WHOLE = 1, 2
+_SHORT_FORM, _FULL_FORM = 1, 2
 
 Deliver = Callable[[bytes], object]
 
@@ -58,43 +58,43 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
     ``local`` is the ID of this member, and ``remote`` is the ID of the sender. The stream can omit these IDs from a
     message, in which case the decoder adds them.
     """
-    ends = b"\x08\x03\x10%b\x18%b" % (varint(local), varint(remote))
-    whole, head, index = b"", _head(ends, 0), 0
+    type_and_ids = b"\x08\x03\x10%b\x18%b" % (varint(local), varint(remote))
+    full_message, prefix, index = b"", _append_prefix(type_and_ids, 0), 0
     while True:
         kind = (yield 1)[0]
-        if kind == _CONTINUED:
-            if whole:
-                term, index = log_end(whole)
-                whole, head = b"", _head(ends, term)
+        if kind == _SHORT_FORM:
+            if full_message:
+                term, index = log_end(full_message)
+                full_message, prefix = b"", _append_prefix(type_and_ids, term)
             count = int.from_bytes((yield 8))
-            parts = [head, varint(index)]
+            parts = [prefix, varint(index)]
             for _ in range(count):
                 size = _size((yield 8))
                 parts += b"\x3a", varint(size), (yield size)
             parts += b"\x40", varint(int.from_bytes((yield 8)))
             deliver(b"".join(parts))
             index += count
-        elif kind == _WHOLE:
-            whole = yield _size((yield 8))
-            deliver(whole)
+        elif kind == _FULL_FORM:
+            full_message = yield _size((yield 8))
+            deliver(full_message)
         elif kind:
             raise ValueError(f"unknown frame type {kind} on the MsgApp stream")
 
 
-def _head(ends: bytes, term: int) -> bytes:
+def _append_prefix(type_and_ids: bytes, term: int) -> bytes:
     """Return the start of an encoded append message (MsgApp), up to and including the tag of its ``index`` field.
 
     A sender can omit the start of an append message from the stream. The decoder uses this function to restore it.
 
     Args:
-        ends: The encoded fields for the message type, the recipient ID and the sender ID.
+        type_and_ids: The encoded fields for the message type, the recipient ID and the sender ID.
         term: The term of the previous append on the stream. It is used for both the ``term`` and ``logTerm`` fields.
     """
-    return b"%b\x20%b\x28%b\x30" % (ends, varint(term), varint(term))
+    return b"%b\x20%b\x28%b\x30" % (type_and_ids, varint(term), varint(term))
 
 
 def _size(length: bytes) -> int:
     size = int.from_bytes(length)
-    if size > LARGEST:
-        raise ValueError(f"a Raft message of {size} bytes exceeds the limit of {LARGEST} bytes")
+    if size > MAX_MESSAGE_BYTES:
+        raise ValueError(f"a Raft message of {size} bytes exceeds the limit of {MAX_MESSAGE_BYTES} bytes")
     return size

@@ -15,9 +15,14 @@ from twisted.internet.protocol import Protocol
 from twisted.internet.task import deferLater
 
 from pyetcd.consensus.rafthttp.chunked_encoding import Unchunker
-from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, REMOVED, supports_streams
-from pyetcd.consensus.rafthttp.http_client import PROGRESS_TIMEOUT, HTTPResponse, read_head, request_head
-from pyetcd.consensus.rafthttp.peer_exit_detection import PeerProcess
+from pyetcd.consensus.rafthttp.headers import CLUSTER_MISMATCH, INCOMPATIBLE, REMOVED, supports_streams
+from pyetcd.consensus.rafthttp.http_client import (
+    PROGRESS_TIMEOUT,
+    HTTPResponse,
+    encode_request_headers,
+    parse_response_headers,
+)
+from pyetcd.consensus.rafthttp.peer_exit_detection import PeerExitDetector
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.read_buffer import Decoder, ReadBuffer
 from pyetcd.consensus.rafthttp.shared_transport_state import TransportContext
@@ -28,11 +33,11 @@ from pyetcd.transport.net.twisted_event_loop import Reactor, cancel
 
 REDIAL = 0.1
 """The minimum seconds between attempts. As in etcd, the first attempt after a long-lived stream is immediate."""
-_LARGEST_HEAD = 1 << 16
+_MAX_HEADER_BYTES = 1 << 16
 NAMES = {"msgapp": "stream MsgApp v2", "message": "stream Message"}
 """The stream names that etcd uses in its log."""
 _IGNORED = {
-    OTHER_CLUSTER.text: "cluster ID mismatch",
+    CLUSTER_MISMATCH.text: "cluster ID mismatch",
     INCOMPATIBLE.text: "server version incompatibility",
 }
 
@@ -64,7 +69,7 @@ class StreamResponseReader(Protocol):
         self._status = status
         self._feed = ReadBuffer(decoder).feed
         self._unchunk: Callable[[bytes], bytes] | None = None
-        self._head = b""
+        self._header_buffer = b""
         self._received = False
 
     def connectionMade(self) -> None:
@@ -73,7 +78,7 @@ class StreamResponseReader(Protocol):
     def dataReceived(self, data: bytes) -> None:
         self._received = True
         try:
-            data = self._read_head(data) if self._unchunk is None else self._unchunk(data)
+            data = self._read_headers(data) if self._unchunk is None else self._unchunk(data)
             if data:
                 self._status.received_bytes += len(data)
                 self._feed(data)
@@ -84,16 +89,16 @@ class StreamResponseReader(Protocol):
         cause = describe_cause(reason)
         self._end(ConnectionError(cause) if cause else None)
 
-    def _read_head(self, data: bytes) -> bytes:
+    def _read_headers(self, data: bytes) -> bytes:
         """Read the response headers, and return the part of the body that arrived with them."""
-        self._head += data
-        head, end, body = self._head.partition(b"\r\n\r\n")
+        self._header_buffer += data
+        raw_headers, end, body = self._header_buffer.partition(b"\r\n\r\n")
         if not end:
-            if len(head) > _LARGEST_HEAD:
+            if len(raw_headers) > _MAX_HEADER_BYTES:
                 raise ValueError("malformed HTTP response")
             return b""
-        self._head = b""
-        response = read_head(head)
+        self._header_buffer = b""
+        response = parse_response_headers(raw_headers)
         if response.status != 200:
             raise StreamRejected(response, body.decode("latin-1").strip() or f"unhandled status {response.status}")
         if not supports_streams(response.headers):
@@ -126,22 +131,22 @@ class StreamReader:
     """Keeps one Raft message stream from a peer open. ``kind`` is ``msgapp`` or ``message``."""
 
     def __init__(
-        self, local: TransportContext, kind: str, status: PeerStatus, urls: Urls, process: PeerProcess
+        self, context: TransportContext, kind: str, status: PeerStatus, urls: Urls, exit_detector: PeerExitDetector
     ) -> None:
-        self._local = local
+        self._context = context
         self._kind = kind
         self._status = status
         self._urls = urls
-        self._process = process
+        self._exit_detector = exit_detector
         self._established = False
         self._last_error = ""
 
         def deliver(message: bytes) -> object:
             # Looked up on each call, so that a test can partition the member by replacing the method.
-            return local.raft.received(status.id, message)
+            return context.raft.received(status.id, message)
 
         self._decoder: Callable[[], Decoder] = (
-            partial(decode_appends, deliver, local.own.id, status.id)
+            partial(decode_appends, deliver, context.identity.id, status.id)
             if kind == "msgapp"
             else partial(decode_messages, deliver)
         )
@@ -154,23 +159,25 @@ class StreamReader:
                 await self._read(url)
             except (OSError, ValueError) as error:
                 if isinstance(error, StreamRejected) and error.removed:
-                    self._local.raft.removed()
+                    self._context.raft.removed()
                     return
                 self._failed(url, error)
             if self._established:
                 self._established = False
-                self._process.stream_ends()
-                self._log_event(self._local.log.warn, "lost TCP streaming connection with remote peer")
-            await deferLater(self._local.dialer.reactor, max(start_time + REDIAL - time.monotonic(), 0))
+                self._exit_detector.stream_ends()
+                self._log_event(self._context.log.warn, "lost TCP streaming connection with remote peer")
+            await deferLater(self._context.dialer.reactor, max(start_time + REDIAL - time.monotonic(), 0))
 
     async def _read(self, url: str) -> None:
-        own, dialer = self._local.own, self._local.dialer
+        identity, dialer = self._context.identity, self._context.dialer
         response = await dialer.connect(
             url, StreamResponseReader(dialer.reactor, self._decoder(), self._begins, self._status)
         )
         try:
-            path = f"/raft/stream/{self._kind}/{own.id:x}"
-            response.transport.write(request_head("GET", url, path, own.request_headers(self._status.id)))
+            path = f"/raft/stream/{self._kind}/{identity.id:x}"
+            response.transport.write(
+                encode_request_headers("GET", url, path, identity.request_headers(self._status.id))
+            )
             await response.ended
         finally:
             response.transport.abortConnection()
@@ -179,8 +186,8 @@ class StreamReader:
         self._established = True
         self._last_error = ""
         self._status.activate()
-        self._process.stream_begins()
-        self._log_event(self._local.log.info, "established TCP streaming connection with remote peer")
+        self._exit_detector.stream_begins()
+        self._log_event(self._context.log.info, "established TCP streaming connection with remote peer")
 
     def _failed(self, url: str, error: Exception) -> None:
         """Record a failed attempt to read the stream.
@@ -190,14 +197,14 @@ class StreamReader:
         """
         self._urls.failed(url)
         if isinstance(error, ConnectionRefusedError):
-            self._process.refuses(url)
+            self._exit_detector.connection_refused(url)
         self._status.deactivate(f"read {NAMES[self._kind]}", error)
         error_text = _IGNORED.get(str(error), "")
         if error_text and error_text != self._last_error:
             self._log_event(
-                self._local.log.warn,
+                self._context.log.warn,
                 f"request sent was ignored by remote peer due to {error_text}",
-                local_member_cluster_id=f"{self._local.own.cluster_id:x}",
+                local_member_cluster_id=f"{self._context.identity.cluster_id:x}",
                 remote_peer_cluster_id=error.cluster_id if isinstance(error, StreamRejected) else "",
                 error=str(error),
             )
@@ -207,7 +214,7 @@ class StreamReader:
         write(
             text,
             stream_reader_type=NAMES[self._kind],
-            local_member_id=f"{self._local.own.id:x}",
+            local_member_id=f"{self._context.identity.id:x}",
             remote_peer_id=f"{self._status.id:x}",
             **fields,
         )

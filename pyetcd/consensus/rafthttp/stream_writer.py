@@ -10,7 +10,7 @@ from pyetcd.consensus.rafthttp.stream_codecs import APPEND_HEARTBEAT, MESSAGE_HE
 
 MAX_PENDING_BYTES: Final = 64 << 20
 """The maximum bytes buffered for a slow peer. etcd buffers 4096 messages of any size."""
-BEAT: Final = 5 / 3
+HEARTBEAT_INTERVAL: Final = 5 / 3
 """Seconds between two heartbeats of a stream."""
 _MAX_STALLED_HEARTBEATS: Final = 3
 
@@ -57,7 +57,7 @@ class StreamWriter:
         self._status.sent_bytes += len(message)
         return True
 
-    def beat(self) -> None:
+    def send_heartbeat(self) -> None:
         """Send a heartbeat on the stream.
 
         If data is buffered and the peer has read none of it for three heartbeat intervals, abort the connection

@@ -11,11 +11,11 @@ from collections.abc import AsyncIterable, Iterable, Mapping, Sequence
 
 from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
 from pyetcd.consensus.rafthttp.headers import (
-    OTHER_CLUSTER,
+    CLUSTER_MISMATCH,
     REMOVED,
-    TABLES,
+    TABLES_HEADER,
     UNKNOWN_SENDER,
-    Refusal,
+    PeerRejection,
     StreamRequest,
     parse_id,
     parse_sender,
@@ -24,9 +24,9 @@ from pyetcd.consensus.rafthttp.headers import (
 from pyetcd.consensus.rafthttp.incoming_snapshot import UNKNOWN_SENDER_ID, IncomingSnapshot
 from pyetcd.consensus.rafthttp.message import read_header
 from pyetcd.consensus.rafthttp.peer import Peer
-from pyetcd.consensus.rafthttp.peer_status import PeerStatus, Transfers
+from pyetcd.consensus.rafthttp.peer_status import PeerStatus, TransferCounters
 from pyetcd.consensus.rafthttp.shared_transport_state import TransportContext
-from pyetcd.consensus.rafthttp.stream_writer import BEAT, Channel, StreamWriter
+from pyetcd.consensus.rafthttp.stream_writer import HEARTBEAT_INTERVAL, Channel, StreamWriter
 from pyetcd.transport.net.twisted_event_loop import cancel
 
 MAX_REMOTES = 64
@@ -34,8 +34,8 @@ MAX_REMOTES = 64
 
 The limit is needed because anyone who knows the cluster ID, which is not a secret, can claim to be such a peer.
 """
-MALFORMED = Refusal(400, "error unmarshalling raft message")
-MISDIRECTED = Refusal(500, "error processing raft message")
+MALFORMED = PeerRejection(400, "error unmarshalling raft message")
+MISDIRECTED = PeerRejection(500, "error processing raft message")
 
 
 class Transport:
@@ -43,22 +43,23 @@ class Transport:
 
     Attributes:
         peers: The Peer object for each other member, by member ID.
-        departed: The PeerStatus objects of removed peers. They are kept so that their counters stay in the metrics.
+        removed_peers: The PeerStatus objects of removed peers. They are kept so that their counters stay in the
+            metrics.
     """
 
-    def __init__(self, local: TransportContext) -> None:
+    def __init__(self, context: TransportContext) -> None:
         self.peers: dict[int, Peer] = {}
-        self.departed: list[PeerStatus] = []
-        self.undecodable_snapshots = Transfers()
-        self.refused_snapshots = 0
+        self.removed_peers: list[PeerStatus] = []
+        self.undecodable_snapshots = TransferCounters()
+        self.rejected_snapshots = 0
         """The number of snapshots that were rejected before their body was read."""
-        self.own = local.own
-        self._local = local
-        self._reactor = local.dialer.reactor
-        self._mismatches = MismatchLog(local.log)
+        self.identity = context.identity
+        self._context = context
+        self._reactor = context.dialer.reactor
+        self._mismatches = MismatchLog(context.log)
         self._unreachable: set[int] = set()
         self._closed = False
-        self._beat = self._reactor.callLater(BEAT, self._send_heartbeats)
+        self._beat = self._reactor.callLater(HEARTBEAT_INTERVAL, self._send_heartbeats)
 
     # -- membership ------------------------------------------------------------------------------------------------
 
@@ -78,7 +79,7 @@ class Transport:
     def add_remote(self, id: int, urls: Sequence[str]) -> None:
         """Register a peer that is not in the local member list yet, so that messages can be sent to the peer."""
         remotes = sum(peer.remote for peer in self.peers.values())
-        if id not in self.peers and id != self.own.id and remotes < MAX_REMOTES and not self._closed:
+        if id not in self.peers and id != self.identity.id and remotes < MAX_REMOTES and not self._closed:
             self._add(id, urls, remote=True)
 
     def update_peer(self, id: int, urls: Sequence[str]) -> None:
@@ -90,7 +91,7 @@ class Transport:
         peer = self.peers.pop(id)
         peer.close()
         peer.status.active_since = None
-        self.departed.append(peer.status)
+        self.removed_peers.append(peer.status)
         self._log_peer_event("removed remote peer", id)
 
     def close(self) -> None:
@@ -121,27 +122,27 @@ class Transport:
         """
         peer = self.peers.get(to)
         if peer is None:
-            self._reactor.callLater(0, self._local.raft.snapshot_sent, to, False)
+            self._reactor.callLater(0, self._context.raft.snapshot_sent, to, False)
         else:
             peer.send_snapshot(message, database)
 
     # -- in --------------------------------------------------------------------------------------------------------
 
-    def validate_stream(self, path: str, headers: Mapping[str, str]) -> StreamRequest | Refusal:
+    def validate_stream(self, path: str, headers: Mapping[str, str]) -> StreamRequest | PeerRejection:
         """Validate a peer's request to open a Raft message stream.
 
         Return the parsed request if it is valid, and otherwise the error response to send. Raises ValueError if a
         version header is malformed. The caller must then close the connection without a response.
         """
-        validated = validate_stream_request(path, headers, self.own, self)
+        validated = validate_stream_request(path, headers, self.identity, self)
         if validated == UNKNOWN_SENDER:
             self._register_sender(headers)
-        elif validated == OTHER_CLUSTER:
-            self._mismatches.rejected(self.own, headers)
+        elif validated == CLUSTER_MISMATCH:
+            self._mismatches.rejected(self.identity, headers)
         elif validated == REMOVED:
-            ids = {"local-member-id": f"{self.own.id:x}", "remote-peer-id-from": path.rpartition("/")[2]}
-            self._local.log.warn("rejected stream from remote peer because it was removed", ids)
-        self._note_tables(headers)
+            ids = {"local-member-id": f"{self.identity.id:x}", "remote-peer-id-from": path.rpartition("/")[2]}
+            self._context.log.warn("rejected stream from remote peer because it was removed", ids)
+        self._record_table_support(headers)
         return validated
 
     def open_stream(self, request: StreamRequest, channel: Channel) -> StreamWriter:
@@ -160,21 +161,21 @@ class Transport:
         if peer is not None:
             peer.detach(writer)
 
-    def validate_message(self, headers: Mapping[str, str]) -> Refusal | None:
+    def validate_message(self, headers: Mapping[str, str]) -> PeerRejection | None:
         """Check the headers of a POST request that carries one Raft message.
 
         Return None if the headers are acceptable, and otherwise the error response to send. Raises ValueError if a
         version header is malformed. The caller must then close the connection without a response.
         """
-        refusal = self.own.check_request(headers)
-        if refusal is None:
+        rejection = self.identity.check_request(headers)
+        if rejection is None:
             self._register_sender(headers)
-            self._note_tables(headers)
-        elif refusal == OTHER_CLUSTER:
-            self._mismatches.rejected(self.own, headers)
-        return refusal
+            self._record_table_support(headers)
+        elif rejection == CLUSTER_MISMATCH:
+            self._mismatches.rejected(self.identity, headers)
+        return rejection
 
-    def take_message(self, message: bytes) -> Refusal | None:
+    def receive_message(self, message: bytes) -> PeerRejection | None:
         """Pass the message from the body of a POST request to Raft, and return None.
 
         If the message is malformed, is addressed to another member or comes from a removed member, return the error
@@ -184,26 +185,26 @@ class Transport:
             header = read_header(message)
         except ValueError:
             return MALFORMED
-        if header.to != self.own.id or self.is_removed(header.sender):
+        if header.to != self.identity.id or self.is_removed(header.sender):
             return MISDIRECTED
         peer = self.peers.get(header.sender)
         if peer is not None:
             peer.status.received_bytes += len(message)
-        self._local.raft.received(header.sender, message)
+        self._context.raft.received(header.sender, message)
         return None
 
-    def take_snapshot(self, headers: Mapping[str, str]) -> IncomingSnapshot:
+    def receive_snapshot(self, headers: Mapping[str, str]) -> IncomingSnapshot:
         """Return the object that receives the body of a snapshot request.
 
         Raises ValueError if a version header is malformed. The caller must then close the connection without a
         response.
         """
-        refusal = self.validate_message(headers)
-        self.refused_snapshots += refusal is not None
-        return IncomingSnapshot(self._local.raft, refusal, self._received_snapshots)
+        rejection = self.validate_message(headers)
+        self.rejected_snapshots += rejection is not None
+        return IncomingSnapshot(self._context.raft, rejection, self._received_snapshots)
 
     def is_removed(self, id: int) -> bool:
-        return self._local.raft.is_removed(id)
+        return self._context.raft.is_removed(id)
 
     def has_peer(self, id: int) -> bool:
         peer = self.peers.get(id)
@@ -212,25 +213,27 @@ class Transport:
     # -- internals -------------------------------------------------------------------------------------------------
 
     def _add(self, id: int, urls: Sequence[str], *, remote: bool) -> None:
-        status = PeerStatus(id, self._local.log, time.monotonic)
-        self.peers[id] = Peer(self._local, status, urls, lambda: self._lost(id), remote=remote)
+        status = PeerStatus(id, self._context.log, time.monotonic)
+        self.peers[id] = Peer(self._context, status, urls, lambda: self._lost(id), remote=remote)
         self._log_peer_event("added new remote peer" if remote else "added remote peer", id, urls)
 
-    def _received_snapshots(self, sender: int) -> Transfers:
+    def _received_snapshots(self, sender: int) -> TransferCounters:
         if sender == UNKNOWN_SENDER_ID:
             return self.undecodable_snapshots
         peer = self.peers.get(sender)
-        return Transfers() if peer is None else peer.status.received_snapshots
+        return TransferCounters() if peer is None else peer.status.received_snapshots
 
     def _register_sender(self, headers: Mapping[str, str]) -> None:
         sender = parse_sender(headers)
         if sender is not None and not self.is_removed(sender[0]):
             self.add_remote(*sender)
 
-    def _note_tables(self, headers: Mapping[str, str]) -> None:
+    def _record_table_support(self, headers: Mapping[str, str]) -> None:
         peer = self.peers.get(parse_id(headers.get("x-server-from", "")) or 0)
         if peer is not None:
-            peer.takes_tables = bool(self.own.tables) and headers.get(TABLES.lower()) == self.own.tables
+            peer.accepts_tables = (
+                bool(self.identity.table_format) and headers.get(TABLES_HEADER.lower()) == self.identity.table_format
+            )
 
     def _lost(self, id: int) -> None:
         """Schedule a report to Raft that messages to the peer ``id`` were lost.
@@ -245,14 +248,14 @@ class Transport:
     def _report(self) -> None:
         lost, self._unreachable = self._unreachable, set()
         for id in lost & self.peers.keys():
-            self._local.raft.unreachable(id)
+            self._context.raft.unreachable(id)
 
     def _send_heartbeats(self) -> None:
-        self._beat = self._reactor.callLater(BEAT, self._send_heartbeats)
+        self._beat = self._reactor.callLater(HEARTBEAT_INTERVAL, self._send_heartbeats)
         for peer in self.peers.values():
-            peer.beat()
+            peer.send_heartbeats()
 
     def _log_peer_event(self, text: str, id: int, urls: Sequence[str] = ()) -> None:
         fields = {"remote-peer-urls": list(urls)} if urls else {}
-        own = f"{self.own.id:x}"
-        self._local.log.info(text, {"local-member-id": own, "remote-peer-id": f"{id:x}", **fields})
+        own = f"{self.identity.id:x}"
+        self._context.log.info(text, {"local-member-id": own, "remote-peer-id": f"{id:x}", **fields})

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from pyetcd.consensus.rafthttp.peer_status import PeerStatus, Transfers
+from pyetcd.consensus.rafthttp.peer_status import PeerStatus, TransferCounters
 from pyetcd.operations.metrics.samples import histograms, numbers
 
 
@@ -57,7 +57,7 @@ def _counted(name: str, label: str, values: Mapping[str, int]) -> Metric:
 
 
 def _transfers(
-    direction: str, label: str, transfers: dict[str, Transfers], refused: Mapping[str, int]
+    direction: str, label: str, transfers: dict[str, TransferCounters], refused: Mapping[str, int]
 ) -> Iterator[Metric]:
     name = f"etcd_network_snapshot_{direction}_"
     used = {id: found for id, found in transfers.items() if found.in_flight or found.successes or found.failures}

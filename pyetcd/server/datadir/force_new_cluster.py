@@ -17,7 +17,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, decode_conf_change, encode_conf_change
-from pyetcd.consensus.raft.wal_records import Entry, EntryType, raise_term
+from pyetcd.consensus.raft.wal_records import Entry, EntryType, with_min_term
 from pyetcd.member.applier import TERM
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.offline_wal import OfflineWal
@@ -62,7 +62,7 @@ def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) ->
     rows = backend.scan(Bucket.MEMBERS, b"", None)
     members = members_after({m.id: m for m in (MemberInfo.from_json(value) for _, value in rows)}, contents.entries)
     own_id = metadata.Metadata.FromString(contents.metadata).NodeID
-    state = raise_term(contents.hard_state, int.from_bytes(backend.get(Bucket.META, TERM) or b"", "big"))
+    state = with_min_term(contents.hard_state, int.from_bytes(backend.get(Bucket.META, TERM) or b"", "big"))
     entries = standalone_changes(members, own_id, state.term, contents.last_index)
     if entries:
         writer = OfflineWal(contents, files)

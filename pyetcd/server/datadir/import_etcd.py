@@ -27,7 +27,7 @@ import time
 from collections.abc import Callable, Container
 from typing import Protocol
 
-from pyetcd.consensus.raft.wal_records import ConfState, Entry, HardState, raise_term
+from pyetcd.consensus.raft.wal_records import ConfState, Entry, HardState, with_min_term
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.config.initial_cluster import format_id
 from pyetcd.operations.logs.logger import Logger
@@ -219,7 +219,7 @@ def _tail(found: ImportedMemberInfo, force_new_cluster: bool, log: Logger) -> tu
     """Return the WAL entries after the database's consistent index, and the hard state for the new WAL."""
     identity = metadata.Metadata.FromString(found.contents.metadata)
     old = found.contents.hard_state
-    state = raise_term(HardState(old.term, old.vote, found.commit), found.term)
+    state = with_min_term(HardState(old.term, old.vote, found.commit), found.term)
     entries = [translate_entry(entry) for entry in found.contents.entries]
     if not force_new_cluster:
         return entries, state

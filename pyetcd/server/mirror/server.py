@@ -55,7 +55,7 @@ class MirrorServer:
 
     def start(self) -> Deferred[None]:
         """Start the server. Raises StartError if the cluster has other members."""
-        if not self._server.parts.member.engine.is_alone:
+        if not self._server.parts.member.engine.is_single_node:
             raise StartError(HAS_OTHERS)
         return self._server.start()
 

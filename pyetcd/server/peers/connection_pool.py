@@ -53,7 +53,7 @@ class ConnectionPool:
     async def _request(
         self, connection: PeerConnection, method: str, url: str, path: str, headers: Mapping[str, str], body: bytes
     ) -> HTTPResponse:
-        response = await connection.ask(method, url, path, headers, body)
+        response = await connection.request(method, url, path, headers, body)
         idle = self._idle.setdefault(url, [])
         if connection.is_open and not self._closed and len(idle) < MAX_IDLE:
             idle.append(connection)

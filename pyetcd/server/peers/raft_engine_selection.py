@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypedDict
 from pyetcd.consensus.raft.conf_change import ConfChange, bootstrap_entries, decode_conf_change
 from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.rust_extension_check import StaleExtension
-from pyetcd.consensus.raft.single_node_engine import SoloEngine
+from pyetcd.consensus.raft.single_node_engine import SingleNodeEngine
 from pyetcd.consensus.raft.wal_records import Entry, EntryType, HardState
 from pyetcd.errors import ConfigError, EtcdError
 from pyetcd.member.applier import TERM
@@ -37,7 +37,7 @@ def first_engine(
     """
     entries = bootstrap_entries([(member.id, member.to_json()) for member in members])
     if len(members) == 1:
-        return SoloEngine.bootstrap(own_id, entries)
+        return SingleNodeEngine.bootstrap(own_id, entries)
     kind = _cluster_engine()
     return kind.bootstrap(own_id, entries, **_settings(config, chance))
 
@@ -51,7 +51,7 @@ def multi_node_engine(
     number generator. Raises ConfigError if the native Raft extension is missing or out of date.
     """
     kind = _cluster_engine()
-    return lambda alone: kind.succeed(alone, membership.conf_state(), **_settings(config, chance))
+    return lambda alone: kind.from_single_node(alone, membership.conf_state(), **_settings(config, chance))
 
 
 def next_engine(
@@ -86,13 +86,13 @@ def next_engine(
     membership.load()
     members = membership.conf_state()
     if not has_others(own_id, (*members.voters, *members.learners), entries):
-        return SoloEngine(own_id, hard_state, entries, applied)
+        return SingleNodeEngine(own_id, hard_state, entries, applied)
     try:
         kind = _cluster_engine()
     except ConfigError:
         if not is_only_voter(own_id, membership, entries, hard_state.commit):
             raise
-        return SoloEngine(own_id, hard_state, entries, applied)
+        return SingleNodeEngine(own_id, hard_state, entries, applied)
     return kind(
         own_id,
         hard_state,

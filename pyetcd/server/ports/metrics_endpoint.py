@@ -65,7 +65,7 @@ def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | Non
     # The member counts the rejections while it is a single node. After that, the peer transport counts them.
     refused, transport = Counter(parts.member.refused.snapshots), current()
     if transport is not None:
-        refused[UNKNOWN_SENDER] += transport.refused_snapshots
+        refused[UNKNOWN_SENDER] += transport.rejected_snapshots
         refused[f"{UNKNOWN_SENDER_ID:x}"] += transport.undecodable_snapshots.failures
     return refused
 
@@ -74,5 +74,5 @@ def _peers(parts: MemberParts, current: Callable[[], Transport | None]) -> list[
     """Return the status of each peer. If this member has no peer transport yet, every peer has an empty status."""
     transport = current()
     if transport is not None:
-        return [*transport.departed, *(peer.status for peer in transport.peers.values() if not peer.remote)]
+        return [*transport.removed_peers, *(peer.status for peer in transport.peers.values() if not peer.remote)]
     return [PeerStatus(id, parts.log, parts.loop.now) for id in parts.status.peers if id != parts.member.id]

@@ -10,7 +10,7 @@ import asyncio
 from typing import Any, cast
 
 from pyetcd.consensus.raft.engine import Role
-from pyetcd.consensus.raft.single_node_engine import SoloEngine
+from pyetcd.consensus.raft.single_node_engine import SingleNodeEngine
 from pyetcd.errors import NotLeader, Timeout
 from pyetcd.member.linearizable_reads import Reads
 from pyetcd.testing.embedded_member import POLL_SECONDS, EmbeddedMember
@@ -67,7 +67,7 @@ async def change(embedded: EmbeddedMember) -> None:
 
 async def _step_down(embedded: EmbeddedMember) -> None:
     member = embedded.parts.member
-    engine = cast(SoloEngine, member.engine)
+    engine = cast(SingleNodeEngine, member.engine)
     if member.reads is None:
         member.reads = Reads(member.consensus, member.loop, member.limits.request_timeout, embedded.parts.log)
     engine.role, engine.leader = Role.FOLLOWER, 0

@@ -2,8 +2,8 @@
 
     python -m pytest tests/consensus/raft/bench_engines.py --benchmark-only --benchmark-timer=time.process_time
 
-The best times for proposals of 256 bytes with one voter are in microseconds per entry. SoloEngine takes 4.4 for single
-proposals and 0.5 in batches of 64. ClusterEngine takes 6.9 and 1.2.
+The best times for proposals of 256 bytes with one voter are in microseconds per entry. SingleNodeEngine takes 4.4 for
+single proposals and 0.5 in batches of 64. ClusterEngine takes 6.9 and 1.2.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.consensus.raft import SoloEngine, bootstrap_entries
+from pyetcd.consensus.raft import SingleNodeEngine, bootstrap_entries
 from pyetcd.consensus.raft.engine import Engine
 from tests.consensus.raft.extension import ClusterEngine
 
@@ -22,7 +22,7 @@ ENTRIES = 6400
 KEPT = 5000
 FIRST = bootstrap_entries([(1, b"")])
 ENGINES: dict[str, Callable[[], Engine]] = {
-    "solo": lambda: SoloEngine.bootstrap(1, FIRST),
+    "solo": lambda: SingleNodeEngine.bootstrap(1, FIRST),
     "cluster": lambda: ClusterEngine.bootstrap(1, FIRST, chance=lambda below: 0),
 }
 

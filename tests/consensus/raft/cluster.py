@@ -90,7 +90,7 @@ class Member:
         self.reads += ready.reads
         self.lost += ready.lost
         if ready.committed:
-            self.engine.tell_commit()
+            self.engine.broadcast_commit()
         return True
 
     def write(self) -> None:

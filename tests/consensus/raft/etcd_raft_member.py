@@ -65,7 +65,7 @@ class EtcdRaftMember(Member):
     def transfer_leader(self, member: int) -> None:
         self._call("transfer_leader", number=member)
 
-    def process_ended(self, member: int) -> None:
+    def peer_exited(self, member: int) -> None:
         """Do nothing, because etcd's library waits for the election timeout."""
 
     def report_unreachable(self, member: int) -> None:

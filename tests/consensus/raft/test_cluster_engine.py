@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from pyetcd.consensus.raft import ConfState, Entry, HardState, Role, SoloEngine, bootstrap_entries
+from pyetcd.consensus.raft import ConfState, Entry, HardState, Role, SingleNodeEngine, bootstrap_entries
 from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, encode_conf_change
 from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.ready import Ready
@@ -100,7 +100,7 @@ def test_commit_index_is_sent_with_the_next_append() -> None:
     appends = [raftpb.Message.FromString(data) for ready in persist(leader) for _, data in ready.messages]
     assert committed == leader.last_index - 1
     assert [(len(one.entries), one.commit) for one in appends] == [(1, committed)] * 2
-    leader.tell_commit()
+    leader.broadcast_commit()
     assert persist(leader) == []  # the followers already have the commit index
 
 
@@ -400,7 +400,7 @@ def test_election_starts_immediately_when_the_leader_process_exits() -> None:
     cluster.elect(3)
     cluster.cut_off = {3}
     for id in (1, 2, 4):
-        cluster.members[id].engine.process_ended(3)
+        cluster.members[id].engine.peer_exited(3)
         assert cluster.members[id].engine.leader == 0
     cluster.tick(1)
     assert {cluster.members[id].engine.leader for id in (1, 2, 4)} == {1}
@@ -417,7 +417,7 @@ def test_follower_reports_a_proposal_as_lost_if_the_leader_exits_before_receivin
     follower.engine.propose([(b"lost", "lost")])
     cluster.settle()
     for id in (1, 2):
-        cluster.members[id].engine.process_ended(3)
+        cluster.members[id].engine.peer_exited(3)
     cluster.tick(1)
     follower.engine.propose([(b"new", "new")])
     cluster.settle()
@@ -435,9 +435,9 @@ def test_follower_retries_proposals_that_were_never_sent_to_the_leader() -> None
     (message,) = [data for _, to, data in cluster.sent if to == 3]
     cluster.sent.clear()
     for id in (1, 2):
-        cluster.members[id].engine.process_ended(3)
-    assert follower.engine.take_back(message) == [(b"a", "a"), (b"b", "b")]
-    assert follower.engine.take_back(message) == []
+        cluster.members[id].engine.peer_exited(3)
+    assert follower.engine.reclaim_proposals(message) == [(b"a", "a"), (b"b", "b")]
+    assert follower.engine.reclaim_proposals(message) == []
     cluster.cut_off = {3}
     cluster.tick(1)
     assert not follower.lost
@@ -448,7 +448,7 @@ def test_voter_with_the_lowest_reachable_id_wins_the_election_after_the_leader_e
     cluster.elect(5)
     cluster.cut_off = {1, 5}
     for id in (2, 3, 4):
-        cluster.members[id].engine.process_ended(5)
+        cluster.members[id].engine.peer_exited(5)
     cluster.tick(3)
     assert {cluster.members[id].engine.leader for id in (2, 3, 4)} == {2}
 
@@ -457,9 +457,9 @@ def test_candidate_wins_on_a_retry_if_a_voter_is_slow_to_notice_that_the_leader_
     cluster = Cluster(3)
     term = cluster.elect(3).engine.term
     cluster.cut_off = {3}
-    cluster.members[1].engine.process_ended(3)
+    cluster.members[1].engine.peer_exited(3)
     cluster.tick(4)
-    cluster.members[2].engine.process_ended(3)
+    cluster.members[2].engine.peer_exited(3)
     cluster.tick(1)
     assert {(cluster.members[id].engine.leader, cluster.members[id].engine.term) for id in (1, 2)} == {(1, term + 1)}
 
@@ -467,9 +467,9 @@ def test_candidate_wins_on_a_retry_if_a_voter_is_slow_to_notice_that_the_leader_
 def test_leader_and_term_are_unchanged_if_a_follower_wrongly_thinks_the_leader_exited() -> None:
     cluster = Cluster(3)
     term = cluster.elect(1).engine.term
-    cluster.members[2].engine.process_ended(3)
+    cluster.members[2].engine.peer_exited(3)
     assert cluster.members[2].engine.leader == 1
-    cluster.members[2].engine.process_ended(1)
+    cluster.members[2].engine.peer_exited(1)
     cluster.tick(5)
     assert {(member.engine.leader, member.engine.term) for member in cluster.members.values()} == {(1, term)}
 
@@ -482,7 +482,7 @@ def test_learner_does_not_campaign_when_the_leader_exits() -> None:
     cluster.tick(5)
     learner = cluster.members[0x10].engine
     assert learner.leader == 2
-    learner.process_ended(2)
+    learner.peer_exited(2)
     for _ in range(5):
         learner.tick()
     assert learner.role is Role.FOLLOWER
@@ -555,5 +555,5 @@ def test_single_node_and_cluster_raft_engines_implement_the_same_interface() -> 
     def is_engine(engine: Engine) -> Engine:
         return engine
 
-    assert is_engine(SoloEngine.bootstrap(1, bootstrap_entries([(1, b"")]))).node_id == 1
+    assert is_engine(SingleNodeEngine.bootstrap(1, bootstrap_entries([(1, b"")]))).node_id == 1
     assert is_engine(engine()).node_id == 1

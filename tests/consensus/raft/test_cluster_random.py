@@ -55,7 +55,7 @@ def transfer(cluster: Cluster, member: Member) -> None:
 
 def rumour(cluster: Cluster, member: Member) -> None:
     """Report that the process of a random member has exited, which may or may not be true."""
-    member.engine.process_ended(cluster.random.randrange(len(cluster.members)) + 1)
+    member.engine.peer_exited(cluster.random.randrange(len(cluster.members)) + 1)
 
 
 def change(cluster: Cluster, member: Member) -> None:

@@ -1,4 +1,4 @@
-"""SoloEngine scenarios from bootstrap to restart, and the complete table of states and inputs."""
+"""SingleNodeEngine scenarios from bootstrap to restart, and the complete table of states and inputs."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from pyetcd.consensus.raft import Entry, HardState, ReadState, Ready, Role, SoloEngine, bootstrap_entries
+from pyetcd.consensus.raft import Entry, HardState, ReadState, Ready, Role, SingleNodeEngine, bootstrap_entries
 from pyetcd.consensus.raft.engine import Engine
 from pyetcd.errors import NoLeader
 
@@ -30,21 +30,21 @@ def settle(engine: Engine) -> list[str]:
     return seen
 
 
-def bootstrapped() -> SoloEngine:
-    return SoloEngine.bootstrap(ME, bootstrap_entries([(ME, b"{}")]))
+def bootstrapped() -> SingleNodeEngine:
+    return SingleNodeEngine.bootstrap(ME, bootstrap_entries([(ME, b"{}")]))
 
 
-def follower() -> SoloEngine:
-    return SoloEngine(ME, HardState(2, ME, 2), (), 2)
+def follower() -> SingleNodeEngine:
+    return SingleNodeEngine(ME, HardState(2, ME, 2), (), 2)
 
 
-def candidate() -> SoloEngine:
+def candidate() -> SingleNodeEngine:
     engine = follower()
     engine.campaign()
     return engine
 
 
-def leader() -> SoloEngine:
+def leader() -> SingleNodeEngine:
     engine = candidate()
     settle(engine)
     return engine
@@ -68,7 +68,7 @@ def test_new_single_node_becomes_leader_in_term_2_at_index_2() -> None:
 
 
 def test_restart_increments_the_term_and_appends_one_empty_entry() -> None:
-    engine = SoloEngine(ME, HardState(2, ME, 4), (), 4)
+    engine = SingleNodeEngine(ME, HardState(2, ME, 4), (), 4)
     engine.campaign()
     assert settle(engine) == [
         "Ready 1 hard=(3,7,4) sync",
@@ -80,7 +80,7 @@ def test_restart_increments_the_term_and_appends_one_empty_entry() -> None:
 def test_restart_replays_unapplied_entries() -> None:
     """Entries 4 and 5 were committed. Entries 6 and 7 were on disk, but their commit index was not."""
     log = [Entry(2, index, 0, b"x") for index in (4, 5, 6, 7)]
-    engine = SoloEngine(ME, HardState(2, ME, 5), log, 3)
+    engine = SingleNodeEngine(ME, HardState(2, ME, 5), log, 3)
     engine.campaign()
     assert settle(engine) == [
         "Ready 1 committed=[2/4 2/5]",
@@ -91,7 +91,7 @@ def test_restart_replays_unapplied_entries() -> None:
 
 
 def test_commit_index_starts_at_the_applied_index_if_the_stored_commit_index_is_lower() -> None:
-    engine = SoloEngine(ME, HardState(2, ME, 5), (), 9)
+    engine = SingleNodeEngine(ME, HardState(2, ME, 5), (), 9)
     assert (engine.commit_index, engine.last_index) == (9, 9)
 
 
@@ -132,7 +132,7 @@ def test_proposal_does_not_commit_before_its_own_entry_is_persisted() -> None:
 
 
 def test_single_node_starts_a_raft_election_only_after_it_applies_its_committed_entries() -> None:
-    engine = SoloEngine(ME, HardState(2, ME, 2), [Entry(2, 2)], 1)
+    engine = SingleNodeEngine(ME, HardState(2, ME, 2), [Entry(2, 2)], 1)
     engine.campaign()
     assert state_of(engine) == (Role.FOLLOWER, 2, 2, 2)
     engine.applied(2)
@@ -141,7 +141,7 @@ def test_single_node_starts_a_raft_election_only_after_it_applies_its_committed_
 
 def test_read_waits_until_an_entry_of_the_new_term_is_committed() -> None:
     """Entry 3 may have been acknowledged before the restart; a read at commit index 2 would miss it."""
-    engine = SoloEngine(ME, HardState(2, ME, 2), [Entry(2, 3)], 2)
+    engine = SingleNodeEngine(ME, HardState(2, ME, 2), [Entry(2, 3)], 2)
     engine.campaign()
     engine.persisted(next_ready(engine))
     engine.read_index("r")
@@ -153,21 +153,21 @@ def test_read_waits_until_an_entry_of_the_new_term_is_committed() -> None:
 
 def test_log_inconsistent_with_the_applied_or_commit_index_is_rejected() -> None:
     with pytest.raises(ValueError, match="expected entry 4, found entry 5"):
-        SoloEngine(ME, HardState(2, ME, 3), [Entry(2, 5)], 3)
+        SingleNodeEngine(ME, HardState(2, ME, 3), [Entry(2, 5)], 3)
     with pytest.raises(ValueError, match="log ends at entry 3, but entry 9 was committed"):
-        SoloEngine(ME, HardState(2, ME, 9), [Entry(2, 3)], 2)
+        SingleNodeEngine(ME, HardState(2, ME, 9), [Entry(2, 3)], 2)
 
 
 # -- the state table -----------------------------------------------------------------------------------------------
 
-STATES: dict[str, Callable[[], SoloEngine]] = {
+STATES: dict[str, Callable[[], SingleNodeEngine]] = {
     "bootstrapped": bootstrapped,
     "follower": follower,
     "candidate": candidate,
     "leader": leader,
 }
 
-INPUTS: dict[str, Callable[[SoloEngine], object]] = {
+INPUTS: dict[str, Callable[[SingleNodeEngine], object]] = {
     "campaign": lambda engine: engine.campaign(),
     "propose": lambda engine: engine.propose([(b"x", None)]),
     "propose_conf_change": lambda engine: engine.propose_conf_change(b"x"),
@@ -208,7 +208,7 @@ TABLE: dict[str, dict[str, tuple[Role, int, int, int] | type[Exception]]] = {
 }
 
 
-def state_of(engine: SoloEngine) -> tuple[Role, int, int, int]:
+def state_of(engine: SingleNodeEngine) -> tuple[Role, int, int, int]:
     return engine.role, engine.term, engine.last_index, engine.commit_index
 
 

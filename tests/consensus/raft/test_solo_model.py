@@ -1,4 +1,4 @@
-"""SoloEngine matches a list model for any order of events, including restarts from the persisted data."""
+"""SingleNodeEngine matches a list model for any order of events, including restarts from the persisted data."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from pyetcd.consensus.raft import Entry, HardState, Ready, Role, SoloEngine, bootstrap_entries
+from pyetcd.consensus.raft import Entry, HardState, Ready, Role, SingleNodeEngine, bootstrap_entries
 from tests.examples import examples
 
 ME = 7
 
 
 class SoloTwin(RuleBasedStateMachine):
-    """Runs a SoloEngine with a simulated disk and crashes. The state machine is a list of applied entries."""
+    """Runs a SingleNodeEngine with a simulated disk and crashes. The state machine is a list of applied entries."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.engine = SoloEngine.bootstrap(ME, bootstrap_entries([(ME, b"{}")]))
+        self.engine = SingleNodeEngine.bootstrap(ME, bootstrap_entries([(ME, b"{}")]))
         self.engine.campaign()
         self.disk: list[Entry] = []
         self.hard_state = HardState()
@@ -58,7 +58,7 @@ class SoloTwin(RuleBasedStateMachine):
     def crash(self, kept: int) -> None:
         """Lose everything in memory. The database is not synced, so it also loses a few of its newest entries."""
         self.state = self.state[: max(0, len(self.state) - kept)]
-        self.engine = SoloEngine(ME, self.hard_state, self.disk[len(self.state) :], len(self.state))
+        self.engine = SingleNodeEngine(ME, self.hard_state, self.disk[len(self.state) :], len(self.state))
         self.engine.campaign()
         self.in_flight, self.pending = [], []
 

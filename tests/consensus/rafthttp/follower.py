@@ -14,7 +14,7 @@ from typing import Any
 from pyetcd.api.http.peer_port import peer_site
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.consensus.rafthttp.headers import MemberIdentity
-from pyetcd.consensus.rafthttp.out_of_order_appends import EarlyAppends
+from pyetcd.consensus.rafthttp.out_of_order_appends import AppendReorderBuffer
 from pyetcd.consensus.rafthttp.shared_transport_state import TransportContext
 from pyetcd.consensus.rafthttp.transport import Transport
 from pyetcd.pb import raft_pb2
@@ -84,7 +84,7 @@ class Follower:
         self.refused = 0
         """The number of rejected appends since the first accepted append."""
         self.patient = False
-        self._early = EarlyAppends(lambda: self.last, self._step, self._later)
+        self._early = AppendReorderBuffer(lambda: self.last, self._step, self._later)
         dialer = Dialer(self.reactor, 60, None if tls is None else ClientContexts(tls))
         self.transport = Transport(TransportContext(own, self, dialer, self.log))
         self.rejected: list[Rejection] = []
@@ -98,7 +98,7 @@ class Follower:
 
     def _serve(self, own: MemberIdentity, secured: TLSOptions | None) -> Any:
         member: Any = SimpleNamespace(membership=Membership(MemoryBackend(), own.cluster_id))
-        site = peer_site(member, Status(), own.release, self.log, self.transport, reactor=self.reactor)
+        site = peer_site(member, Status(), own.version, self.log, self.transport, reactor=self.reactor)
         site.timeout = None
         listening = bind(parse_url(own.peer_urls[0]))
         return listen_on(listening, None, site, reactor=self.reactor, greeting=ProtocolDetection.HTTP, secured=secured)
@@ -112,7 +112,7 @@ class Follower:
     # -- the Raft interface of the transport ------------------------------------------------------------------------
 
     def received(self, sender: int, data: bytes) -> None:
-        self._early.take(data)
+        self._early.receive(data)
 
     def _later(self, seconds: float, call: Callable[[], None]) -> None:
         """Schedule a call. A ``patient`` follower that has accepted entries waits 60 s, to tolerate a busy machine."""
@@ -134,7 +134,7 @@ class Follower:
         index = raft_pb2.Message.FromString(message).snapshot.metadata.index
         return ReceivedSnapshot(self.folder, index, Files(durable=False), self._worker)
 
-    def process_ended(self, id: int) -> None:
+    def peer_exited(self, id: int) -> None:
         self.ended.append(id)
 
     def undelivered(self, message: bytes) -> None:
@@ -174,5 +174,5 @@ class Follower:
 
     def _send(self, to: int, kind: raft_pb2.MessageType, **fields: Any) -> None:
         message = raft_pb2.Message(type=kind, to=to, term=self.term, **fields)
-        setattr(message, "from", self.transport.own.id)
+        setattr(message, "from", self.transport.identity.id)
         self.transport.send([(to, kind, message.SerializeToString())])

@@ -126,7 +126,7 @@ def test_decoder_rejects_an_oversized_message_as_soon_as_it_reads_the_length_pre
 ) -> None:
     kind = b"\x02" if decoder is appends else b""
     with pytest.raises(ValueError, match="bytes"):
-        decoded(decoder, [kind + (stream_codecs.LARGEST + 1).to_bytes(8)])
+        decoded(decoder, [kind + (stream_codecs.MAX_MESSAGE_BYTES + 1).to_bytes(8)])
 
 
 @pytest.mark.parametrize(
@@ -163,7 +163,7 @@ def test_snapshot_body_recorded_from_etcd_is_split_into_a_raft_message_and_a_bbo
         snapshot = snapshot_body.SnapshotBody(begin)
         for at in range(0, len(body), step):
             snapshot.feed(body[at : at + step])
-        assert not snapshot.missing
+        assert not snapshot.eof_error
         assert read_header(messages[0]).type == SNAPSHOT
         message = raft_pb2.Message.FromString(messages[0])
         assert message.snapshot.metadata.index > 100

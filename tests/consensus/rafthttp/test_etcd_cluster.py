@@ -33,7 +33,7 @@ def test_pyetcd_learner_connects_to_etcd_receives_all_entries_and_is_promoted(cl
             await cluster.put_all((f"key{number:04}", "x") for number in range(20))
             await until(lambda: keys(follower) == list(range(20)))
             assert await cluster.active_peers() == 1
-            await cluster.ctl("member", "promote", f"{follower.transport.own.id:x}")
+            await cluster.ctl("member", "promote", f"{follower.transport.identity.id:x}")
             await cluster.ctl("put", "key0020", "it takes two now")
             assert keys(follower) == list(range(21))
 
@@ -60,7 +60,7 @@ def test_peer_metrics_have_the_same_names_and_labels_as_in_etcd(cluster: Cluster
 
     async def main() -> None:
         async with following(cluster) as follower:
-            own, other = follower.transport.own.id, cluster.id
+            own, other = follower.transport.identity.id, cluster.id
             status = follower.transport.peers[other].status
             collector = PeerCollector(own, lambda: [status], dict)
             await until(lambda: status.round_trips.count)
@@ -107,7 +107,7 @@ def test_etcd_accepts_a_snapshot_from_pyetcd(cluster: Cluster) -> None:
 
     async def main() -> None:
         async with following(cluster) as follower:
-            own = follower.transport.own.id
+            own = follower.transport.identity.id
             message = raft_pb2.Message(
                 type=raft_pb2.MsgSnap, to=cluster.id, term=1, snapshot={"metadata": {"index": 1}}
             )

@@ -12,7 +12,7 @@ import pytest
 
 from pyetcd.consensus.rafthttp.headers import (
     MemberIdentity,
-    Refusal,
+    PeerRejection,
     StreamRequest,
     parse_id,
     parse_sender,
@@ -24,7 +24,7 @@ from tests.servers import Server, etcdctl
 from tests.upstream_tools import require_tool
 
 SELF, PEER, REMOVED, STRANGER, CLUSTER = 0xA, 0xB, 0xC, 0xD, 0xE
-HUNG_UP = Refusal(0, "the connection was closed")
+HUNG_UP = PeerRejection(0, "the connection was closed")
 
 
 class Row(NamedTuple):
@@ -32,12 +32,12 @@ class Row(NamedTuple):
 
     path: str
     headers: dict[str, str | None]
-    answer: Refusal | None
+    answer: PeerRejection | None
 
 
 FINE = "msgapp/{peer:x}"
-INCOMPATIBLE = Refusal(412, "incompatible version")
-OTHER_CLUSTER = Refusal(412, "cluster ID mismatch")
+INCOMPATIBLE = PeerRejection(412, "incompatible version")
+OTHER_CLUSTER = PeerRejection(412, "cluster ID mismatch")
 TABLE = [
     Row(FINE, {}, None),
     Row("message/{peer:x}", {}, None),
@@ -58,18 +58,18 @@ TABLE = [
     Row(FINE, {"X-Etcd-Cluster-ID": "1"}, OTHER_CLUSTER),
     Row(FINE, {"X-Etcd-Cluster-ID": None}, OTHER_CLUSTER),
     Row("other/{peer:x}", {"X-Etcd-Cluster-ID": "1"}, OTHER_CLUSTER),
-    Row("other/{peer:x}", {}, Refusal(404, "invalid path")),
-    Row("msgapp/{peer:x}/more", {}, Refusal(404, "invalid path")),
-    Row("msgapp/junk", {}, Refusal(404, "invalid from")),
-    Row("msgapp/-1", {}, Refusal(404, "invalid from")),
-    Row("msgapp/1_0", {}, Refusal(404, "invalid from")),
-    Row("msgapp/10000000000000000", {}, Refusal(404, "invalid from")),
-    Row("msgapp/", {}, Refusal(404, "invalid from")),
-    Row("msgapp/{removed:x}", {"X-Raft-To": "1"}, Refusal(410, "removed member")),
-    Row("msgapp/{stranger:x}", {"X-Raft-To": "1"}, Refusal(404, "error sender not found")),
-    Row("msgapp/{own:x}", {}, Refusal(404, "error sender not found")),
-    Row(FINE, {"X-Raft-To": "1"}, Refusal(412, "to field mismatch")),
-    Row(FINE, {"X-Raft-To": None}, Refusal(412, "to field mismatch")),
+    Row("other/{peer:x}", {}, PeerRejection(404, "invalid path")),
+    Row("msgapp/{peer:x}/more", {}, PeerRejection(404, "invalid path")),
+    Row("msgapp/junk", {}, PeerRejection(404, "invalid from")),
+    Row("msgapp/-1", {}, PeerRejection(404, "invalid from")),
+    Row("msgapp/1_0", {}, PeerRejection(404, "invalid from")),
+    Row("msgapp/10000000000000000", {}, PeerRejection(404, "invalid from")),
+    Row("msgapp/", {}, PeerRejection(404, "invalid from")),
+    Row("msgapp/{removed:x}", {"X-Raft-To": "1"}, PeerRejection(410, "removed member")),
+    Row("msgapp/{stranger:x}", {"X-Raft-To": "1"}, PeerRejection(404, "error sender not found")),
+    Row("msgapp/{own:x}", {}, PeerRejection(404, "error sender not found")),
+    Row(FINE, {"X-Raft-To": "1"}, PeerRejection(412, "to field mismatch")),
+    Row(FINE, {"X-Raft-To": None}, PeerRejection(412, "to field mismatch")),
 ]
 
 
@@ -143,7 +143,9 @@ def test_etcd_answers_each_peer_stream_request_with_the_same_status_and_text_as_
         headers = request_headers(row, ids["own"], ids["peer"], ids["cluster"])
         connection.request("GET", "/raft/stream/" + row.path.format(**ids), headers=headers)
         answer = connection.getresponse()
-        found = None if answer.status == 200 else Refusal(answer.status, answer.read().decode().removesuffix("\n"))
+        found = (
+            None if answer.status == 200 else PeerRejection(answer.status, answer.read().decode().removesuffix("\n"))
+        )
     except (http.client.RemoteDisconnected, ConnectionResetError):
         found = HUNG_UP
     finally:

@@ -36,7 +36,9 @@ class Peer:
         return protocol
 
     def ask(self, headers: dict[str, str] | None = None, more: AsyncIterable[bytes] | None = None) -> None:
-        asking = Deferred.fromCoroutine(self.connection.ask("POST", "http://a:1", "/x", headers or {}, b"body", more))
+        asking = Deferred.fromCoroutine(
+            self.connection.request("POST", "http://a:1", "/x", headers or {}, b"body", more)
+        )
         asking.addCallbacks(self.results.append, lambda failure: self.results.append(failure.value))
 
     def disconnect(self) -> None:

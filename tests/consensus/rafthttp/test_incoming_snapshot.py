@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.consensus.rafthttp.headers import MemberIdentity, Refusal
+from pyetcd.consensus.rafthttp.headers import MemberIdentity, PeerRejection
 from pyetcd.consensus.rafthttp.incoming_snapshot import IncomingSnapshot
-from pyetcd.consensus.rafthttp.peer_status import Transfers
+from pyetcd.consensus.rafthttp.peer_status import TransferCounters
 from pyetcd.consensus.rafthttp.snapshot_body import encode_snapshot_message
 from pyetcd.pb import raft_pb2
 from pyetcd.storage import received_snapshot
@@ -56,7 +56,7 @@ class Raft:
     def received(self, sender: int, message: bytes) -> None:
         self.messages.append((sender, message))
 
-    def process_ended(self, id: int) -> None: ...
+    def peer_exited(self, id: int) -> None: ...
 
     def undelivered(self, message: bytes) -> None: ...
 
@@ -73,10 +73,10 @@ class Raft:
 class Arrival:
     """One incoming snapshot, and the fake ``Raft`` that receives the snapshot."""
 
-    def __init__(self, folder: Path, refusal: Refusal | None = None) -> None:
+    def __init__(self, folder: Path, refusal: PeerRejection | None = None) -> None:
         self.raft = Raft(folder)
-        self.transfers = Transfers()
-        self.answers: list[Refusal | None] = []
+        self.transfers = TransferCounters()
+        self.answers: list[PeerRejection | None] = []
         self.went_on = 0
         self.incoming = IncomingSnapshot(self.raft, refusal, lambda _: self.transfers)
 
@@ -96,7 +96,7 @@ def test_malformed_snapshot_is_rejected(name: str, tmp_path: Path) -> None:
     arrival = Arrival(tmp_path)
     arrival.send(body, b"more") if body[8:] == b"\x08\x08" else arrival.send(body)
     arrival.end()
-    assert arrival.answers == [Refusal(400, text)]
+    assert arrival.answers == [PeerRejection(400, text)]
     assert not arrival.raft.messages
     assert not arrival.raft.worker.jobs
 
@@ -154,7 +154,7 @@ def test_full_disk_fails_the_snapshot_with_status_500(tmp_path: Path, monkeypatc
     arrival.send(encode_snapshot_message(MESSAGE) + b"a", b"b", b"c")
     arrival.end()
     arrival.raft.worker.close()
-    assert arrival.answers == [Refusal(500, "failed to save KV snapshot ([Errno 28] no space left on device)")]
+    assert arrival.answers == [PeerRejection(500, "failed to save KV snapshot ([Errno 28] no space left on device)")]
     assert (written, list(tmp_path.iterdir()), arrival.raft.messages) == ([b"a", b"b"], [], [])
 
 
@@ -172,7 +172,7 @@ def test_slow_disk_applies_backpressure_to_the_sender(tmp_path: Path, monkeypatc
 
 
 def test_snapshot_is_not_stored_if_the_request_was_rejected_because_of_its_headers(tmp_path: Path) -> None:
-    refusal = Refusal(412, "cluster ID mismatch")
+    refusal = PeerRejection(412, "cluster ID mismatch")
     arrival = Arrival(tmp_path, refusal)
     arrival.send(encode_snapshot_message(MESSAGE) + b"data")
     arrival.end()
@@ -189,5 +189,5 @@ def test_failure_to_create_the_snapshot_file_returns_status_500(
     arrival = Arrival(tmp_path)
     arrival.send(encode_snapshot_message(MESSAGE) + b"data", b"base")
     arrival.end()
-    assert arrival.answers == [Refusal(500, "failed to save KV snapshot (no place)")]
+    assert arrival.answers == [PeerRejection(500, "failed to save KV snapshot (no place)")]
     assert (arrival.transfers.failures, arrival.transfers.in_flight) == (1, 0)

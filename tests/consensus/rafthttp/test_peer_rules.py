@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pyetcd.consensus.rafthttp import pipeline, prober, transport
-from pyetcd.consensus.rafthttp.headers import Refusal
+from pyetcd.consensus.rafthttp.headers import PeerRejection
 from pyetcd.pb import raft_pb2
 from tests.consensus.rafthttp.local_peers import CLUSTER, heartbeat, members, streams, until
 
@@ -23,10 +23,10 @@ def test_posted_message_is_refused_if_malformed_misdirected_or_from_a_removed_me
     async def main() -> None:
         async with members(CLUSTER) as (one,):
             one.removed_ids.add(2)
-            assert one.transport.take_message(b"\xff") == Refusal(400, "error unmarshalling raft message")
+            assert one.transport.receive_message(b"\xff") == PeerRejection(400, "error unmarshalling raft message")
             for refused in (message(2, 1), message(3, 4)):
-                assert one.transport.take_message(refused) == Refusal(500, "error processing raft message")
-            assert one.transport.take_message(message(3, 1)) is None
+                assert one.transport.receive_message(refused) == PeerRejection(500, "error processing raft message")
+            assert one.transport.receive_message(message(3, 1)) is None
             assert one.seen == [(3, message(3, 1))]
 
     asyncio.run(main())
@@ -57,7 +57,7 @@ def test_peer_message_uses_an_open_stream_that_supports_its_type_or_falls_back_t
 
     async def main() -> None:
         async with members(CLUSTER) as (one,):
-            one.transport.add_remote(2, one.transport.own.peer_urls)
+            one.transport.add_remote(2, one.transport.identity.peer_urls)
             peer = one.transport.peers[2]
             peer._pipeline = route("POST")
             for name in open_streams:
@@ -73,7 +73,7 @@ def test_message_is_dropped_and_reported_when_the_queue_is_full(active: bool) ->
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             one.transport.remove_peer(2)
-            one.transport.add_remote(2, two.transport.own.peer_urls)
+            one.transport.add_remote(2, two.transport.identity.peer_urls)
             status = one.transport.peers[2].status
             if active:
                 status.activate()
@@ -90,7 +90,7 @@ def test_message_is_dropped_and_reported_when_the_queue_is_full(active: bool) ->
 def test_keepalive_messages_between_peers_are_not_passed_to_raft(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(transport, "BEAT", 0.01)
+    monkeypatch.setattr(transport, "HEARTBEAT_INTERVAL", 0.01)
 
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):

@@ -69,7 +69,7 @@ def test_allowed_cn_is_checked_for_both_incoming_and_outgoing_peer_connections(t
         await until(lambda: len(one.rejected) > 3)
         assert {rejection.error for rejection in one.rejected} == {"client certificate authentication failed"}
         with pytest.raises(ConnectionError, match="client certificate authentication failed"):
-            await dial(60, ClientContexts(choosy), two.transport.own.peer_urls[0])
+            await dial(60, ClientContexts(choosy), two.transport.identity.peer_urls[0])
         assert not one.transport.peers[2].status.active_since
         one.close()
         two.close()

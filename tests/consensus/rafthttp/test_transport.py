@@ -55,7 +55,7 @@ def test_messages_are_sent_by_http_post_when_no_stream_is_open(run: Run) -> None
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             one.transport.remove_peer(2)
-            one.transport.add_remote(2, two.transport.own.peer_urls)
+            one.transport.add_remote(2, two.transport.identity.peer_urls)
             message = raft_pb2.Message(type=raft_pb2.MsgHeartbeat, to=2, term=1)
             setattr(message, "from", 1)
             one.transport.send([(2, message.type, message.SerializeToString())] * 60)
@@ -73,7 +73,7 @@ def test_many_queued_heartbeat_responses_do_not_cause_other_messages_to_be_dropp
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             one.transport.remove_peer(2)
-            one.transport.add_remote(2, two.transport.own.peer_urls)
+            one.transport.add_remote(2, two.transport.identity.peer_urls)
             answer, proposal = (
                 (2, kind, raft_pb2.Message(type=kind, to=2, term=1).SerializeToString())
                 for kind in (raft_pb2.MsgHeartbeatResp, raft_pb2.MsgProp)
@@ -89,7 +89,7 @@ def test_many_queued_heartbeat_responses_do_not_cause_other_messages_to_be_dropp
 def test_messages_queued_for_a_known_nonmember_are_delivered_after_it_becomes_a_member(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
-            urls = two.transport.own.peer_urls
+            urls = two.transport.identity.peer_urls
             one.transport.remove_peer(2)
             one.transport.add_remote(2, urls)
             one.transport.send([heartbeat(2)] * 60)
@@ -139,9 +139,9 @@ def test_peer_is_reached_at_its_updated_address(run: Run) -> None:
             one.transport.send([heartbeat(2)])
             await until(lambda: one.lost == [2])
             moved = RecordingFollower(
-                MemberIdentity(2, CLUSTER, "3.7.1", (url(),)), {1: one.transport.own.peer_urls[0]}
+                MemberIdentity(2, CLUSTER, "3.7.1", (url(),)), {1: one.transport.identity.peer_urls[0]}
             )
-            one.transport.update_peer(2, moved.transport.own.peer_urls)
+            one.transport.update_peer(2, moved.transport.identity.peer_urls)
             moved.transport.send([heartbeat(1)])
             await until(lambda: one.seen)
             await until(lambda: streams(one, 2) == 2 and streams(moved, 1) == 2)
@@ -156,14 +156,14 @@ def test_peer_process_exit_is_reported_once(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             one.transport.add_peer(3, [url()])
-            one.transport.update_peer(2, [*two.transport.own.peer_urls, url()])
+            one.transport.update_peer(2, [*two.transport.identity.peer_urls, url()])
             ends = [two]
             for _ in range(2):
                 await until(lambda: streams(one, 2) == 2 and streams(ends[-1], 1) == 2)
                 one.ended.clear()
                 ends[-1].close()
                 await until(lambda: one.ended)
-                ends.append(RecordingFollower(two.transport.own, {1: one.transport.own.peer_urls[0]}))
+                ends.append(RecordingFollower(two.transport.identity, {1: one.transport.identity.peer_urls[0]}))
             await until(lambda: streams(ends[-1], 1) == 2)
             ends[-1].close()
             assert one.ended == [2]
@@ -207,12 +207,12 @@ def test_peer_is_not_considered_dead_if_it_closes_a_stream_but_accepts_new_conne
 def test_peer_with_several_urls_fails_over_to_a_working_url(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
-            urls = [url(), *two.transport.own.peer_urls]
+            urls = [url(), *two.transport.identity.peer_urls]
             one.transport.update_peer(2, urls)
             one.transport.update_peer(2, urls)
             assert one.log.count("updated remote peer") == 1
             two.transport.remove_peer(1)
-            two.transport.add_peer(1, one.transport.own.peer_urls)
+            two.transport.add_peer(1, one.transport.identity.peer_urls)
             await until(lambda: streams(two, 1) == 2)
 
     run(main())
@@ -220,10 +220,10 @@ def test_peer_with_several_urls_fails_over_to_a_working_url(run: Run) -> None:
 
 async def ask_for_stream(own: MemberIdentity, kind: str, to: Follower) -> asyncio.StreamReader:
     """Open a stream as peer ``own``, and read nothing after the response headers."""
-    address = to.transport.own.peer_urls[0].rpartition(":")[2]
+    address = to.transport.identity.peer_urls[0].rpartition(":")[2]
     reader, writer = await asyncio.open_connection("127.0.0.1", int(address), limit=1024)
-    headers = own.request_headers(to.transport.own.id)
-    writer.write(http_client.request_head("GET", "http://a:1", f"/raft/stream/{kind}/{own.id:x}", headers))
+    headers = own.request_headers(to.transport.identity.id)
+    writer.write(http_client.encode_request_headers("GET", "http://a:1", f"/raft/stream/{kind}/{own.id:x}", headers))
     await reader.readuntil(b"\r\n\r\n")
     reader._keep = writer  # type: ignore[attr-defined]  # collecting the writer would close the connection
     return reader
@@ -231,7 +231,7 @@ async def ask_for_stream(own: MemberIdentity, kind: str, to: Follower) -> asynci
 
 def test_peer_that_stops_reading_does_not_delay_other_peers(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stream_writer, "MAX_PENDING_BYTES", 4 << 20)
-    monkeypatch.setattr("pyetcd.consensus.rafthttp.transport.BEAT", 0.05)
+    monkeypatch.setattr("pyetcd.consensus.rafthttp.transport.HEARTBEAT_INTERVAL", 0.05)
 
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two), UnresponsivePeer() as deaf:
@@ -322,13 +322,13 @@ def test_support_for_rocksdb_snapshots_is_read_from_the_latest_request_headers_o
 
     async def main() -> None:
         async with members(CLUSTER) as (one,):
-            one.transport.own = one.transport.own._replace(tables="1 3.7.1")
+            one.transport.identity = one.transport.identity._replace(table_format="1 3.7.1")
             one.transport.add_peer(7, ["http://127.0.0.1:1"])
             found = []
             for tables in ("1 3.7.1", "", "1 3.7.1", "2 3.7.1"):
                 headers = MemberIdentity(7, CLUSTER, "3.7.1", ("http://a:1",), tables).request_headers()
                 one.transport.validate_message({name.lower(): value for name, value in headers.items()})
-                found.append(one.transport.peers[7].takes_tables)
+                found.append(one.transport.peers[7].accepts_tables)
             assert found == [True, False, True, False]
 
     run(main())
