@@ -33,13 +33,13 @@ def _quicksort(data: list[Pair], a: int, b: int, bad_allowed: int) -> Steps:
             _heapsort(data, a, b)
             return
         if not balanced:
-            _scatter(data, a, b)
+            _break_patterns(data, a, b)
             bad_allowed -= 1
         pivot, swaps = _choose_pivot(data, a, b)
         if swaps == 12:  # every comparison was out of order, so the range is probably descending
             data[a:b] = data[a:b][::-1]
             pivot, swaps = b - 1 - (pivot - a), 0
-        if balanced and partitioned and swaps == 0 and _nearly_sorted(data, a, b):
+        if balanced and partitioned and swaps == 0 and _partial_insertion_sort(data, a, b):
             return
         if a > 0 and data[a - 1][0] >= data[pivot][0]:
             a = _partition_equal(data, a, b, pivot)
@@ -61,7 +61,7 @@ def _insertion_sort(data: list[Pair], a: int, b: int) -> None:
     data[a:b] = sorted(data[a:b], key=lambda pair: pair[0])
 
 
-def _scatter(data: list[Pair], a: int, b: int) -> None:
+def _break_patterns(data: list[Pair], a: int, b: int) -> None:
     """Swap three entries near the middle of ``data[a:b]`` with entries at pseudorandom positions.
 
     The swaps break up a pattern that causes bad pivots. The random generator is seeded with the length of the range.
@@ -108,7 +108,7 @@ def _median(data: list[Pair], a: int, b: int, c: int) -> tuple[int, int]:
     return b, swaps
 
 
-def _nearly_sorted(data: list[Pair], a: int, b: int) -> bool:
+def _partial_insertion_sort(data: list[Pair], a: int, b: int) -> bool:
     """Try to sort a nearly sorted range by moving up to five misplaced entries. Return whether the range is sorted.
 
     If the range has fewer than 50 entries (``_NINTHER``), the function only checks the order and moves nothing.
@@ -123,13 +123,13 @@ def _nearly_sorted(data: list[Pair], a: int, b: int) -> bool:
             return False
         data[i], data[i - 1] = data[i - 1], data[i]
         if i - a >= 2:
-            _sink(data, range(i - 1, 0, -1))
+            _shift_entry(data, range(i - 1, 0, -1))
         if b - i >= 2:
-            _sink(data, range(i + 1, b))
+            _shift_entry(data, range(i + 1, b))
     return False
 
 
-def _sink(data: list[Pair], positions: range) -> None:
+def _shift_entry(data: list[Pair], positions: range) -> None:
     """Move one entry left or right toward its sorted position.
 
     For each index ``j`` in ``positions``, swap ``data[j - 1]`` and ``data[j]``. Stop at the first pair that is already

@@ -38,7 +38,7 @@ class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mi
     """A YAML loader that builds strings, numbers, booleans, lists and mappings. Unknown tags are ignored."""
 
     yaml_constructors: dict[Any, Any] = {}  # noqa: RUF012  # PyYAML requires this name and type
-    meaning: Callable[[str], Any]
+    convert_scalar: Callable[[str], Any]
 
     def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
         if kind is yaml.ScalarNode and implicit[0]:
@@ -49,13 +49,13 @@ class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mi
 def _construct(loader: Any, node: Any) -> Any:
     if isinstance(node, yaml.MappingNode):
         loader.flatten_mapping(node)  # adds the keys that << merges in
-        return {_name(loader, key): loader.construct_object(value, deep=True) for key, value in node.value}
+        return {_mapping_key(loader, key): loader.construct_object(value, deep=True) for key, value in node.value}
     if isinstance(node, yaml.SequenceNode):
         return loader.construct_sequence(node, deep=True)
     return loader.construct_scalar(node)
 
 
-def _name(loader: Any, node: Any) -> str | bytes:
+def _mapping_key(loader: Any, node: Any) -> str | bytes:
     if not isinstance(node, yaml.ScalarNode):  # for example, an unexpanded {{ a.template }}
         raise yaml.constructor.ConstructorError(None, None, "invalid map key", node.start_mark)
     key = loader.construct_object(node)
@@ -63,7 +63,7 @@ def _name(loader: Any, node: Any) -> str | bytes:
 
 
 def _construct_plain(loader: Any, node: Any) -> Any:
-    return loader.meaning(loader.construct_scalar(node))
+    return loader.convert_scalar(loader.construct_scalar(node))
 
 
 _Loader.add_constructor(None, _construct)
@@ -72,21 +72,21 @@ for _tag in (_PLAIN, *(_TAG + name for name in ("bool", "int", "float", "null"))
     _Loader.add_constructor(_tag, _construct_plain)
 
 
-def _value(word: str) -> Any:
+def _convert_scalar(text: str) -> Any:
     """Convert an unquoted YAML scalar to None, a boolean, a number or a string.
 
     A timestamp, a date or a base-60 number such as ``1:30`` stays a string.
     """
-    if word in _WORDS:
-        return _WORDS[word]
-    if word[0] not in "+-.0123456789":
-        return word
-    digits = word.replace("_", "")
+    if text in _WORDS:
+        return _WORDS[text]
+    if text[0] not in "+-.0123456789":
+        return text
+    digits = text.replace("_", "")
     for read in (parse_int, parse_uint):
         with suppress(ValueSyntaxError):
             return read(digits)
     number = float(digits) if _FLOAT.fullmatch(digits) else float("inf")
-    return word if number in (float("inf"), float("-inf")) else number
+    return text if number in (float("inf"), float("-inf")) else number
 
 
 class PlainScalar(str):
@@ -102,7 +102,7 @@ def parse_yaml(data: bytes) -> Any:
     """
     with suppress(ValueError, RecursionError):
         return _parse_json(data)
-    return next(_documents(data, _value), None)
+    return next(_documents(data, _convert_scalar), None)
 
 
 def parse_as_written(data: bytes) -> list[Any]:
@@ -117,10 +117,10 @@ def parse_as_written(data: bytes) -> list[Any]:
     return list(_documents(data, PlainScalar))
 
 
-def _documents(data: bytes, meaning: Callable[[str], Any]) -> Iterator[Any]:
-    """Yield each YAML document in ``data``. Each unquoted scalar is converted by calling ``meaning(text)``."""
+def _documents(data: bytes, convert_scalar: Callable[[str], Any]) -> Iterator[Any]:
+    """Yield each YAML document in ``data``. Each unquoted scalar is converted by calling ``convert_scalar(text)``."""
     loader = _Loader(data)
-    loader.meaning = meaning
+    loader.convert_scalar = convert_scalar
     try:
         while loader.check_data():
             yield loader.get_data()
