@@ -221,7 +221,7 @@ def remote_targets(urls: Sequence[str], arguments: argparse.Namespace) -> list[R
 
 def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget]:
     try:
-        endpoints = parse_endpoints(urls, certificates=credentials != Credentials())
+        endpoints = parse_endpoints(urls, default_tls=credentials != Credentials())
     except ValueError as error:
         raise LookupError(f"cannot use the endpoint URL: {error}") from None
     reach = [replace(credentials, server_name=each.server_name) if each.secure else PLAIN for each in endpoints]

@@ -78,7 +78,7 @@ class Places:
     def __init__(self, endpoints: str | Sequence[str], tls: Tls | None = None) -> None:
         if tls is not None and not hasattr(tls, "credentials"):
             raise TypeError(f"tls must be a pyetcd.client.Tls object or None, got {short(tls)}")
-        found = parse_endpoints(validate_endpoints(endpoints), certificates=tls is not None)
+        found = parse_endpoints(validate_endpoints(endpoints), default_tls=tls is not None)
         self._endpoints = {each.target: each._replace(secure=each.secure or tls is not None) for each in found}
         self._tls = tls
         if tls is not None:

@@ -83,17 +83,17 @@ class BatchedStream:
     def __iter__(self) -> Iterator[list[bytes]]:
         """Yield batches of messages. Raises CallEnded when the server ends the RPC or the connection is lost."""
         with self._socket:
-            while self._parser.ending is None:
+            while self._parser.final_status is None:
                 try:
                     data = self._receive()
-                    messages = self._parser.take(data)
+                    messages = self._parser.feed(data)
                     self._send(self._parser.replies)
                 except OSError as problem:
                     raise _unavailable_error(problem) from None
                 self._parser.replies.clear()
                 if messages:
                     yield messages
-        raise self._parser.ending
+        raise self._parser.final_status
 
     def _receive(self) -> bytes:
         """Wait until data arrives, pause briefly so that more data can accumulate, and return the bytes received.

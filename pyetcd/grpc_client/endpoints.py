@@ -25,17 +25,17 @@ class Endpoint(NamedTuple):
     server_name: str = ""
 
 
-def parse_endpoints(endpoints: str | Iterable[str], certificates: bool = False) -> list[Endpoint]:
+def parse_endpoints(endpoints: str | Iterable[str], default_tls: bool = False) -> list[Endpoint]:
     """Parse a list of endpoints or a comma-separated string. Raises ValueError for the first invalid endpoint.
 
-    The scheme determines whether an endpoint uses TLS. An endpoint without a scheme uses TLS if ``certificates`` is
+    The scheme determines whether an endpoint uses TLS. An endpoint without a scheme uses TLS if ``default_tls`` is
     true or if another endpoint in the list uses TLS.
     """
     listed = endpoints.split(",") if isinstance(endpoints, str) else endpoints
     found = [_split(each.strip()) for each in listed if each.strip()]
     if not found:
         raise ValueError("no endpoint was specified")
-    default_secure = certificates or any(scheme in SECURE for scheme, _ in found)
+    default_secure = default_tls or any(scheme in SECURE for scheme, _ in found)
     return [_endpoint(scheme, address, default_secure) for scheme, address in found]
 
 

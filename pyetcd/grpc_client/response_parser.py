@@ -55,25 +55,26 @@ class CallEnded(grpc.RpcError):  # type: ignore[misc]  # grpcio has no types
 class ResponseParser:
     """Parses the server's side of a connection that carries a single RPC.
 
-    ``replies`` holds the frames to send to the server. ``ending`` is the final status, or None while the RPC is open.
+    ``replies`` holds the frames to send to the server. ``final_status`` is the final status, or None while the RPC is
+    open.
     """
 
     def __init__(self) -> None:
         self.replies = bytearray()
-        self.ending: CallEnded | None = None
+        self.final_status: CallEnded | None = None
         self._rest = b""
         self._has_settings = False
         self._messages = MessageReader(MAX_WINDOW, None)
         self._decoder = Decoder()
         self._headers = b""
 
-    def take(self, data: bytes) -> list[bytes]:
+    def feed(self, data: bytes) -> list[bytes]:
         """Parse the received bytes in ``data``, and return the gRPC messages that are now complete."""
         try:
             consumed = self._parse_frames(self._rest + data)
             messages = list(iter(self._messages.next, None))
         except (HTTP2ConnectionError, GrpcStatusError, HPACKError, ValueError) as problem:
-            self.ending = CallEnded(grpc.StatusCode.INTERNAL, f"cannot parse the server's response: {problem}")
+            self.final_status = CallEnded(grpc.StatusCode.INTERNAL, f"cannot parse the server's response: {problem}")
             return []
         if consumed:
             self.replies += window_frame(0, consumed) + window_frame(STREAM, consumed)
@@ -106,7 +107,7 @@ class ResponseParser:
 
     def _end(self, text: str) -> None:
         """End the RPC with the status UNAVAILABLE and the message ``text``, unless the RPC has already ended."""
-        self.ending = self.ending or CallEnded(UNAVAILABLE, text)
+        self.final_status = self.final_status or CallEnded(UNAVAILABLE, text)
 
     def _handle_control_frame(self, kind: int, flags: int, payload: bytes) -> None:
         if kind == HEADERS:
@@ -134,6 +135,6 @@ class ResponseParser:
         fields = dict(self._decoder.decode(self._headers, raw=True))
         if b"grpc-status" in fields:
             code = CODES.get(int(fields[b"grpc-status"]), grpc.StatusCode.UNKNOWN)
-            self.ending = CallEnded(code, unquote(fields.get(b"grpc-message", b"").decode()))
+            self.final_status = CallEnded(code, unquote(fields.get(b"grpc-message", b"").decode()))
         elif (status := fields.get(b":status", b"200")) != b"200":
             self._end(f"the server responded with HTTP status {status.decode()} instead of a gRPC response")

@@ -132,8 +132,8 @@ def test_split_and_padded_frames_are_parsed(step: int) -> None:
             *(frame(DATA, 0, 1, MESSAGE[:4]), frame(DATA, PADDED, 1, b"\x02" + MESSAGE[4:] + MESSAGE + b"\0\0")),
         )
     )
-    messages = [each for at in range(0, len(data), step) for each in answers.take(data[at : at + step])]
-    assert messages == [b"abc", b"abc"] and answers.ending is None
+    messages = [each for at in range(0, len(data), step) for each in answers.feed(data[at : at + step])]
+    assert messages == [b"abc", b"abc"] and answers.final_status is None
     assert ping_frame(b"12345678", ack=True) in answers.replies
 
 
@@ -153,5 +153,5 @@ def test_invalid_or_aborted_http2_response_fails_the_call_with_a_message_that_na
     data: bytes, said: str
 ) -> None:
     answers = ResponseParser()
-    answers.take(data)
-    assert answers.ending is not None and said in answers.ending.details()
+    answers.feed(data)
+    assert answers.final_status is not None and said in answers.final_status.details()

@@ -36,7 +36,7 @@ def test_whitespace_around_commas_is_ignored(text):
 
 def test_endpoint_without_scheme_uses_tls_if_certificates_are_given():
     mixed = "a:1,http://b:2,https://c:3"
-    assert [each.secure for each in parse_endpoints(mixed, certificates=True)] == [True, False, True]
+    assert [each.secure for each in parse_endpoints(mixed, default_tls=True)] == [True, False, True]
     assert [each.secure for each in parse_endpoints("a:1,http://b:2")] == [False, False]
 
 

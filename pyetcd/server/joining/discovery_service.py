@@ -59,7 +59,7 @@ class DiscoveryService:
         self._tunnels: list[TLSTunnel] = []
         try:
             credentials = _credentials(config)
-            endpoints = parse_endpoints(config.discovery_endpoints, certificates=_uses_tls(config))
+            endpoints = parse_endpoints(config.discovery_endpoints, default_tls=_uses_tls(config))
         except (TLSError, ValueError) as problem:
             raise ConfigError(f"failed to join discovery cluster ({problem})") from None
         self._channels = [self._channel(each, credentials) for each in endpoints]
