@@ -17,7 +17,7 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
 from pyetcd.launch.proxies import exceptions
 from pyetcd.launch.python_subprocess import python_module
-from pyetcd.launch.shell_words import words_of
+from pyetcd.launch.shell_words import split_command
 
 from .record import command as record
 from .result_types import NotRun
@@ -133,7 +133,7 @@ def _run(arguments: argparse.Namespace) -> int:
     official, ours = arguments.official or _upstream_command(), arguments.ours or _pyetcd_command()
     versions = read_version(official), read_version(ours)
     console = Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
-    tools = Path(shutil.which(words_of(official)[0]) or official).resolve().parent
+    tools = Path(shutil.which(split_command(official)[0]) or official).resolve().parent
     rows = []
     for client in clients:
         console.print(f"{client.name} …")

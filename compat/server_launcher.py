@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
-from pyetcd.launch.shell_words import words_of
+from pyetcd.launch.shell_words import split_command
 
 from .result_types import NotRun, Target
 
@@ -43,7 +43,7 @@ def read_version(command: str) -> str:
     "etcd Version: ".
     """
     try:
-        result = subprocess.run([*words_of(command), "--version"], capture_output=True, text=True, timeout=60)
+        result = subprocess.run([*split_command(command), "--version"], capture_output=True, text=True, timeout=60)
     except (OSError, ValueError, subprocess.TimeoutExpired) as error:
         raise NotRun(f"cannot run {command}: {error}") from None
     first = result.stdout.partition("\n")[0]

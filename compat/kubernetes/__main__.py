@@ -11,7 +11,7 @@ import sys
 from dataclasses import asdict
 from pathlib import Path
 
-from pyetcd.launch.shell_words import words_of
+from pyetcd.launch.shell_words import split_command
 
 from ..client_config import DirectoryClient
 from ..result_types import Row, Verdict
@@ -32,7 +32,7 @@ def main() -> int:
         path.open("a").close()  # fail now rather than after half an hour
     load = os.getloadavg()[0]
     official, ours = _absolute(args.official), _absolute(args.ours)
-    commands = Commands(official, ours, Path(words_of(official)[0]).parent)
+    commands = Commands(official, ours, Path(split_command(official)[0]).parent)
     rows = [run_client(DirectoryClient(PARTS[part]), commands) for part in args.only or PARTS]
     rows = _merge_saved_results(args.results, rows)
     conditions = report.RunConditions(build.version(), read_version(official), read_version(ours), load)
@@ -45,7 +45,7 @@ def main() -> int:
 
 def _absolute(command: str) -> str:
     """Return a server command with an absolute program path, because the tests run it from other directories."""
-    program, *flags = words_of(command)
+    program, *flags = split_command(command)
     found = Path(program).absolute() if "/" in program else shutil.which(program) or program
     return shlex.join([str(found), *flags])
 

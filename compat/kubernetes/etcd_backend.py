@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.ports import free_port
-from pyetcd.launch.shell_words import words_of
+from pyetcd.launch.shell_words import split_command
 
 from .processes import Process, ScenarioFailed, wait_until
 
@@ -42,7 +42,7 @@ class EtcdBackend:
         ]
         self.urls = [address.client for address in addresses]
         self._members = [
-            Member(address, [*words_of(command), *_flags(address, addresses)], folder) for address in addresses
+            Member(address, [*split_command(command), *_flags(address, addresses)], folder) for address in addresses
         ]
 
     def start(self) -> None:

@@ -6,7 +6,7 @@ import argparse
 from contextlib import closing
 from pathlib import Path
 
-from pyetcd.launch.shell_words import words_of
+from pyetcd.launch.shell_words import split_command
 
 from ..report.write_reports import check_reports_writable, write_reports
 from ..targets.server_process import has_placeholders
@@ -76,7 +76,7 @@ def _check_servers(commands: list[str], members: int) -> None:
 
 def _check_command(command: str) -> None:
     try:
-        argv = words_of(command)
+        argv = split_command(command)
     except ValueError as error:
         raise CannotTest(f"--server `{command}`: {error}") from None
     if not argv or "://" in argv[0]:

@@ -16,7 +16,7 @@ from pyetcd.command_line.passwords import UserCredentials, read_credentials
 from pyetcd.grpc_client.endpoints import parse_endpoints
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.program import NotReady
-from pyetcd.launch.shell_words import words_of
+from pyetcd.launch.shell_words import split_command
 
 from ..case_format.case import Case, Step
 from ..case_format.id_mapping import IdMapping
@@ -112,7 +112,7 @@ class ManagedTarget:
 
     def __post_init__(self) -> None:
         try:
-            words_of(self.command)
+            split_command(self.command)
         except ValueError as error:
             raise CannotTest(f"invalid server command `{self.command}`: {error}") from None
 

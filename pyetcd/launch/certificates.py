@@ -18,7 +18,7 @@ BOTH = (SERVER, CLIENT)
 DAY = datetime.timedelta(days=1)
 
 
-class SignedPair(NamedTuple):
+class CertKeyPair(NamedTuple):
     """The paths of a certificate and its key."""
 
     cert: str
@@ -58,8 +58,8 @@ class Authority:
             .not_valid_after(now + days[1] * DAY)
         )
 
-    def _write(self, stem: str, builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey) -> SignedPair:
-        pair = SignedPair(str(self.folder / f"{stem}.crt"), str(self.folder / f"{stem}.key"))
+    def _write(self, stem: str, builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey) -> CertKeyPair:
+        pair = CertKeyPair(str(self.folder / f"{stem}.crt"), str(self.folder / f"{stem}.key"))
         certificate = builder.sign(self._key, hashes.SHA256())
         Path(pair.cert).write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
         Path(pair.key).write_bytes(
@@ -78,7 +78,7 @@ class Authority:
         ips: Iterable[str] = (),
         usages: Sequence[x509.ObjectIdentifier] = BOTH,
         days: tuple[int, int] = (-1, 30),
-    ) -> SignedPair:
+    ) -> CertKeyPair:
         """Issue a certificate. Write the certificate to ``<stem>.crt`` and its key to ``<stem>.key``.
 
         Existing files are replaced.
@@ -97,7 +97,7 @@ class Authority:
             builder = builder.add_extension(x509.SubjectAlternativeName(names), False)
         return self._write(stem, builder, key)
 
-    def server(self, stem: str = "server") -> SignedPair:
+    def server(self, stem: str = "server") -> CertKeyPair:
         return self.issue(stem, "server", dns=["localhost"], ips=["127.0.0.1"])
 
     def revoke(self, *serials: int, encoding: serialization.Encoding = serialization.Encoding.DER) -> str:

@@ -14,7 +14,7 @@ from pyetcd.launch.python_subprocess import python_module
 
 NAME = "default"
 PYETCD = python_module("pyetcd.cli.main")
-ANSWER_SECONDS = 2.0
+RESPONSE_SECONDS = 2.0
 UNDECIDED = {"etcdcluster": ("not_decided", "3.0.0"), "storage": ("unknown", "3.5.0")}
 """The placeholder values that ``/version`` reports until a new cluster has determined its versions."""
 
@@ -110,7 +110,7 @@ class EtcdProcess(Program):
 
     def _versions(self) -> dict[str, str]:
         """Return the response of ``/version``, or an empty dictionary if the server does not respond."""
-        connection = HTTPConnection(self.endpoint, timeout=ANSWER_SECONDS)
+        connection = HTTPConnection(self.endpoint, timeout=RESPONSE_SECONDS)
         try:
             connection.request("GET", "/version")
             return dict(json.loads(connection.getresponse().read()))

@@ -15,7 +15,7 @@ from pyetcd.launch.program import Program
 
 KUBE_APISERVER = ("kube-apiserver",)
 READY_SECONDS = 180.0
-ANSWER_SECONDS = 10.0
+RESPONSE_SECONDS = 10.0
 
 
 class KubeAPIServer(Program):
@@ -70,9 +70,9 @@ class KubeAPIServer(Program):
         self.folder.mkdir(parents=True, exist_ok=True)
         _write_secret(self.folder / "tokens.csv", f'{self.token},admin,admin,"system:masters"\n'.encode())
         _write_secret(self.folder / "accounts.key", _private_key())
-        _write_secret(self.kubeconfig, json.dumps(self._access()).encode())
+        _write_secret(self.kubeconfig, json.dumps(self._build_kubeconfig()).encode())
 
-    def _access(self) -> dict[str, object]:
+    def _build_kubeconfig(self) -> dict[str, object]:
         cluster = {"server": self.url, "certificate-authority": str(self.certificate)}
         return {
             "apiVersion": "v1",
@@ -111,7 +111,7 @@ class KubeAPIServer(Program):
         except (OSError, HTTPException):
             return False
 
-    def get(self, path: str, timeout: float = ANSWER_SECONDS) -> tuple[int, bytes]:
+    def get(self, path: str, timeout: float = RESPONSE_SECONDS) -> tuple[int, bytes]:
         """Send a GET request as the administrator.
 
         Args:

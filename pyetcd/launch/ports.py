@@ -25,7 +25,7 @@ def free_port() -> int:
         return next(_ports())
 
 
-class _Ports:
+class _PortAllocator:
     """Allocates free ports, and keeps other processes that use this class from allocating the same ports.
 
     A port looks free before its server starts and while its server is stopped. Each process therefore allocates ports
@@ -42,14 +42,14 @@ class _Ports:
     def __next__(self) -> int:
         while True:
             for port in self._block:
-                if probe := _bound(port, socket.SO_REUSEADDR):
+                if probe := _try_bind(port, socket.SO_REUSEADDR):
                     probe.close()
                     return port
             self._block = self._next_block()
 
     def _next_block(self) -> Iterator[int]:
         guards = self._guards
-        if len(guards) < BLOCKS and (guard := next(filter(None, map(_bound, PORTS[::BLOCK])), None)):
+        if len(guards) < BLOCKS and (guard := next(filter(None, map(_try_bind, PORTS[::BLOCK])), None)):
             guards.append(guard)
         if not guards:
             raise OSError(f"no free port found between {PORTS.start} and {PORTS.stop}")
@@ -62,7 +62,7 @@ def _close(guards: list[socket.socket]) -> None:
         guard.close()
 
 
-def _bound(port: int, *options: int) -> socket.socket | None:
+def _try_bind(port: int, *options: int) -> socket.socket | None:
     """Return a socket that is bound to ``port``, or None if the port is in use."""
     found = socket.socket()
     for option in options:
@@ -76,8 +76,8 @@ def _bound(port: int, *options: int) -> socket.socket | None:
 
 
 @cache
-def _ports() -> _Ports:
-    return _Ports()
+def _ports() -> _PortAllocator:
+    return _PortAllocator()
 
 
 def _in_child() -> None:

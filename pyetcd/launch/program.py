@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Self
 
 from pyetcd.launch.proxies import exceptions
-from pyetcd.launch.shell_words import words_of
+from pyetcd.launch.shell_words import split_command
 from pyetcd.launch.temp_directory import TemporaryFolder
 
 READY_SECONDS = 30.0
@@ -62,7 +62,7 @@ class Program:
             self._temporary = TemporaryFolder("etcd-")
             folder = self._temporary.path
         self.folder = folder
-        self.command = tuple(words_of(command) if isinstance(command, str) else command)
+        self.command = tuple(split_command(command) if isinstance(command, str) else command)
         self.flags = tuple(flags)
         self.environment = dict(environment or {})
         self.log = self.folder / "log"

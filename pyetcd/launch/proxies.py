@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 LOCAL = "localhost,127.0.0.1,::1"
 PROXIES = frozenset(("http_proxy", "https_proxy", "all_proxy", "grpc_proxy"))
-EXCEPTIONS = ("no_proxy", "NO_PROXY", "no_grpc_proxy")
+NO_PROXY_NAMES = ("no_proxy", "NO_PROXY", "no_grpc_proxy")
 
 
 def exceptions(environment: Mapping[str, str]) -> dict[str, str]:
@@ -17,6 +17,6 @@ def exceptions(environment: Mapping[str, str]) -> dict[str, str]:
     """
     if not any(name.lower() in PROXIES and value for name, value in environment.items()):
         return {}
-    known = {name: environment[name] for name in EXCEPTIONS if name in environment}
+    known = {name: environment[name] for name in NO_PROXY_NAMES if name in environment}
     known.setdefault("no_proxy", environment.get("NO_PROXY", ""))
     return {name: f"{hosts},{LOCAL}" if hosts else LOCAL for name, hosts in known.items() if hosts != "*"}

@@ -7,7 +7,7 @@ import re
 import shlex
 
 
-def words_of(command: str) -> list[str]:
+def split_command(command: str) -> list[str]:
     """Split a command as a shell does, but keep the path of an existing program intact even if it contains spaces.
 
     For example, ``/my tools/etcd --debug`` gives two arguments if the file ``/my tools/etcd`` exists. Raises ValueError

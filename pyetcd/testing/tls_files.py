@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache
 from typing import NamedTuple
 
-from pyetcd.launch.certificates import Authority, SignedPair
+from pyetcd.launch.certificates import Authority, CertKeyPair
 from pyetcd.launch.temp_directory import TemporaryFolder
 
 CLIENT_AUTH = "--client-cert-auth"
@@ -32,7 +32,7 @@ def _directory() -> TemporaryFolder:
 
 
 @cache
-def _generate() -> tuple[SignedPair, TLSFiles]:
+def _generate() -> tuple[CertKeyPair, TLSFiles]:
     authority = Authority(_directory().path)
     return authority.server(), TLSFiles(authority.file, *authority.issue("client", CLIENT_NAME))
 

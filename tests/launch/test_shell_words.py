@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.launch.shell_words import words_of
+from pyetcd.launch.shell_words import split_command
 
 
 @pytest.mark.parametrize("folder", ["plain", "my  programs", "o'brien"])
@@ -16,11 +16,11 @@ def test_binary_path_with_spaces_or_quotes_is_not_split(tmp_path: Path, folder: 
     program = tmp_path / folder / "etcd"
     program.parent.mkdir()
     program.touch()
-    assert words_of(written(str(program))) == [str(program)]
-    assert words_of(f"{written(str(program))} --name 'a b'") == [str(program), "--name", "a b"]
+    assert split_command(written(str(program))) == [str(program)]
+    assert split_command(f"{written(str(program))} --name 'a b'") == [str(program), "--name", "a b"]
 
 
 def test_command_is_split_by_shell_rules_if_it_is_not_the_path_of_an_existing_file() -> None:
-    assert words_of("/bin/sh /bin/sh 'a b'") == ["/bin/sh", "/bin/sh", "a b"]
-    assert words_of("/no such/etcd") == ["/no", "such/etcd"]
-    assert words_of("") == []
+    assert split_command("/bin/sh /bin/sh 'a b'") == ["/bin/sh", "/bin/sh", "a b"]
+    assert split_command("/no such/etcd") == ["/no", "such/etcd"]
+    assert split_command("") == []

@@ -29,7 +29,7 @@ from pathlib import Path
 
 from pyetcd.compat.kubernetes.processes import ScenarioFailed
 from pyetcd.compat.result_types import BROKEN
-from pyetcd.launch.shell_words import words_of
+from pyetcd.launch.shell_words import split_command
 
 from .cluster import Cluster, MigratingCluster
 from .locks import is_still_held, read_lock
@@ -104,7 +104,7 @@ def _cluster(folder: Path) -> Cluster:
     server = os.environ["COMPAT_SERVER"]
     if os.environ["COMPAT_TARGET"] == "official":
         return Cluster(server, folder)
-    pyetcd = list(takewhile(lambda word: not word.startswith("--"), words_of(server)))
+    pyetcd = list(takewhile(lambda word: not word.startswith("--"), split_command(server)))
     return MigratingCluster(shlex.quote(str(Path(os.environ["COMPAT_TOOLS"]) / "etcd")), folder, pyetcd)
 
 

@@ -14,9 +14,9 @@ from pyetcd.conformance.case_format.schema import RPCS
 from pyetcd.conformance.targets.server_process import PLACEHOLDER, ServerProcess, has_placeholders
 from pyetcd.conformance.wire.client import call_unary, connect
 from pyetcd.conformance.wire.probe_endpoint import CannotTest
-from pyetcd.launch.etcd_process import ANSWER_SECONDS, NAME, PYETCD
+from pyetcd.launch.etcd_process import NAME, PYETCD, RESPONSE_SECONDS
 from pyetcd.launch.python_subprocess import python_module
-from pyetcd.launch.shell_words import words_of
+from pyetcd.launch.shell_words import split_command
 
 from ...result_types import NotRun
 from ..comparison import EXTRA_TTL
@@ -48,7 +48,7 @@ def parse_command(command: str | None) -> Sequence[str]:
     if command is None:
         return PYETCD
     try:
-        argv = words_of(command)
+        argv = split_command(command)
         has_placeholders(command)
     except (ValueError, CannotTest) as error:
         raise NotRun(f"invalid --server command: {error}") from None
@@ -131,5 +131,5 @@ class CandidateProcess(ServerProcess):
         An error response also counts as ready, because the server may require authentication.
         """
         with connect(self.endpoint) as channel:
-            _, status = call_unary(channel, RPCS["KV.Range"], b"", [], ANSWER_SECONDS)
+            _, status = call_unary(channel, RPCS["KV.Range"], b"", [], RESPONSE_SECONDS)
         return status.code not in ("Unavailable", "DeadlineExceeded")

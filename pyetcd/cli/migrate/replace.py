@@ -17,7 +17,7 @@ from pyetcd.cli.migrate.replacement_flags import build_replace_parser
 from pyetcd.cli.migrate.replacement_status import connect_membership, show_status
 from pyetcd.cli.migrate.restart_member import restart
 from pyetcd.launch.python_subprocess import python_module
-from pyetcd.launch.shell_words import words_of
+from pyetcd.launch.shell_words import split_command
 
 if TYPE_CHECKING:
     from pyetcd.migrate.replace.membership import MembershipClient
@@ -89,7 +89,7 @@ def _program(settings: dict[str, Any], direction: str, pairs: Sequence[MemberPai
 
     is_pyetcd = direction == TO_PYETCD
     try:
-        argv = words_of(settings["program"])
+        argv = split_command(settings["program"])
     except ValueError as error:
         raise MigrateError(f"invalid --program command `{settings['program']}`: {error}") from None
     starts_here = not settings["run"] and any(is_local_host(peer_host(each.joins)) for each in pairs if not each.stays)

@@ -13,7 +13,7 @@ from pyetcd.compat.record.console_output import Warnings
 from pyetcd.compat.record.tls import Certificates
 from pyetcd.compat.record.traffic_tap import FROM_CLIENT, Tap
 
-from pyetcd.launch.certificates import Authority, SignedPair
+from pyetcd.launch.certificates import Authority, CertKeyPair
 from pyetcd.remote_cluster.connection_settings import Access
 from pyetcd.transport.tls.certificate_files import TLSError
 from pyetcd.transport.tls.settings import TLSInfo
@@ -70,7 +70,7 @@ def test_proxy_rejects_a_tls_client_for_which_it_has_no_matching_certificate(
     listener = TLSInfo(*server, trusted_ca_file=authority.file, crl_file=authority.revoke(revoked.serial))
     certificates = Certificates(listener, [",".join(alice)], Access(certificate=root.cert, key=root.key), Warnings())
 
-    def forwarded_with(client: SignedPair) -> str:
+    def forwarded_with(client: CertKeyPair) -> str:
         der = ssl.PEM_cert_to_DER_cert(Path(client.cert).read_text())
         return certificates.identity_for(der, member_uses_tls=True).cert_file
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from pyetcd.launch.certificates import Authority, SignedPair
+from pyetcd.launch.certificates import Authority, CertKeyPair
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady
@@ -114,7 +114,7 @@ def test_proxy_preserves_the_identity_of_configured_tls_clients(tmp_path: Path) 
     server, (root, alice, bob) = authority.server(), (authority.issue(each, each) for each in ("root", "alice", "bob"))
     listener = [f"--cert-file={server.cert}", f"--key-file={server.key}", f"--trusted-ca-file={authority.file}"]
 
-    def options(pair: SignedPair) -> list[str]:
+    def options(pair: CertKeyPair) -> list[str]:
         return [f"--cacert={authority.file}", f"--cert={pair.cert}", f"--key={pair.key}"]
 
     with EtcdProcess(str(require_tool("etcd")), tmp_path / "etcd") as etcd:

@@ -17,7 +17,7 @@ import psutil
 import pytest
 from pyetcd.compat.kubernetes.processes import wait_until
 
-from pyetcd.launch.certificates import Authority, SignedPair
+from pyetcd.launch.certificates import Authority, CertKeyPair
 from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.launch.ports import free_port
 from tests.backup.programs import source_program
@@ -254,7 +254,7 @@ def test_replay_applies_the_permissions_of_a_user_who_authenticated_with_a_certi
     url, directory = f"https://127.0.0.1:{free_port()}", tmp_path / "recording"
     flags = [f"--listen-client-urls={url}", "--client-cert-auth", f"--record-dir={directory}", LOW_BCRYPT_COST]
 
-    def succeeds(pair: SignedPair, line: str) -> bool:
+    def succeeds(pair: CertKeyPair, line: str) -> bool:
         identity = f"--cacert={authority.file}", f"--cert={pair.cert}", f"--key={pair.key}"
         return etcdctl(url, *identity, *line.split()).returncode == 0
 

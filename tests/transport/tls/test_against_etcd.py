@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.launch.certificates import CLIENT, SERVER, Authority, SignedPair
+from pyetcd.launch.certificates import CLIENT, SERVER, Authority, CertKeyPair
 from tests.transport.tls.side_by_side import REJECTED, REJECTION_TIMEOUT, TLSServer, both, run_on_both
 
 CLIENT_URL = "https://127.0.0.1:{client}"
@@ -47,7 +47,7 @@ class World:
 
     def shown(self, name: str | None, tool: str) -> list[str]:
         """Return the arguments that make etcdctl or curl present a certificate."""
-        pair: SignedPair | None = self.clients[name] if name is not None else None
+        pair: CertKeyPair | None = self.clients[name] if name is not None else None
         dash = "--" if tool == "curl" else ""
         if tool == "curl":
             return [f"{dash}cacert", self.ca, *(("--cert", pair.cert, "--key", pair.key) if pair else ())]

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.launch.certificates import Authority, SignedPair
+from pyetcd.launch.certificates import Authority, CertKeyPair
 from pyetcd.transport.http2.connection import Connection
 from pyetcd.transport.http2.frames import PREFACE, settings_frame
 from pyetcd.transport.net import tls_handshake
@@ -50,7 +50,7 @@ class Listening:
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder)
-        self.client: SignedPair = self.authority.issue("alice", "alice")
+        self.client: CertKeyPair = self.authority.issue("alice", "alice")
         self.rejected: list[Rejection] = []
         self.peers: list[str] = []
         self.steps: list[int] = []
@@ -73,7 +73,7 @@ class Listening:
         self.peers.append(more["peer"])
         return functools.partial(Connection, EchoRouter())(**more)
 
-    async def connect(self, client: SignedPair | None = None) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def connect(self, client: CertKeyPair | None = None) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         context = ssl.create_default_context(cafile=self.authority.file)
         context.set_alpn_protocols(["h2"])
         if client is not None:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.launch.certificates import Authority, SignedPair
+from pyetcd.launch.certificates import Authority, CertKeyPair
 from pyetcd.log_interface import NO_LOG
 from pyetcd.state.auth.jwt_keys import signer
 from pyetcd.transport.tls.client_contexts import ClientContexts
@@ -38,10 +38,10 @@ WAYS: dict[str, Callable[[str], str]] = {
 
 
 @pytest.fixture(params=WAYS)
-def pair(request: pytest.FixtureRequest, tmp_path: Path) -> SignedPair:
+def pair(request: pytest.FixtureRequest, tmp_path: Path) -> CertKeyPair:
     """Return a self-signed certificate and its key."""
     authority = Authority(tmp_path)
-    pair = SignedPair(authority.file, authority.file.replace(".crt", ".key"))
+    pair = CertKeyPair(authority.file, authority.file.replace(".crt", ".key"))
     for path in map(Path, pair):
         path.write_bytes(WAYS[request.param](path.read_text()).encode())
     return pair
@@ -61,7 +61,7 @@ def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext) -> tuple[bytes |
 
 @pytest.mark.parametrize("in_memory", [True, False])
 def test_handshake_succeeds_with_reformatted_pem_files(
-    pair: SignedPair, in_memory: bool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    pair: CertKeyPair, in_memory: bool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     if not in_memory:
         monkeypatch.delattr(os, "memfd_create", raising=False)  # as on macOS
@@ -72,7 +72,7 @@ def test_handshake_succeeds_with_reformatted_pem_files(
     assert seen[0] == seen[1] is not None
 
 
-def test_jwt_keys_are_read_from_reformatted_pem_files(pair: SignedPair) -> None:
+def test_jwt_keys_are_read_from_reformatted_pem_files(pair: CertKeyPair) -> None:
     certificate, key = (Path(path).read_bytes() for path in pair)
     known = signer("ES256", certificate, key)
     assert known.verify(b"claims", known.sign(b"claims"))

@@ -15,7 +15,7 @@ import grpc
 import pytest
 from cryptography import x509
 
-from pyetcd.launch.certificates import Authority, SignedPair
+from pyetcd.launch.certificates import Authority, CertKeyPair
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.transport.tls.side_by_side import REJECTION_TIMEOUT, TLSServer, both
 
@@ -35,11 +35,11 @@ def serving(folder: Path, *flags: str) -> Iterator[TLSServer]:
         server.kill()
 
 
-def secure(pair: SignedPair, *more: str) -> list[str]:
+def secure(pair: CertKeyPair, *more: str) -> list[str]:
     return [f"--listen-client-urls={URL}", f"--cert-file={pair.cert}", f"--key-file={pair.key}", *more]
 
 
-def seen(server: TLSServer, ca: str, client: SignedPair | None = None, **limits: ssl.TLSVersion) -> ssl.SSLSocket:
+def seen(server: TLSServer, ca: str, client: CertKeyPair | None = None, **limits: ssl.TLSVersion) -> ssl.SSLSocket:
     """Return a TLS connection to the server after the handshake."""
     context = ssl.create_default_context(cafile=ca)
     context.set_alpn_protocols(["h2"])
@@ -57,7 +57,7 @@ def serial(connection: ssl.SSLSocket) -> int:
     return x509.load_der_x509_certificate(der).serial_number
 
 
-def let_in(server: TLSServer, ca: str, client: SignedPair) -> bool:
+def let_in(server: TLSServer, ca: str, client: CertKeyPair) -> bool:
     """Return whether the server accepts the client. With TLS 1.3, a client learns of a rejection only when it reads."""
     try:
         with seen(server, ca, client) as connection:
