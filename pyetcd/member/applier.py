@@ -20,7 +20,7 @@ from pyetcd.member.constructor_arguments import State
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.lifecycle import Availability, Event
 from pyetcd.member.membership_logging import log_applied, log_requested
-from pyetcd.member.pending_proposals import Answer, Pending
+from pyetcd.member.pending_proposals import AppliedProposal, PendingProposals
 from pyetcd.member.raft_state import Consensus
 from pyetcd.member.response_header import ResponseHeaders
 from pyetcd.pb import raft_pb2
@@ -40,12 +40,12 @@ CONF_CHANGE: Final = int(EntryType.CONF_CHANGE)
 MAX_APPLY_BACKLOG: Final = 5000
 """The maximum number of committed entries that wait to be applied. Above it, requests are rejected, as in etcd."""
 
-TURN: Final = 0.005
+MAX_APPLY_SECONDS: Final = 0.005
 """Seconds after which the rest of a batch is deferred to the next event loop iteration."""
-SLICES: Final = 4
+MAX_SLICES: Final = 4
 """The maximum number of time slices per event loop iteration.
 
-No further time slice starts after half of TURN has passed.
+No further time slice starts after half of MAX_APPLY_SECONDS has passed.
 """
 GC_THRESHOLD: Final = 5000
 """The number of new objects that triggers garbage collection between time slices.
@@ -56,7 +56,7 @@ The threshold is reached well before a collection takes 10 ms.
 Outcome = ApplyResult | EtcdError | SlicedWork
 
 
-class Owner(Protocol):
+class ApplierOwner(Protocol):
     """The interface through which the Applier calls back into the member that owns it."""
 
     @property
@@ -73,7 +73,7 @@ class Owner(Protocol):
     @property
     def log(self) -> LineLog: ...
 
-    def next_turn(self, work: Callable[[], object]) -> None:
+    def schedule_work(self, work: Callable[[], object]) -> None:
         """Run ``work`` in a later event loop iteration."""
 
     def members_changed(self) -> None:
@@ -100,10 +100,10 @@ class Applier:
         self,
         state: State,
         consensus: Consensus,
-        pending: Pending,
+        pending: PendingProposals,
         availability: Availability,
         durations: RequestTimings,
-        member: Owner,
+        member: ApplierOwner,
     ) -> None:
         self.header = ResponseHeaders(state.machine.membership.cluster_id, consensus.engine.node_id)
         self.term = 0
@@ -162,7 +162,7 @@ class Applier:
         if self._queued:
             self._apply_queued()
 
-    def replaced(self) -> None:
+    def reset_after_snapshot(self) -> None:
         """Reset the applier after a snapshot has replaced the state.
 
         The queued entries are discarded, because the snapshot already includes their effects.
@@ -170,9 +170,9 @@ class Applier:
         self._slices = None
         self._queued.clear()
         self._stored_term = 0
-        self._availability.on(Event.CAUGHT_UP)
+        self._availability.transition(Event.CAUGHT_UP)
 
-    def restored(self, metadata: raft_pb2.SnapshotMetadata) -> None:
+    def advance_to_snapshot(self, metadata: raft_pb2.SnapshotMetadata) -> None:
         """Advance to the index and term of the leader's snapshot, which is now installed and recorded in the WAL."""
         self.header.set_term(metadata.term)
         self._advance(metadata.index, metadata.term)
@@ -186,12 +186,12 @@ class Applier:
     def _apply(self, entries: list[Entry]) -> None:
         """Apply ``entries`` in order, but stop early instead of blocking the event loop for long.
 
-        The method stops at an entry that is too large to apply in one step, or after it has run for TURN seconds. The
-        remaining work runs in later event loop iterations.
+        The method stops at an entry that is too large to apply in one step, or after it has run for MAX_APPLY_SECONDS
+        seconds. The remaining work runs in later event loop iterations.
         """
         self._applied_at = self._now()
-        until = inf if self.replaying else self._applied_at + TURN
-        answers: list[Answer] = []
+        until = inf if self.replaying else self._applied_at + MAX_APPLY_SECONDS
+        results: list[AppliedProposal] = []
         last = entries[-1]
         if last.term != self.header.term:
             self.header.set_term(last.term)
@@ -207,16 +207,16 @@ class Applier:
             else:
                 continue
             if type(outcome) is SlicedWork:
-                self._begin_slices(entries, entry, outcome, answers)
+                self._begin_slices(entries, entry, outcome, results)
                 return
             if proposal is not None:
-                answers.append((proposal, outcome))  # type: ignore[arg-type]
+                results.append((proposal, outcome))  # type: ignore[arg-type]
             if self._applied_at > until and entry is not last:
                 self._continue_later(entries, entry, iter(()))
-                self._member.next_turn(self._next_slices)
+                self._member.schedule_work(self._next_slices)
                 last = entry
                 break
-        self._conclude(last, answers)
+        self._finish_batch(last, results)
 
     def _apply_request(self, field: str, message: Any, caller: Caller | None, index: int) -> Outcome:
         start_time = self._applied_at
@@ -235,7 +235,7 @@ class Applier:
             durations.quick[field] += 1
             durations.quick_seconds[field] += seconds
         elif not isinstance(outcome, SlicedWork):
-            durations.applied(field, message, outcome, seconds)
+            durations.record_apply(field, message, outcome, seconds)
         elif field == "lease_revoke":
             self._sliced_revoke = message.ID
         return outcome
@@ -265,17 +265,17 @@ class Applier:
             log.error("Validation on configuration change failed", error=outcome)
         return outcome
 
-    def _conclude(self, last: Entry, answers: list[Answer]) -> None:
+    def _finish_batch(self, last: Entry, results: list[AppliedProposal]) -> None:
         """Finish applying a batch of entries, of which ``last`` is the final entry.
 
-        This method writes the changes to the backend, notifies the watchers and responds to the clients. ``answers``
+        This method writes the changes to the backend, notifies the watchers and responds to the clients. ``results``
         lists the proposals to respond to, each with its result.
         """
         self._commit(last, True)
         self._advance(last.index, last.term)
         self._notify_watchers()
-        if answers:
-            self._pending.answer(answers)
+        if results:
+            self._pending.respond(results)
 
     def _commit(self, last: Entry, may_wait: bool = False) -> None:
         """Write the changes up to the entry ``last`` to the backend.
@@ -303,11 +303,13 @@ class Applier:
         start_time = self._now()
         responses = self._hub.flush()
         if responses:
-            self._durations.watched(responses, self._now() - start_time)
+            self._durations.record_watch_responses(responses, self._now() - start_time)
 
     # -- slices -------------------------------------------------------------------------------------------------
 
-    def _begin_slices(self, entries: list[Entry], entry: Entry, work: SlicedWork, answers: list[Answer]) -> None:
+    def _begin_slices(
+        self, entries: list[Entry], entry: Entry, work: SlicedWork, results: list[AppliedProposal]
+    ) -> None:
         """Start applying an entry that is too large to apply in one step.
 
         This method first writes the results of the batch's earlier entries to the backend, and responds to their
@@ -317,17 +319,17 @@ class Applier:
             entries: The whole batch.
             entry: The large entry.
             work: The steps that apply the large entry.
-            answers: The proposals of the earlier entries, each with its result.
+            results: The proposals of the earlier entries, each with its result.
         """
         self._continue_later(entries, entry, self._apply_in_slices(entry, work))
         if entry is not entries[0]:
-            self._conclude(entries[entry.index - entries[0].index - 1], answers)
+            self._finish_batch(entries[entry.index - entries[0].index - 1], results)
         if self.replaying:
             for _ in self._slices or ():
                 pass
             self._slices = None
         else:
-            self._member.next_turn(self._next_slices)
+            self._member.schedule_work(self._next_slices)
 
     def _continue_later(self, entries: list[Entry], entry: Entry, slices: Iterator[None]) -> None:
         """Postpone the entries that follow ``entry`` in ``entries`` until the remaining work for ``entry`` is done.
@@ -344,7 +346,7 @@ class Applier:
         """
         self._queued += entries
         if self._store.drafting and len(self._queued) > MAX_APPLY_BACKLOG:
-            self._availability.on(Event.FELL_BEHIND)
+            self._availability.transition(Event.FELL_BEHIND)
 
     def _apply_queued(self) -> None:
         """Apply the queued entries. Stop after starting an entry that is too large to apply in one step."""
@@ -357,17 +359,17 @@ class Applier:
         if self._slices is None:  # a snapshot has replaced the state
             return
         if not self._run_slices():
-            self._member.next_turn(self._next_slices)
+            self._member.schedule_work(self._next_slices)
             return
         self._slices = None
-        self._availability.on(Event.CAUGHT_UP)
+        self._availability.transition(Event.CAUGHT_UP)
         self._apply_queued()
 
     def _run_slices(self) -> bool:
         """Apply as much of a large entry as fits in one event loop iteration. Return True if no work remains."""
         assert self._slices is not None
-        half = self._now() + TURN / 2
-        for _ in range(SLICES):
+        half = self._now() + MAX_APPLY_SECONDS / 2
+        for _ in range(MAX_SLICES):
             if next(self._slices, self) is self:
                 return True
             if self._now() > half:
@@ -403,8 +405,8 @@ class Applier:
                 outcome = self._reject_for_quota()
         self._notify_watchers()
         field, message, _ = entry_codec.decode(entry.data)
-        self._durations.applied(field, message, outcome, self._now() - start_time)
+        self._durations.record_apply(field, message, outcome, self._now() - start_time)
         if proposal is not None:
-            self._pending.answer([(proposal, outcome)])
+            self._pending.respond([(proposal, outcome)])
         for rest in work.rest:
             yield from rest

@@ -10,7 +10,7 @@ After each commit, the leader therefore follows the first of these rules that ap
    before responding, as etcd does. The client may immediately rely on the result at another member. For example, the
    client may send a new auth token to a follower.
 2. If another write is likely to follow and no follower is waiting to respond to a client, let the next append message
-   carry the commit index. If no write follows within WAIT seconds, send a separate message.
+   carry the commit index. If no write follows within MAX_DELAY seconds, send a separate message.
 3. Otherwise, notify the followers right after responding to the clients.
 """
 
@@ -23,7 +23,7 @@ from pyetcd.consensus.raft.wal_records import Entry
 from pyetcd.event_loop_interface import EventLoop
 from pyetcd.member.proposal import Proposal
 
-WAIT: Final = 0.003
+MAX_DELAY: Final = 0.003
 """Seconds that a commit notification may wait for an append, if the previous append followed within this time.
 
 The wait must cover a client's round trip, including the time that the followers spend on a notification. Otherwise, one
@@ -31,7 +31,7 @@ separate notification causes all later notifications to be separate too. With th
 1.18 times as long as with etcd. With 0.001, the ratio is 1.35 (`make bench-cluster`).
 """
 _KEYS: Final = frozenset(("put", "txn", "delete_range"))
-_FEW: Final = 8
+_MAX_SEQUENTIAL_ENTRIES: Final = 8
 """The largest number of entries in one commit that is still attributed to a client that writes sequentially."""
 
 
@@ -48,21 +48,21 @@ class CommitBroadcaster:
         self._loop = loop
         self._notify_now = notify_now
         self._notify = notify
-        self._committed_at = -WAIT
-        self._is_followed = False  # whether a proposal came within WAIT of the last commit
+        self._committed_at = -MAX_DELAY
+        self._is_followed = False  # whether a proposal came within MAX_DELAY of the last commit
         self._waits = False
 
     def proposed(self) -> None:
         """Record that this member has just submitted proposals to Raft.
 
-        If the previous commit was less than WAIT seconds ago, a client is probably writing in a loop. The broadcaster
-        may then delay its next commit notification, so that the append message of the client's next write can carry the
-        commit index.
+        If the previous commit was less than MAX_DELAY seconds ago, a client is probably writing in a loop. The
+        broadcaster may then delay its next commit notification, so that the append message of the client's next write
+        can carry the commit index.
         """
-        self._is_followed = self._loop.now() < self._committed_at + WAIT
+        self._is_followed = self._loop.now() < self._committed_at + MAX_DELAY
 
     def committed(self, entries: list[Entry]) -> None:
-        """Tell the followers that ``entries`` are committed, either now or within WAIT seconds.
+        """Tell the followers that ``entries`` are committed, either now or within MAX_DELAY seconds.
 
         The module docstring explains how the time is chosen.
         """
@@ -78,15 +78,15 @@ class CommitBroadcaster:
         # Waiting for the next append pays off only for a client that writes sequentially, which produces small commits
         # in quick succession. A follower that forwarded an entry cannot wait, because it needs the commit index to
         # respond to its client.
-        if is_forwarded or not self._is_followed or len(entries) > _FEW:
+        if is_forwarded or not self._is_followed or len(entries) > _MAX_SEQUENTIAL_ENTRIES:
             self._notify()
         elif not self._waits:
             self._waits = True
-            self._loop.later(WAIT, self._end_wait)
+            self._loop.later(MAX_DELAY, self._end_wait)
 
     def _end_wait(self) -> None:
-        left = self._committed_at + WAIT - self._loop.now()
-        if left > WAIT / 10:
+        left = self._committed_at + MAX_DELAY - self._loop.now()
+        if left > MAX_DELAY / 10:
             self._loop.later(left, self._end_wait)
         else:
             self._waits = False

@@ -40,10 +40,10 @@ class CompactionTimings:
     def add(self, compaction: Compaction) -> None:
         self._queue.add(_Timed(compaction, self))
 
-    def step(self, compaction: Compaction, batch_limit: int, since: float) -> bool:
+    def step(self, compaction: Compaction, batch_limit: int, queued_at: float) -> bool:
         """Run the next batch of a compaction, and record its duration. Return True if the compaction is now complete.
 
-        The argument ``since`` is the time at which the compaction was queued.
+        The argument ``queued_at`` is the time at which the compaction was queued.
         """
         pauses = self.pauses if compaction.in_backend else self.index_pauses
         start_time = self._now()
@@ -51,10 +51,10 @@ class CompactionTimings:
         ended = self._now()
         pauses.add((ended - start_time) * 1000)
         if done:
-            self.totals.add((ended - since) * 1000)
+            self.totals.add((ended - queued_at) * 1000)
             self.keys += compaction.deleted
             self.last = self._unix_time()
-            self._finished(compaction, ended - since)
+            self._finished(compaction, ended - queued_at)
         return done
 
     def now(self) -> float:
@@ -64,16 +64,16 @@ class CompactionTimings:
 class _Timed:
     """A wrapper around a running compaction that measures the duration of each step."""
 
-    __slots__ = ("_compaction", "_since", "_timings")
+    __slots__ = ("_compaction", "_queued_at", "_timings")
 
     def __init__(self, compaction: Compaction, timings: CompactionTimings) -> None:
         self._compaction = compaction
         self._timings = timings
-        self._since = timings.now()
+        self._queued_at = timings.now()
 
     @property
     def in_backend(self) -> bool:
         return self._compaction.in_backend
 
     def step(self, batch_limit: int) -> bool:
-        return self._timings.step(self._compaction, batch_limit, self._since)
+        return self._timings.step(self._compaction, batch_limit, self._queued_at)

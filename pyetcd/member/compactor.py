@@ -17,7 +17,7 @@ from pyetcd.state.mvcc.compaction import BATCH_LIMIT
 EAGER_STEPS: Final = 3  # steps that run immediately; each takes at most 1 to 2 ms
 
 
-class Pass(Protocol):
+class CompactionJob(Protocol):
     """The interface of the background work that removes the revisions that one compaction has made obsolete.
 
     mvcc.Compaction implements this interface.
@@ -40,21 +40,21 @@ class Compactor:
         self.loop = loop
         self.pause = pause
         self.batch_limit = batch_limit
-        self._queue: deque[Pass] = deque()
+        self._queue: deque[CompactionJob] = deque()
         self._waiting: deque[tuple[int, Callable[[], object]]] = deque()
         self._added = 0
         self._finished = 0
         self._stopped = False
         self.failure: EtcdError | None = None  # the error that stopped the removal of old revisions
 
-    def add(self, compaction: Pass) -> None:
+    def add(self, compaction: CompactionJob) -> None:
         """Queue a compaction, which then deletes old revisions from the backend in short steps.
 
         A small compaction finishes before this method returns, unless other compactions are queued. As with etcd, the
         old revisions are then already gone from the backend when the next request is served.
         """
         for _ in range(0 if self._queue else EAGER_STEPS):
-            if self._is_over(compaction):
+            if self._run_batch(compaction):
                 return
         self._queue.append(compaction)
         self._added += 1
@@ -68,7 +68,7 @@ class Compactor:
         else:
             self._waiting.append((self._added, action))
 
-    def forget(self) -> None:
+    def discard_all(self) -> None:
         """Discard all queued compactions, because the store that they belong to has been replaced."""
         self._queue.clear()
         self.failure = None
@@ -84,7 +84,7 @@ class Compactor:
             return
         compaction = self._queue[0]
         was_in_backend = compaction.in_backend
-        if self._is_over(compaction):
+        if self._run_batch(compaction):
             self._queue.popleft()
             self._finished += 1
             was_in_backend = False
@@ -93,7 +93,7 @@ class Compactor:
         if self._queue:
             self._schedule_step(pause=was_in_backend)
 
-    def _is_over(self, compaction: Pass) -> bool:
+    def _run_batch(self, compaction: CompactionJob) -> bool:
         """Run the next batch of a compaction. Return True if the compaction is now complete or has failed.
 
         A batch can fail because a revision cannot be read, for example. This method then stores the error in

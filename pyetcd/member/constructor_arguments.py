@@ -62,7 +62,7 @@ class Limits:
 
 
 @dataclass(frozen=True, slots=True)
-class Events:
+class MemberCallbacks:
     """The callbacks through which a member reports to its server.
 
     Attributes:

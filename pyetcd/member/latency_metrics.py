@@ -19,7 +19,7 @@ APPLY_BOUNDS: Final = exponential_buckets(0.0001, 20)
 QUICK: Final = APPLY_BOUNDS[0]
 """The upper bound of the first bucket in seconds. A faster entry needs no bucket search."""
 
-Slow = Callable[[str, Any, Result, float], object]
+SlowRequestCallback = Callable[[str, Any, Result, float], object]
 """A callback for an entry that was slow or failed.
 
 It receives the field name of the request, the request, the result and the duration in seconds.
@@ -29,7 +29,7 @@ SlowResponseCallback = Callable[[Proposal, float], object]
 
 TRACE_THRESHOLD: Final = 0.1
 """Seconds after which a trace is logged for a read or another request."""
-SAMPLE: Final = 64
+SAMPLE_INTERVAL: Final = 64
 """One in this many single-key reads is timed."""
 
 
@@ -50,7 +50,7 @@ class LabeledHistogram:
 class QuickReads:
     """Counts single-key reads of the current revision, and estimates their total duration.
 
-    Timing every read would slow these reads down, so the estimate is based on one read in every 64 (SAMPLE).
+    Timing every read would slow these reads down, so the estimate is based on one read in every 64 (SAMPLE_INTERVAL).
     """
 
     __slots__ = ("_sampled", "_seconds", "count")
@@ -82,15 +82,16 @@ class RequestTimings:
     Attributes:
         warning: The value of --warning-apply-duration in seconds. If serving a read or applying an entry takes longer,
             the request is logged as slow.
-        patience: The time in seconds after which a proposal counts as slow, measured from its arrival to its response.
-        on_slow_answer: The callback that receives each slow proposal.
+        slow_threshold: The time in seconds after which a proposal counts as slow, measured from its arrival to its
+            response.
+        on_slow_response: The callback that receives each slow proposal.
     """
 
     def __init__(self, warning: float = 0.1) -> None:
         self.warning = warning
         self.fast_below = min(QUICK, warning)
         """An entry that is applied in less than this many seconds skips the histogram and is only counted."""
-        self.patience = TRACE_THRESHOLD
+        self.slow_threshold = TRACE_THRESHOLD
         self.quick: defaultdict[str, int] = defaultdict(int)
         """The number of entries applied in less than ``fast_below`` seconds, by the field name of the request."""
         self.quick_seconds: defaultdict[str, float] = defaultdict(float)
@@ -113,16 +114,16 @@ class RequestTimings:
         self.open_snapshots = 0
         self.defragmentations = Histogram(exponential_buckets(0.1, 13))
         self.defragmenting = False
-        self.on_slow_apply: Slow = _ignore
-        self.on_failed_apply: Slow = _ignore
-        self.on_slow_answer: SlowResponseCallback = _ignore_answer
-        self.on_slow_read: Slow = _ignore
+        self.on_slow_apply: SlowRequestCallback = _ignore
+        self.on_failed_apply: SlowRequestCallback = _ignore
+        self.on_slow_response: SlowResponseCallback = _ignore_response
+        self.on_slow_read: SlowRequestCallback = _ignore
         self.on_traced_read: Callable[[str, Any, float], object] = lambda kind, message, seconds: None
         self._applies = LabeledHistogram(APPLY_BOUNDS)
 
     # -- from the member ----------------------------------------------------------------------------------------
 
-    def applied(self, field: str, message: Any, outcome: Result, seconds: float) -> None:
+    def record_apply(self, field: str, message: Any, outcome: Result, seconds: float) -> None:
         """Record the time that it took to apply an entry.
 
         If the entry was slow, call the callback ``on_slow_apply``. If the entry failed, call ``on_failed_apply``.
@@ -138,37 +139,37 @@ class RequestTimings:
         if not success:
             self.on_failed_apply(field, message, outcome, seconds)
 
-    def answered(self, answers: list[tuple[Proposal, Result]], now: float, timeout: float) -> None:
+    def record_responses(self, results: list[tuple[Proposal, Result]], now: float, timeout: float) -> None:
         """Record the durations of a batch of requests that are about to get their responses.
 
         ``timeout`` is the request timeout in seconds. A request's start time is computed as its deadline minus
         ``timeout``.
         """
-        begin, first = 0, answers[0][0]
-        for at, (proposal, _) in enumerate(answers):
+        begin, first = 0, results[0][0]
+        for at, (proposal, _) in enumerate(results):
             if proposal.deadline != first.deadline or proposal.field != first.field:
-                self._answered_alike(answers[begin:at], now - first.deadline + timeout)
+                self._record_group(results[begin:at], now - first.deadline + timeout)
                 begin, first = at, proposal
-        self._answered_alike(answers[begin:], now - first.deadline + timeout)
+        self._record_group(results[begin:], now - first.deadline + timeout)
 
-    def _answered_alike(self, answers: list[tuple[Proposal, Result]], seconds: float) -> None:
-        """Record the same duration for several proposals. ``answers`` holds ``(proposal, result)`` pairs.
+    def _record_group(self, results: list[tuple[Proposal, Result]], seconds: float) -> None:
+        """Record the same duration for several proposals. ``results`` holds ``(proposal, result)`` pairs.
 
         The proposals must be of the same kind and must have arrived in the same event loop iteration.
         """
-        field = answers[0][0].field
+        field = results[0][0].field
         if field:
-            self.requests.add(request_kind(field), True, seconds, len(answers))
-        if seconds > self.patience:
-            for proposal, _ in answers:
-                self.on_slow_answer(proposal, seconds)
+            self.requests.add(request_kind(field), True, seconds, len(results))
+        if seconds > self.slow_threshold:
+            for proposal, _ in results:
+                self.on_slow_response(proposal, seconds)
 
-    def failed(self, proposal: Proposal, now: float, timeout: float) -> None:
+    def record_failure(self, proposal: Proposal, now: float, timeout: float) -> None:
         """Record a failed request, whose log entry was not applied before the deadline or will never be applied."""
         if proposal.field:
             self.requests.add(request_kind(proposal.field), False, now - proposal.deadline + timeout)
 
-    def watched(self, responses: int, seconds: float) -> None:
+    def record_watch_responses(self, responses: int, seconds: float) -> None:
         """Record how long it took to send the watch responses for one batch of entries.
 
         ``responses`` is the number of watch responses, and ``seconds`` is the total time for all of them.
@@ -179,7 +180,7 @@ class RequestTimings:
 
     # -- from the services --------------------------------------------------------------------------------------
 
-    def read(self, kind: str, message: Any, outcome: Any, seconds: float) -> None:
+    def record_read(self, kind: str, message: Any, outcome: Any, seconds: float) -> None:
         """Record a range request or a read-only transaction. ``outcome`` is the response or the error."""
         success = not isinstance(outcome, EtcdError)
         self.requests.add(kind, success, seconds)
@@ -227,5 +228,5 @@ def _ignore(field: str, message: Any, outcome: Result, seconds: float) -> None:
     """Do nothing. This is the default callback for slow or failed requests."""
 
 
-def _ignore_answer(proposal: Proposal, seconds: float) -> None:
-    """Do nothing. This is the default for ``RequestTimings.on_slow_answer``, which reports slow proposals."""
+def _ignore_response(proposal: Proposal, seconds: float) -> None:
+    """Do nothing. This is the default for ``RequestTimings.on_slow_response``, which reports slow proposals."""

@@ -38,7 +38,7 @@ from pyetcd.member.constructor_arguments import Limits, Loop
 from pyetcd.member.election_logging import ElectionLog
 from pyetcd.member.lease_revoker import LeaseRevoker
 from pyetcd.member.linearizable_reads import Action, QuorumCheck
-from pyetcd.member.pending_proposals import Pending
+from pyetcd.member.pending_proposals import PendingProposals
 from pyetcd.member.proposal import Done
 from pyetcd.member.raft_state import Consensus
 from pyetcd.state.lease.lessor import Lessor
@@ -101,7 +101,7 @@ class Leadership:
         self,
         consensus: Consensus,
         lessor: Lessor,
-        pending: Pending,
+        pending: PendingProposals,
         loop: Loop,
         limits: Limits,
         log: LineLog,
@@ -128,7 +128,7 @@ class Leadership:
 
     # -- terms ------------------------------------------------------------------------------------------------------
 
-    def follow(self) -> int:
+    def update_from_engine(self) -> int:
         """Update the leadership state from the Raft engine's role and term.
 
         Return the leader's ID, or 0 if there is none.
@@ -254,7 +254,7 @@ class Leadership:
         now = self._loop.now()
         if self.is_primary and now >= self._next_refresh and len(self._lessor):
             self._next_refresh = now + self._limits.request_timeout  # a response makes this time earlier
-            self._ask_quorum(None)
+            self._request_confirmation(None)
 
     def when_confirmed(self, action: Action, call: WaitingCall | None) -> None:
         """Ask a quorum to confirm that this member is still the leader, and then run ``action``.
@@ -271,7 +271,7 @@ class Leadership:
         """
         self._wait(Waiter(action, call, self._loop.now(), False))
 
-    def when_current(self, action: Action, call: WaitingCall | None) -> None:
+    def when_caught_up(self, action: Action, call: WaitingCall | None) -> None:
         """Start waiting for a quorum to confirm this member's leadership, and for all committed entries to be applied.
 
         When the wait ends, the callback ``action`` receives one of these values:
@@ -288,7 +288,7 @@ class Leadership:
         """
         self._wait(Waiter(action, call, self._loop.now(), True))
 
-    def is_current(self) -> bool:
+    def is_caught_up(self) -> bool:
         """Return True if this member is certain that it has applied every committed entry.
 
         Only the member of a single-node cluster can be certain without asking a quorum.
@@ -306,10 +306,10 @@ class Leadership:
         if engine.is_single_node:
             waiter.index = engine.commit_index
         else:
-            self._ask_quorum(waiter)
+            self._request_confirmation(waiter)
         self._member.wake()
 
-    def _ask_quorum(self, waiter: Waiter | None) -> None:
+    def _request_confirmation(self, waiter: Waiter | None) -> None:
         self._consensus.engine.read_index(QuorumCheck(partial(self._confirmed, self.term, self._loop.now(), waiter)))
 
     def _confirmed(self, term: int, requested_at: float, waiter: Waiter | None, index: int) -> None:

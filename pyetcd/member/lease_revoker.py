@@ -33,13 +33,15 @@ def _no_limit() -> float:
 class LeaseRevoker:
     """Proposes the revocation of expired leases twice a second. A revocation that fails is proposed again later."""
 
-    def __init__(self, lessor: Lessor, propose: Propose, loop: Loop, limit: Callable[[], float] = _no_limit) -> None:
+    def __init__(
+        self, lessor: Lessor, propose: Propose, loop: Loop, cutoff_time: Callable[[], float] = _no_limit
+    ) -> None:
         """Create a revoker for the leases in ``lessor``.
 
-        ``limit`` is a function that returns a cutoff time on the event loop's clock. The revoker revokes only leases
-        that expired by the cutoff time, because a renewal of any other lease may still succeed.
+        ``cutoff_time`` is a function that returns a cutoff time on the event loop's clock. The revoker revokes only
+        leases that expired by the cutoff time, because a renewal of any other lease may still succeed.
         """
-        self._limit = limit
+        self._cutoff_time = cutoff_time
         self.lessor = lessor
         self.propose = propose
         self.loop = loop
@@ -70,17 +72,17 @@ class LeaseRevoker:
         self._schedule_clock_update()
         # A renewal that has already arrived may still be waiting in a socket. By the end of the next event loop
         # iteration, the event loop is certain to have read it. Only then may the clock advance to the present time.
-        self.loop.soon(partial(self.loop.soon, partial(self._all_read, self.loop.now())))
+        self.loop.soon(partial(self.loop.soon, partial(self._advance_read_until, self.loop.now())))
 
-    def _all_read(self, timestamp: float) -> None:
+    def _advance_read_until(self, timestamp: float) -> None:
         """Record that the server has read all lease renewals that arrived by ``timestamp``.
 
-        Leases can then expire up to ``timestamp``, but not past the cutoff time that ``self._limit`` returns. Every
-        PERIOD seconds, this method also looks for expired leases and proposes their revocation.
+        Leases can then expire up to ``timestamp``, but not past the cutoff time that ``self._cutoff_time`` returns.
+        Every PERIOD seconds, this method also looks for expired leases and proposes their revocation.
         """
         if self._cancel is None:
             return
-        timestamp = min(timestamp, self._limit())
+        timestamp = min(timestamp, self._cutoff_time())
         self.lessor.read_until = max(timestamp, self.lessor.read_until)
         if timestamp >= self._next_poll:
             self._next_poll = timestamp + PERIOD

@@ -37,7 +37,7 @@ class Event(Enum):
     STOPPED = "stopped"
 
 
-NEXT: Final[dict[tuple[Phase, Event], Phase]] = {
+TRANSITIONS: Final[dict[tuple[Phase, Event], Phase]] = {
     (Phase.ELECTING, Event.LEADER_FOUND): Phase.SERVING,
     (Phase.SERVING, Event.LEADER_LOST): Phase.ELECTING,
     (Phase.SERVING, Event.FELL_BEHIND): Phase.OVERLOADED,
@@ -55,31 +55,31 @@ class Availability:
     """Tracks a member's phase and whether the member accepts requests.
 
     Attributes:
-        refusal: The error with which proposals are currently rejected, or None if they are accepted.
+        proposal_error: The error with which proposals are currently rejected, or None if they are accepted.
         failure: The disk failure, if any. A disk failure is permanent.
     """
 
-    __slots__ = ("_on_failure", "failure", "phase", "refusal")
+    __slots__ = ("_on_failure", "failure", "phase", "proposal_error")
 
     def __init__(self, on_failure: Callable[[EtcdError], object]) -> None:
         """Start in the ELECTING phase. ``on_failure`` is called once, when the disk fails."""
         self._on_failure = on_failure
         self.phase = Phase.ELECTING
-        self.refusal: EtcdError | None = None
+        self.proposal_error: EtcdError | None = None
         self.failure: EtcdError | None = None
 
-    def on(self, event: Event) -> None:
-        """Change the member's phase in response to ``event``, as the transition table NEXT specifies.
+    def transition(self, event: Event) -> None:
+        """Change the member's phase in response to ``event``, as the transition table TRANSITIONS specifies.
 
         The phase stays the same if the table has no entry for the event.
         """
-        self.phase = NEXT.get((self.phase, event), self.phase)
-        self.refusal = self._refusal()
+        self.phase = TRANSITIONS.get((self.phase, event), self.phase)
+        self.proposal_error = self._proposal_error()
 
     def disk_failed(self, failure: EtcdError) -> None:
         """Reject all further writes with ``failure``."""
         first, self.failure = self.failure is None, failure
-        self.on(Event.DISK_FAILED)
+        self.transition(Event.DISK_FAILED)
         if first:
             self._on_failure(failure)
 
@@ -88,7 +88,7 @@ class Availability:
         """The error for a linearizable read on a single node: NoLeader during an election, and otherwise None."""
         return NoLeader() if self.phase is Phase.ELECTING else None
 
-    def _refusal(self) -> EtcdError | None:
+    def _proposal_error(self) -> EtcdError | None:
         match self.phase:
             case Phase.ELECTING | Phase.SERVING:
                 return None

@@ -25,7 +25,7 @@ _SLOW: Final = "waiting for ReadIndex response took too long, retrying"
 _NOT_ANSWERED: Final = "timed out waiting for read index response (local node might have slow network)"
 
 
-class Read:
+class PendingRead:
     """A pending linearizable read. ``index`` is its read index, or None until the leader has responded."""
 
     __slots__ = ("action", "call", "deadline", "index")
@@ -49,7 +49,7 @@ class QuorumCheck:
         self.confirmed = confirmed
 
 
-class Reads:
+class PendingReads:
     """The pending linearizable reads, in order of arrival."""
 
     def __init__(self, consensus: Consensus, loop: Loop, timeout: float, log: LineLog = NO_LOG) -> None:
@@ -63,32 +63,32 @@ class Reads:
         self._loop = loop
         self._timeout = timeout
         self._log = log
-        self._unanswered: deque[Read] = deque()
-        self.answered_reads: deque[Read] = deque()  # the reads that wait until their read index is applied
-        self._over: EtcdError | None = None
+        self._unconfirmed: deque[PendingRead] = deque()
+        self.confirmed_reads: deque[PendingRead] = deque()  # the reads that wait until their read index is applied
+        self._final_error: EtcdError | None = None
 
     def count(self) -> int:
         """Return the number of pending reads."""
-        return sum(read.action is not None for read in (*self._unanswered, *self.answered_reads))
+        return sum(read.action is not None for read in (*self._unconfirmed, *self.confirmed_reads))
 
     def add(self, action: Action, call: WaitingCall | None = None) -> None:
         """Queue a linearizable read. ``action`` receives None when the read may be served, or else an error.
 
         ``call`` is the waiting RPC, if any.
         """
-        if self._over is not None:
-            action(self._over)
+        if self._final_error is not None:
+            action(self._final_error)
             return
-        read = Read(action, self._loop.now() + self._timeout, call)
-        if not self._unanswered:
+        read = PendingRead(action, self._loop.now() + self._timeout, call)
+        if not self._unconfirmed:
             self._loop.later(RETRY_SECONDS, self._watch_deadlines)
-        self._unanswered.append(read)
+        self._unconfirmed.append(read)
         try:
             self._consensus.engine.read_index(read)
         except NoLeader:
             """The read fails when a leader is elected, or else at its deadline."""
 
-    def answered(self, states: Iterable[ReadState]) -> None:
+    def on_read_states(self, states: Iterable[ReadState]) -> None:
         """Handle Raft's responses to ReadIndex requests.
 
         ``states`` holds ``(request, read index)`` pairs, and must be sorted by read index. If the request is a client's
@@ -96,16 +96,16 @@ class Reads:
         check (QuorumCheck), the method runs the check's callback.
         """
         for read, index in states:
-            if not isinstance(read, Read):
+            if not isinstance(read, PendingRead):
                 assert isinstance(read, QuorumCheck)
                 read.confirmed(index)
             elif read.action is not None:
                 read.index = index
-                self.answered_reads.append(read)
+                self.confirmed_reads.append(read)
 
     def serve(self, applied: int) -> None:
         """Serve the reads whose read index is at most ``applied``, the index of the last applied entry."""
-        confirmed = self.answered_reads
+        confirmed = self.confirmed_reads
         while confirmed and confirmed[0].index is not None and confirmed[0].index <= applied:
             self._end(confirmed.popleft(), None)
 
@@ -114,23 +114,23 @@ class Reads:
 
         The reads fail with LeaderChanged, regardless of whether this member was the leader or a follower.
         """
-        waiting, self._unanswered = self._unanswered, deque()
+        waiting, self._unconfirmed = self._unconfirmed, deque()
         for read in waiting:
             if read.index is None and read.action is not None:
                 self.failed += 1
                 self._end(read, LeaderChanged())
 
-    def end(self, error: EtcdError) -> None:
+    def fail_all(self, error: EtcdError) -> None:
         """Fail all current and future reads with ``error``, because no more responses will arrive."""
-        self._over = error
-        waiting = (*self._unanswered, *self.answered_reads)
-        self._unanswered.clear()
-        self.answered_reads.clear()
+        self._final_error = error
+        waiting = (*self._unconfirmed, *self.confirmed_reads)
+        self._unconfirmed.clear()
+        self.confirmed_reads.clear()
         for read in waiting:
             self._end(read, error)
 
     def _watch_deadlines(self) -> None:
-        now, waiting = self._loop.now(), self._unanswered
+        now, waiting = self._loop.now(), self._unconfirmed
         slow = self.slow
         while waiting and (waiting[0].index is not None or waiting[0].deadline <= now):
             read = waiting.popleft()
@@ -149,7 +149,7 @@ class Reads:
                 self._log.warn(_SLOW, retry)
             self._loop.later(min(left, RETRY_SECONDS), self._watch_deadlines)
 
-    def _end(self, read: Read, error: EtcdError | None) -> None:
+    def _end(self, read: PendingRead, error: EtcdError | None) -> None:
         action, read.action = read.action, None
         if action is not None:
             try:

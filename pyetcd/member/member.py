@@ -21,16 +21,16 @@ from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLa
 from pyetcd.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.member.applier import Applier
 from pyetcd.member.commit_index_broadcast import CommitBroadcaster
-from pyetcd.member.constructor_arguments import Events, Limits, Loop, State, Wal
+from pyetcd.member.constructor_arguments import Limits, Loop, MemberCallbacks, State, Wal
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.leadership import Leadership
 from pyetcd.member.lifecycle import Availability, Event
-from pyetcd.member.linearizable_reads import Reads
+from pyetcd.member.linearizable_reads import PendingReads
 from pyetcd.member.peer_interface import NoPeers, PeerAccess
-from pyetcd.member.pending_proposals import Pending
+from pyetcd.member.pending_proposals import PendingProposals
 from pyetcd.member.proposal import Done, LeaderProposal, Proposal
 from pyetcd.member.proposal_pacing import ProposalPacer
-from pyetcd.member.raft_state import Consensus, Successor
+from pyetcd.member.raft_state import Consensus, EngineSwitch
 from pyetcd.member.rejected_request_metrics import RejectionCounters
 from pyetcd.member.timeout_errors import TimeoutErrors
 from pyetcd.pb import raft_pb2
@@ -54,7 +54,7 @@ class Member:
         loop: Loop,
         request_ids: Iterator[int],
         limits: Limits,
-        events: Events,
+        callbacks: MemberCallbacks,
     ) -> None:
         machine = state.machine
         self.cluster_id = machine.membership.cluster_id
@@ -74,31 +74,33 @@ class Member:
         self.later = loop.later
         self.soon = loop.soon
         self.next_request_id = request_ids.__next__
-        self.refused = RejectionCounters()
+        self.rejections = RejectionCounters()
         self.durations = RequestTimings(limits.warning_apply_duration)
         self.availability = Availability(self._disk_failed)
         self._timeout_errors = TimeoutErrors(self.id, limits.election_timeout)
-        self.pending = Pending(consensus, loop, limits.request_timeout, self.durations, self._timeout_error)
-        self.committed = events.committed
+        self.pending = PendingProposals(consensus, loop, limits.request_timeout, self.durations, self._timeout_error)
+        self.committed = callbacks.committed
         self.applier = Applier(state, consensus, self.pending, self.availability, self.durations, self)
         self.header = self.applier.header
-        self.leadership = Leadership(consensus, self.lessor, self.pending, loop, limits, events.raft_log, self)
+        self.leadership = Leadership(consensus, self.lessor, self.pending, loop, limits, callbacks.raft_log, self)
         self.leaders_seen = self.late_heartbeats = self.promotions = 0
-        self.reads = None if engine.is_single_node else Reads(consensus, loop, limits.request_timeout, events.log)
+        self.reads = (
+            None if engine.is_single_node else PendingReads(consensus, loop, limits.request_timeout, callbacks.log)
+        )
         self.peers: PeerAccess = NoPeers()
-        self.flush_answers: Callable[[], object] = bool
+        self.flush_responses: Callable[[], object] = bool
         """The callback that sends responses to clients at the end of the current event loop iteration.
 
         The responses are sent before other members run.
         """
         self._wal = wal
-        self._events = events
-        self.log = events.log
+        self._callbacks = callbacks
+        self.log = callbacks.log
         self._commit_broadcaster = CommitBroadcaster(
-            loop, lambda: self.engine.broadcast_commit(), lambda: self.next_turn(self.engine.broadcast_commit)
+            loop, lambda: self.engine.broadcast_commit(), lambda: self.schedule_work(self.engine.broadcast_commit)
         )
         self._pacer = ProposalPacer(loop, self.wake)
-        self._has_answers = False
+        self._has_responses = False
         self._deadline = 0.0  # the deadline of this iteration's proposals, or 0 if there are none yet
         self._saving = False
         self._closed = False
@@ -179,15 +181,15 @@ class Member:
             caller: The identity to authorize when the entry is applied, or None if it is unknown.
             call: The client's RPC that waits for the result, if any.
         """
-        refusal = self.availability.refusal
-        if refusal is not None:
-            self.soon(abort_on_error(call, partial(done, refusal)))
+        rejection = self.availability.proposal_error
+        if rejection is not None:
+            self.soon(abort_on_error(call, partial(done, rejection)))
             return
         data = entry_codec.encode(field, request, self.next_request_id(), caller)
         if len(data) > self.limits.max_request_bytes and field != MIRROR:
             self.soon(abort_on_error(call, partial(done, RequestTooLarge())))
             return
-        proposal = Proposal(field, message, done, self._deadline or self._begin_turn(), caller, call)
+        proposal = Proposal(field, message, done, self._deadline or self._schedule_batch(), caller, call)
         self.pending.add(proposal)
         self.pending.requests.append((data, proposal))
 
@@ -198,22 +200,22 @@ class Member:
         member is not the leader, or steps down before the request is in its log, ``done`` receives the error
         NotPrimaryLessor.
         """
-        refusal = self.availability.refusal if self.leadership.term else NotPrimaryLessor()
-        if refusal is not None:
-            self.soon(partial(done, refusal))
+        rejection = self.availability.proposal_error if self.leadership.term else NotPrimaryLessor()
+        if rejection is not None:
+            self.soon(partial(done, rejection))
             return
         caller = Caller(ROOT, self.auth.revision) if self.auth.enabled else None
-        proposal = LeaderProposal(field, message, done, self._deadline or self._begin_turn(), caller)
+        proposal = LeaderProposal(field, message, done, self._deadline or self._schedule_batch(), caller)
         self.pending.add(proposal)
         self.pending.requests.append((entry_codec.encode(field, request, self.next_request_id(), caller), proposal))
 
     def propose_conf_change(self, change: ConfChange, done: Done) -> None:
         """Propose a membership change. ``done`` receives a MembershipResult or an EtcdError."""
-        refusal = self.availability.refusal
-        if refusal is not None:
-            self.soon(partial(done, refusal))
+        rejection = self.availability.proposal_error
+        if rejection is not None:
+            self.soon(partial(done, rejection))
             return
-        proposal = Proposal("", change, done, self._deadline or self._begin_turn())
+        proposal = Proposal("", change, done, self._deadline or self._schedule_batch())
         self.pending.add(proposal)
         self.pending.changes.append((encode_conf_change(change._replace(id=self.next_request_id())), proposal))
 
@@ -222,20 +224,20 @@ class Member:
 
         All members then reject writes, even members that have a larger quota.
         """
-        self._events.no_space()
+        self._callbacks.no_space()
         alarm = activation(self.id, NOSPACE)
         self.propose("alarm", alarm.SerializeToString(), alarm, lambda result: None)
 
-    def _begin_turn(self) -> float:
+    def _schedule_batch(self) -> float:
         """Schedule the processing of a new batch of proposals, and return the deadline that these proposals share."""
-        self.soon(self._turn)
+        self.soon(self._process)
         self._deadline = self.now() + self.limits.request_timeout
         return self._deadline
 
     def wake(self) -> None:
         """Schedule the processing of pending proposals and Raft output, unless that processing is already scheduled."""
         if not self._deadline:
-            self._begin_turn()
+            self._schedule_batch()
 
     # -- other members ------------------------------------------------------------------------------------------
 
@@ -248,16 +250,16 @@ class Member:
         # Schedule the processing of the engine's output only if there may be any. Many messages, such as late
         # acknowledgments, produce no output.
         if not leader or leader != consensus.leader or (not self._saving and consensus.engine.may_have_ready):
-            self._begin_turn()
+            self._schedule_batch()
 
     def tick(self) -> None:
         """Advance Raft's logical clock by one tick, which is one heartbeat interval, and run the periodic work."""
         self._call_engine(self.engine.tick)
-        self._follow_immediately()  # also notices a new term under the same leader
+        self._update_leader_now()  # also notices a new term under the same leader
         self.leadership.tick()
-        self.pending.retry_returned()
+        self.pending.retry_undelivered()
 
-    def process_ended(self, id: int) -> None:
+    def peer_exited(self, id: int) -> None:
         """Record that another member's process has exited. If that member was the leader, there is now no leader."""
         if id == self.leader:
             self.leadership.leader_refuses_connections()
@@ -265,11 +267,11 @@ class Member:
 
     def members_changed(self) -> None:
         """Update the peer connections to match the new membership."""
-        self.peers.follow_members()
+        self.peers.members_changed()
 
     def undelivered(self, message: bytes) -> None:
         """Requeue the proposals in a raftpb.Message that was never delivered."""
-        self.pending.take_back(self.engine.reclaim_proposals(message))
+        self.pending.add_undelivered(self.engine.reclaim_proposals(message))
 
     def transfer_leader(self, target: int) -> None:
         """Try to transfer leadership to the voter ``target``.
@@ -294,38 +296,38 @@ class Member:
         except RuntimeError as error:
             # A failed engine raises this error on every call. Other callers of the engine need no such handler, because
             # the next Raft tick comes through this method.
-            self._events.crash(error)
+            self._callbacks.crash(error)
             return False
         if self.consensus.engine.leader != self.consensus.leader:
-            self._follow_immediately()
+            self._update_leader_now()
         return True
 
-    def _follow_immediately(self) -> None:
+    def _update_leader_now(self) -> None:
         """Update this member's view of the leader and the term now, so that the next request sees any change."""
         if self._closed:
             return
         try:
-            self._follow_raft()
+            self._update_leader()
         except Exception as error:
-            self._events.crash(error)
+            self._callbacks.crash(error)
 
-    def switch_engine(self, successor: Callable[[Engine], Engine], done: Callable[[], object]) -> None:
+    def switch_engine(self, make_engine: Callable[[Engine], Engine], done: Callable[[], object]) -> None:
         """Replace the Raft engine as soon as all earlier proposals have been applied.
 
         Later proposals wait for the new engine.
 
         Args:
-            successor: A function that takes the old engine and returns the new engine.
+            make_engine: A function that takes the old engine and returns the new engine.
             done: A callback that runs when the new engine is in use.
         """
-        self.consensus.successor = Successor(successor, done)
+        self.consensus.pending_switch = EngineSwitch(make_engine, done)
         self.wake()
 
-    def _change_engine(self, successor: Successor) -> None:
-        self.consensus.succeed(successor)
-        self.reads = Reads(self.consensus, self.loop, self.limits.request_timeout, self._events.log)
+    def _change_engine(self, switch: EngineSwitch) -> None:
+        self.consensus.replace_engine(switch)
+        self.reads = PendingReads(self.consensus, self.loop, self.limits.request_timeout, self._callbacks.log)
         self.leadership.engine_changed()
-        successor.done()
+        switch.done()
 
     # -- start and stop -----------------------------------------------------------------------------------------
 
@@ -338,24 +340,24 @@ class Member:
             self.peers = peers
         if self.engine.is_single_node:
             self.engine.campaign()
-        self._turn()
+        self._process()
         self.pending.watch_deadlines()
 
     def stop(self, stopped: Callable[[], object]) -> None:
         """Start rejecting new proposals, and call ``stopped`` when all in-flight proposals have finished."""
-        self.availability.on(Event.STOPPED)
+        self.availability.transition(Event.STOPPED)
         self._idle.append(stopped)
         self._notify_idle()
 
-    def leave(self) -> None:
+    def handle_removal(self) -> None:
         """Fail all pending proposals and reads, because this member was removed from the cluster.
 
         A removed member will not apply the log entries that those requests are waiting for.
         """
-        self.availability.on(Event.STOPPED)
+        self.availability.transition(Event.STOPPED)
         self.pending.fail_all(Stopped())
         if self.reads is not None:
-            self.reads.end(Stopped())
+            self.reads.fail_all(Stopped())
 
     def close(self) -> None:
         """Stop all further processing, because the WAL is about to be closed.
@@ -374,7 +376,7 @@ class Member:
 
     # -- the turn -----------------------------------------------------------------------------------------------
 
-    def _turn(self, work: Callable[[], object] | None = None) -> None:
+    def _process(self, work: Callable[[], object] | None = None) -> None:
         """Run ``work``, and then process the pending proposals and Raft output.
 
         An exception makes the process exit, because the state may be inconsistent.
@@ -386,15 +388,15 @@ class Member:
                 work()
             self._run()
         except Exception as error:
-            self._events.crash(error)
+            self._callbacks.crash(error)
             return
-        if self._has_answers:
-            self._has_answers = False
-            self.flush_answers()
+        if self._has_responses:
+            self._has_responses = False
+            self.flush_responses()
 
-    def next_turn(self, work: Callable[[], object]) -> None:
+    def schedule_work(self, work: Callable[[], object]) -> None:
         """Run ``work`` in a later event loop iteration. An exception in ``work`` makes the process exit."""
-        self.soon(partial(self._turn, work))
+        self.soon(partial(self._process, work))
 
     def _run(self) -> None:
         """Submit the pending proposals to the Raft engine, and process the engine's output (its Ready batches).
@@ -406,26 +408,26 @@ class Member:
         engine = consensus.engine
         while True:
             if engine.leader != consensus.leader or not consensus.leader:
-                self._follow_raft()
+                self._update_leader()
             if self._saving:
                 break
             has_own = bool(pending.requests or pending.changes)
-            if (has_own or engine.has_forwarded) and consensus.leader and consensus.successor is None:
+            if (has_own or engine.has_forwarded) and consensus.leader and consensus.pending_switch is None:
                 if engine.is_single_node:
                     pending.submit()
                 else:
                     self._submit_in_cluster(engine, has_own)
             ready = engine.ready()
             if ready is None:
-                if consensus.successor is not None and not self.applier.busy:
-                    self._change_engine(consensus.successor)
+                if consensus.pending_switch is not None and not self.applier.busy:
+                    self._change_engine(consensus.pending_switch)
                     engine = consensus.engine
                     continue
                 break
             self._handle_ready(ready)
         if self.leadership.awaits_applier:
             self.leadership.applied(self.applier.term)
-        if self.reads is not None and self.reads.answered_reads:
+        if self.reads is not None and self.reads.confirmed_reads:
             self.reads.serve(engine.applied_index)
         if self._idle:
             self._notify_idle()
@@ -438,7 +440,7 @@ class Member:
 
         ``has_own`` is true if any of the waiting proposals originated on this member.
         """
-        engine.holds_forwarded = not self._pacer.admits(engine.is_replicating)
+        engine.holds_forwarded = not self._pacer.may_submit(engine.is_replicating)
         if has_own and not engine.holds_forwarded:
             self.pending.submit()
             self._commit_broadcaster.proposed()
@@ -451,7 +453,7 @@ class Member:
         if ready.messages:
             self.peers.send(ready.messages)
         if ready.reads and self.reads is not None:
-            self.reads.answered(ready.reads)
+            self.reads.on_read_states(ready.reads)
         if ready.snapshot is not None:
             self._saving = True
             self.peers.install(ready.snapshot, partial(self._installed, ready))
@@ -470,10 +472,10 @@ class Member:
             if not engine.is_single_node:
                 if self.consensus.leader == self.id:
                     self._commit_broadcaster.committed(ready.committed)
-                if not self._pacer.is_near and not engine.is_replicating:
+                if not self._pacer.is_fast_network and not engine.is_replicating:
                     self._pacer.replicated()
         if ready.committed or ready.reads:
-            self._has_answers = True
+            self._has_responses = True
 
     def _installed(self, ready: Ready, error: BaseException | None) -> None:
         """Continue with a Ready batch after the attempt to install its snapshot from the leader.
@@ -481,9 +483,9 @@ class Member:
         If ``error`` is None, write the rest of the batch to the WAL. Otherwise, report the error as a crash.
         """
         if error is not None:
-            self._events.crash(error)
+            self._callbacks.crash(error)
             return
-        self.applier.replaced()
+        self.applier.reset_after_snapshot()
         if self._wal.save(ready, partial(self._saved, ready)):
             self._saved(ready, None)
 
@@ -491,40 +493,40 @@ class Member:
         self._saving = False
         if error is None:
             self._persisted(ready)
-            self._turn()
+            self._process()
         elif self.engine.is_single_node:
             self._fail_all(error)
         else:  # the other members would rely on entries that were not stored
-            self._events.crash(error)
+            self._callbacks.crash(error)
 
     def _persisted(self, ready: Ready) -> None:
         self.consensus.engine.persisted(ready)
         if ready.snapshot is not None:
-            self.applier.restored(raft_pb2.Snapshot.FromString(ready.snapshot).metadata)
+            self.applier.advance_to_snapshot(raft_pb2.Snapshot.FromString(ready.snapshot).metadata)
         if ready.messages_after_persist:
             self.peers.send(ready.messages_after_persist)
 
-    def _follow_raft(self) -> None:
+    def _update_leader(self) -> None:
         """Update this member's view of the leader and the term from the Raft engine.
 
         The update does not wait for a WAL write, so the member notices a new leader even if its disk is stalled.
         """
-        leader = self.leadership.follow()
+        leader = self.leadership.update_from_engine()
         if leader != self.consensus.leader:
-            self._follow(leader)
+            self._set_leader(leader)
 
-    def _follow(self, leader: int) -> None:
+    def _set_leader(self, leader: int) -> None:
         self.consensus.leader = leader
         self._pacer.leader_changed()
-        self.pending.retry_returned()
+        self.pending.retry_undelivered()
         self.leaders_seen += leader != 0
         if leader == self.id:
             self._timeout_errors.elected(self.now())
         self.applier.replaying = False
-        self.availability.on(Event.LEADER_FOUND if leader else Event.LEADER_LOST)
+        self.availability.transition(Event.LEADER_FOUND if leader else Event.LEADER_LOST)
         if leader and self.reads is not None:
             self.reads.leader_changed()
-        self.peers.follow_leader()
+        self.peers.leader_changed()
 
     def _timeout_error(self, start_time: float) -> EtcdError:
         members = self.membership.members.keys()
@@ -535,7 +537,7 @@ class Member:
 
         In a multi-node cluster, the process also exits, because the other members can continue to accept writes.
         """
-        (self._events.disk_failed if self.engine.is_single_node else self._events.crash)(failure)
+        (self._callbacks.disk_failed if self.engine.is_single_node else self._callbacks.crash)(failure)
 
     def _fail_all(self, error: BaseException) -> None:
         """Fail all waiting proposals because the WAL cannot be written.

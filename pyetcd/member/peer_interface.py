@@ -15,7 +15,7 @@ class Reply(NamedTuple):
     body: bytes
 
 
-Answered = Callable[[Reply | EtcdError], object]
+OnPeerResponse = Callable[[Reply | EtcdError], object]
 """A callback that receives an HTTP response, or the error that prevented the response."""
 
 
@@ -25,16 +25,16 @@ class PeerAccess(Protocol):
     def send(self, messages: list[tuple[int, bytes]]) -> object:
         """Send encoded raftpb.Message values. Each item is a pair of the recipient's ID and the message."""
 
-    def follow_members(self) -> object:
+    def members_changed(self) -> object:
         """Update the peer connections after a membership change."""
 
-    def follow_leader(self) -> object:
+    def leader_changed(self) -> object:
         """Handle a change of the leader (``Member.leader``)."""
 
-    def welcome(self, then: Callable[[], object]) -> object:
+    def prepare_member_add(self, on_done: Callable[[], object]) -> object:
         """Prepare this member to communicate with a member that is about to be added.
 
-        The callback ``then`` runs afterward, even if the preparation fails.
+        The callback ``on_done`` runs afterward, even if the preparation fails.
         """
 
     def active_for(self, member: int) -> float:
@@ -43,8 +43,8 @@ class PeerAccess(Protocol):
     def install(self, snapshot: bytes, done: Callable[[BaseException | None], object]) -> object:
         """Replace the local state with the database that arrived together with the raftpb.Snapshot ``snapshot``."""
 
-    def ask_leader(
-        self, path: str, body: bytes, on_response: Answered, headers: Mapping[str, str] | None = None
+    def post_to_leader(
+        self, path: str, body: bytes, on_response: OnPeerResponse, headers: Mapping[str, str] | None = None
     ) -> object:
         """POST to the leader's peer port. Retry until there is a final response or the request timeout has passed."""
 
@@ -53,11 +53,11 @@ class NoPeers:
     """The PeerAccess implementation for a single node, which has no peers to communicate with."""
 
     def send(self, messages: list[tuple[int, bytes]]) -> None: ...
-    def follow_members(self) -> None: ...
-    def follow_leader(self) -> None: ...
+    def members_changed(self) -> None: ...
+    def leader_changed(self) -> None: ...
 
-    def welcome(self, then: Callable[[], object]) -> None:
-        then()
+    def prepare_member_add(self, on_done: Callable[[], object]) -> None:
+        on_done()
 
     def active_for(self, member: int) -> float:
         return 0.0
@@ -65,8 +65,8 @@ class NoPeers:
     def install(self, snapshot: bytes, done: Callable[[BaseException | None], object]) -> None:
         """Do nothing, because a single node receives no snapshots."""
 
-    def ask_leader(
-        self, path: str, body: bytes, on_response: Answered, headers: Mapping[str, str] | None = None
+    def post_to_leader(
+        self, path: str, body: bytes, on_response: OnPeerResponse, headers: Mapping[str, str] | None = None
     ) -> None:
         """Call ``on_response`` with a NotPrimaryLessor error, because a single node has no other member to ask."""
         on_response(NotPrimaryLessor())

@@ -11,10 +11,10 @@ from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.proposal import LeaderProposal, Proposal, Result
 from pyetcd.member.raft_state import Consensus
 
-Answer = tuple[Proposal, Result]
+AppliedProposal = tuple[Proposal, Result]
 
 
-class Pending:
+class PendingProposals:
     """The proposals of this member that are still waiting for a result, ordered by deadline.
 
     A proposal can time out even before it reaches the Raft log, for example during an election or on a slow disk.
@@ -42,7 +42,7 @@ class Pending:
         self.failed = 0
         self.requests: list[tuple[bytes, Proposal]] = []
         self.changes: list[tuple[bytes, Proposal]] = []
-        self._returned: list[tuple[bytes, Proposal]] = []
+        self._undelivered: list[tuple[bytes, Proposal]] = []
         self._consensus = consensus
         self._loop = loop
         self._timeout = timeout
@@ -74,21 +74,21 @@ class Pending:
         except NoLeader:
             """The next tick retries the proposals, unless a new leader is elected first."""
 
-    def take_back(self, returned: list[tuple[bytes, object]]) -> None:
-        """Keep the proposals in ``returned``, which could not be delivered to a leader.
+    def add_undelivered(self, undelivered: list[tuple[bytes, object]]) -> None:
+        """Keep the proposals in ``undelivered``, which could not be delivered to a leader.
 
-        The method ``retry_returned`` later sends them to the current leader.
+        The method ``retry_undelivered`` later sends them to the current leader.
         """
-        for data, proposal in returned:
+        for data, proposal in undelivered:
             assert isinstance(proposal, Proposal)
-            self._returned.append((data, proposal))
+            self._undelivered.append((data, proposal))
 
-    def retry_returned(self) -> None:
+    def retry_undelivered(self) -> None:
         """Retry the proposals that did not reach a leader, unless they have timed out in the meantime."""
-        if self._returned:
-            waiting = [each for each in (*self._returned, *self.requests) if each[1].done is not None]
+        if self._undelivered:
+            waiting = [each for each in (*self._undelivered, *self.requests) if each[1].done is not None]
             self.requests = sorted(waiting, key=lambda gathered: gathered[1].deadline)
-            self._returned = []
+            self._undelivered = []
 
     def drop_leader_proposals(self) -> None:
         """Fail the proposals that this member generated as the leader and that are not in the log yet.
@@ -113,11 +113,11 @@ class Pending:
                 self._fail(proposal, LeaderFailed())
         self._forget_finished()
 
-    def answer(self, answers: list[Answer]) -> None:
+    def respond(self, results: list[AppliedProposal]) -> None:
         """Respond to the callers whose entries have been applied."""
-        self._durations.answered(answers, self._loop.now(), self._timeout)
+        self._durations.record_responses(results, self._loop.now(), self._timeout)
         failed = self._loop.failed
-        for proposal, outcome in answers:
+        for proposal, outcome in results:
             proposal.finish(outcome, failed)
         self._forget_finished()
 
@@ -129,7 +129,7 @@ class Pending:
     def fail_all(self, error: EtcdError) -> None:
         """Fail all proposals with ``error``, because none of them will be applied."""
         waiting = list(self._waiting)
-        for proposals in (self._waiting, self.requests, self.changes, self._returned):
+        for proposals in (self._waiting, self.requests, self.changes, self._undelivered):
             proposals.clear()
         for proposal in waiting:
             self._fail(proposal, error)
@@ -155,7 +155,7 @@ class Pending:
 
     def _fail(self, proposal: Proposal, error: EtcdError) -> None:
         self.failed += 1
-        self._durations.failed(proposal, self._loop.now(), self._timeout)
+        self._durations.record_failure(proposal, self._loop.now(), self._timeout)
         proposal.finish(error, self._loop.failed)
 
 

@@ -21,31 +21,31 @@ class ProposalPacer:
     """Delays proposals briefly in a multi-node cluster, so that Raft replicates them in larger batches.
 
     Proposals wait until the previous batch is replicated, but no longer than MAX_WAIT seconds. Before the member
-    submits proposals, it must ask for permission by calling ``admits()``.
+    submits proposals, it must ask for permission by calling ``may_submit()``.
 
     Args:
-        wake: A callback that runs when the maximum wait is over. The member must then call ``admits()`` again.
+        wake: A callback that runs when the maximum wait is over. The member must then call ``may_submit()`` again.
 
     Attributes:
-        is_near: True if the network is fast, which means that the current leader has replicated a batch within MAX_WAIT
-            seconds. Proposals are delayed only while this attribute is True.
+        is_fast_network: True if the network is fast, which means that the current leader has replicated a batch within
+            MAX_WAIT seconds. Proposals are delayed only while this attribute is True.
     """
 
     def __init__(self, loop: EventLoop, wake: Callable[[], object]) -> None:
-        self.is_near = False
+        self.is_fast_network = False
         self._loop = loop
         self._wake = wake
         self._submitted_at = -MAX_WAIT
         self._has_timer = False
 
-    def admits(self, is_replicating: bool) -> bool:
+    def may_submit(self, is_replicating: bool) -> bool:
         """Return whether the waiting proposals may be submitted now. If so, the caller must submit them.
 
         ``is_replicating`` tells whether the previous batch is still in flight.
         """
         now = self._loop.now()
         left = self._submitted_at + MAX_WAIT - now
-        if not (is_replicating and self.is_near and left > MAX_WAIT / 10):
+        if not (is_replicating and self.is_fast_network and left > MAX_WAIT / 10):
             self._submitted_at = now
             return True
         if not self._has_timer:
@@ -55,14 +55,14 @@ class ProposalPacer:
 
     def replicated(self) -> None:
         """Record that Raft has replicated all submitted proposals."""
-        self.is_near = self.is_near or self._loop.now() < self._submitted_at + MAX_WAIT
+        self.is_fast_network = self.is_fast_network or self._loop.now() < self._submitted_at + MAX_WAIT
 
     def leader_changed(self) -> None:
         """Stop delaying proposals, because the new leader may be farther away than the old leader.
 
         The delays resume once a batch is replicated within MAX_WAIT seconds.
         """
-        self.is_near = False
+        self.is_fast_network = False
         self._submitted_at = -MAX_WAIT
 
     def _end_wait(self) -> None:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from pyetcd.consensus.raft.engine import Engine
 
 
-class Successor(NamedTuple):
+class EngineSwitch(NamedTuple):
     """A pending replacement of the Raft engine.
 
     ``make`` builds the new engine from the current engine. ``done`` is called once the new engine is in use.
@@ -28,19 +28,19 @@ class Consensus:
         engine: The current engine.
         leader: The ID of the current leader, or 0 if there is no leader.
         vote: The ID of the member that this member voted for in the current term, if known.
-        successor: A pending request to replace the engine, or None. The member replaces the engine once all earlier
-            proposals have been applied.
+        pending_switch: A pending request to replace the engine, or None. The member replaces the engine once all
+            earlier proposals have been applied.
     """
 
-    __slots__ = ("engine", "leader", "successor", "vote")
+    __slots__ = ("engine", "leader", "pending_switch", "vote")
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.leader = 0
         self.vote = 0
-        self.successor: Successor | None = None
+        self.pending_switch: EngineSwitch | None = None
 
-    def succeed(self, successor: Successor) -> None:
-        """Build the new Raft engine that ``successor`` describes, and use it instead of the current engine."""
-        self.successor = None
-        self.engine = successor.make(self.engine)
+    def replace_engine(self, switch: EngineSwitch) -> None:
+        """Build the new Raft engine that ``switch`` describes, and use it instead of the current engine."""
+        self.pending_switch = None
+        self.engine = switch.make(self.engine)

@@ -11,21 +11,21 @@ class SingleNodePeers(NoPeers):
     """The PeerAccess implementation for a member that is alone in its cluster.
 
     Args:
-        grow: A function that switches the member to multi-node operation. This class calls it before a second member is
-            added, and only once for concurrent MemberAdd requests. The function receives a callback, which it must call
-            when the switch has succeeded or failed.
+        switch_to_multi_node: A function that switches the member to multi-node operation. This class calls it before a
+            second member is added, and only once for concurrent MemberAdd requests. The function receives a callback,
+            which it must call when the switch has succeeded or failed.
     """
 
-    def __init__(self, grow: Callable[[Callable[[], object]], object]) -> None:
-        self._grow = grow
+    def __init__(self, switch_to_multi_node: Callable[[Callable[[], object]], object]) -> None:
+        self._switch_to_multi_node = switch_to_multi_node
         self._waiting: list[Callable[[], object]] = []
 
-    def welcome(self, then: Callable[[], object]) -> None:
-        self._waiting.append(then)
+    def prepare_member_add(self, on_done: Callable[[], object]) -> None:
+        self._waiting.append(on_done)
         if len(self._waiting) == 1:
-            self._grow(self._grown)
+            self._switch_to_multi_node(self._switched)
 
-    def _grown(self) -> None:
+    def _switched(self) -> None:
         waiting, self._waiting = self._waiting, []
-        for then in waiting:
-            then()
+        for on_done in waiting:
+            on_done()

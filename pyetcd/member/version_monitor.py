@@ -23,7 +23,7 @@ STORAGE_VERSION: Final = b"storageVersion"
 UNDECIDED: Final = str(FIRST_VERSION).encode()
 
 
-ReleasesKnown = Callable[[Sequence[ClusterVersion] | None], object]
+OnVersions = Callable[[Sequence[ClusterVersion] | None], object]
 """Receives the versions of the other members, or None if any member did not respond."""
 
 
@@ -33,8 +33,8 @@ class VersionMonitor:
     The leader polls the versions of all members every PERIOD seconds, and proposes a new cluster version if necessary.
 
     Args:
-        release: The version of this server.
-        ask_peers: A function that queries the versions of the other members.
+        server_version: The version of this server.
+        query_peers: A function that queries the versions of the other members.
         downgrade_check: How often the leader checks whether a downgrade is complete, in seconds.
         downgraded: A callback that receives the target version when a downgrade is complete.
     """
@@ -42,14 +42,14 @@ class VersionMonitor:
     def __init__(
         self,
         member: Member,
-        release: ClusterVersion,
-        ask_peers: Callable[[ReleasesKnown], object],
+        server_version: ClusterVersion,
+        query_peers: Callable[[OnVersions], object],
         downgrade_check: float = PERIOD,
         downgraded: Callable[[str], object] = str,
     ) -> None:
         self.member = member
-        self.release = release
-        self._query_peers = ask_peers
+        self.server_version = server_version
+        self._query_peers = query_peers
         self._downgrade_check = downgrade_check
         self._downgraded = downgraded
         self._logged = member.membership.version  # the cluster version that was last reported in the log
@@ -72,21 +72,21 @@ class VersionMonitor:
         ``done`` receives None once the cluster version and the storage version are up to date. If the update fails,
         ``done`` receives the error.
         """
-        self._query_all(lambda releases: self._decide(done, min(releases, default=None)))
+        self._query_all(lambda versions: self._decide(done, min(versions, default=None)))
 
     def _query_all(self, on_versions: Callable[[Sequence[ClusterVersion]], object]) -> None:
         """Query the versions of all members. ``on_versions`` receives an empty list if any member did not respond."""
         if len(self.member.membership.members) == 1:
-            on_versions([self.release])
+            on_versions([self.server_version])
         else:
-            self._query_peers(lambda others: on_versions([] if others is None else [self.release, *others]))
+            self._query_peers(lambda others: on_versions([] if others is None else [self.server_version, *others]))
 
     def _decide(self, done: Callable[[EtcdError | None], object], lowest: ClusterVersion | None) -> None:
         known = self.member.membership
         agreed = parse_stored(known.version) if known.version else None
         wanted = next_version(agreed, lowest, known.downgrade)
         if wanted is None:
-            self._follow()
+            self._update_storage_version()
             done(None)
             return
         if agreed is None:
@@ -100,12 +100,12 @@ class VersionMonitor:
 
     def _agreed(self, result: Result, done: Callable[[EtcdError | None], object]) -> None:
         if isinstance(result, ApplyResult):
-            self._follow()
+            self._update_storage_version()
             done(None)
         else:
             done(result)
 
-    def _follow(self) -> None:
+    def _update_storage_version(self) -> None:
         """Set this member's storage version to the cluster version.
 
         No data has to be converted, because all versions use the same storage format.
@@ -122,7 +122,7 @@ class VersionMonitor:
         backend.commit()
         log.info("updated storage version", {"new-storage-version": version_text})
         if job.enabled and job.target == version_text:
-            versions = {"target-version": version_text, "server-version": str(self.release)}
+            versions = {"target-version": version_text, "server-version": str(self.server_version)}
             log.info("The server is ready to downgrade", versions)
 
     def _log_cluster_version(self) -> None:
@@ -145,9 +145,9 @@ class VersionMonitor:
         if self.member.is_leader and self.member.membership.downgrade.enabled:
             self._query_all(self._end_downgrade)
 
-    def _end_downgrade(self, releases: Sequence[ClusterVersion]) -> None:
+    def _end_downgrade(self, versions: Sequence[ClusterVersion]) -> None:
         job = self.member.membership.downgrade
-        if job.enabled and {str(release) for release in releases} == {job.target}:
+        if job.enabled and {str(release) for release in versions} == {job.target}:
             self._downgraded(job.target)
             request = membership.DowngradeInfoSetRequest()
             self.member.propose("downgrade_info_set", request.SerializeToString(), request, lambda result: None)
@@ -157,4 +157,4 @@ class VersionMonitor:
         if self.member.is_leader:
             self.update(lambda error: None)
         elif self.member.membership.version:
-            self._follow()
+            self._update_storage_version()

@@ -11,7 +11,7 @@ from pyetcd.errors import EtcdError
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.constructor_arguments import Events, Limits, State
+from pyetcd.member.constructor_arguments import Limits, MemberCallbacks, State
 from pyetcd.member.member import Member
 from pyetcd.member.request_id import request_ids
 from pyetcd.operations.config.config import Config
@@ -129,7 +129,7 @@ def _member(
         Limits(
             config.request_timeout, config.max_request_bytes, config.warning_apply_duration, config.election_seconds
         ),
-        Events(crash, committed, disk_failed, no_space, log, raft_log=log.named("raft")),
+        MemberCallbacks(crash, committed, disk_failed, no_space, log, raft_log=log.named("raft")),
     )
 
 

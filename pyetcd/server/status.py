@@ -93,7 +93,7 @@ class MemberStatus:
 
     @property
     def refused_promotions(self) -> dict[str, int]:
-        return self.member.refused.promotions
+        return self.member.rejections.promotions
 
     @property
     def storage_version(self) -> str | None:
@@ -141,7 +141,7 @@ class MemberStatus:
             if error is None:
                 self.member.store.get(b"health")
                 self.member.machine.writes.operations.ranges += 1
-            self.member.durations.read("Range", HEALTH, error, self.member.now() - start_time)
+            self.member.durations.record_read("Range", HEALTH, error, self.member.now() - start_time)
             done(None if error is None else status(error)[1])
 
         # etcd exits after a disk failure, but pyetcd keeps serving reads. A successful read would hide the failure.

@@ -15,7 +15,7 @@ from pyetcd.consensus.raft.single_node_engine import SingleNodeEngine
 from pyetcd.consensus.raft.wal_records import Entry, HardState
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.constructor_arguments import Events, Limits, State
+from pyetcd.member.constructor_arguments import Limits, MemberCallbacks, State
 from pyetcd.member.lifecycle import Phase
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
@@ -147,7 +147,7 @@ class World:
             self.loop,
             count(1),
             Limits(),
-            Events(crash=self.crashes.append, committed=ignore, disk_failed=ignore),
+            MemberCallbacks(crash=self.crashes.append, committed=ignore, disk_failed=ignore),
         )
 
     def _engine(self) -> SingleNodeEngine:

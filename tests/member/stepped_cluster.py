@@ -14,9 +14,9 @@ from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.api.rpc.lease import LeaseService
 from pyetcd.consensus.raft import bootstrap_entries
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.constructor_arguments import Events, Limits, State
+from pyetcd.member.constructor_arguments import Limits, MemberCallbacks, State
 from pyetcd.member.member import Member
-from pyetcd.member.peer_interface import Answered, NoPeers, Reply
+from pyetcd.member.peer_interface import NoPeers, OnPeerResponse, Reply
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.peers.peer_requests import FINAL
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
@@ -55,7 +55,7 @@ class Node(NoPeers):
             self.loop,
             count(id << 48),
             Limits(),
-            Events(crash=_crash, committed=ignore, disk_failed=ignore, raft_log=log),
+            MemberCallbacks(crash=_crash, committed=ignore, disk_failed=ignore, raft_log=log),
         )
         self.leases = LeaseService(self.member)
         self.peer_port = PeerHandlers(self.member, "3.7.1", strict=True)
@@ -95,11 +95,13 @@ class Node(NoPeers):
             if cluster.connects(self.member.id, to) and message[1] not in cluster.lost:
                 cluster.nodes[to].inbox.append((self.loop.time + cluster.delay, message))
 
-    def ask_leader(self, path: str, body: bytes, answered: Answered, headers: Mapping[str, str] | None = None) -> None:
+    def post_to_leader(
+        self, path: str, body: bytes, answered: OnPeerResponse, headers: Mapping[str, str] | None = None
+    ) -> None:
         """Retry at every tick until a leader has given a final response."""
 
         def retry() -> None:
-            self.loop.later(TICK, partial(self.ask_leader, path, body, answered))
+            self.loop.later(TICK, partial(self.post_to_leader, path, body, answered))
 
         def responded(response: Response) -> None:
             if response.code in FINAL:

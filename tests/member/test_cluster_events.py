@@ -11,7 +11,7 @@ from pyetcd.api.rpc.cluster import ClusterService
 from pyetcd.api.rpc.learner_promotion import promote
 from pyetcd.cluster_version import ClusterVersion, Downgrade
 from pyetcd.errors import LeaderChanged, LearnerNotReady, MemberNotFound, Timeout
-from pyetcd.member.linearizable_reads import Reads
+from pyetcd.member.linearizable_reads import PendingReads
 from pyetcd.member.member import Member
 from pyetcd.member.version_monitor import VersionMonitor
 from pyetcd.pb import rpc_pb2 as rpc
@@ -87,7 +87,7 @@ def test_leader_applies_pending_entries_before_it_rejects_promotion_of_an_unknow
     is_added: bool, refusal: type[Exception]
 ) -> None:
     world, member, _ = elected()
-    member.reads = Reads(member.consensus, world.loop, 7.0)
+    member.reads = PendingReads(member.consensus, world.loop, 7.0)
     results: list[object] = []
     call: Any = RecordedCall(rpc.MemberPromoteResponse)
     promote(member, 2, results.append, call, strict=True)
@@ -101,7 +101,7 @@ def test_leader_applies_pending_entries_before_it_rejects_promotion_of_an_unknow
 def test_reads_that_fail_or_time_out_are_counted() -> None:
     world, member, log = elected()
     # The member is not connected to this object, so no response arrives.
-    reads = Reads(member.consensus, world.loop, 7.0, log)
+    reads = PendingReads(member.consensus, world.loop, 7.0, log)
     errors: list[object] = []
     add = partial(reads.add, errors.append, None)
     add()

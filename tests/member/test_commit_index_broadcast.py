@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyetcd.consensus.raft.wal_records import Entry
-from pyetcd.member.commit_index_broadcast import WAIT, CommitBroadcaster
+from pyetcd.member.commit_index_broadcast import MAX_DELAY, CommitBroadcaster
 from pyetcd.member.proposal import Proposal
 from tests.member.stepped import SteppedLoop
 
@@ -29,7 +29,7 @@ class World:
         self.told.clear()
         committed = self.loop.time
         self.news.committed(entries)
-        self.loop.advance(3 * WAIT)
+        self.loop.advance(3 * MAX_DELAY)
         return self.told[0] - committed
 
 
@@ -42,13 +42,13 @@ def test_during_continuous_writes_the_leader_sends_the_commit_index_with_the_nex
     world = World()
     for _ in range(5):
         world.news.committed(OWN)
-        world.loop.advance(WAIT / 5)
+        world.loop.advance(MAX_DELAY / 5)
         world.news.proposed()
     assert len(world.told) == 1  # at the first commit, no further proposal was expected yet
     world.news.committed(OWN)
     end = world.loop.time
     world.loop.advance(1.0)
-    assert world.told[1:] == [pytest.approx(end + WAIT, abs=WAIT / 5)]
+    assert world.told[1:] == [pytest.approx(end + MAX_DELAY, abs=MAX_DELAY / 5)]
 
 
 @pytest.mark.parametrize("entries", [[Entry(2, 5, 0, b"of another member's client")], OWN * 100])
@@ -57,7 +57,7 @@ def test_commit_index_is_broadcast_immediately_after_a_forwarded_proposal_or_a_l
 ) -> None:
     world = World()
     world.news.committed(OWN)
-    assert world.put(WAIT / 5, entries) == 0.0
+    assert world.put(MAX_DELAY / 5, entries) == 0.0
 
 
 def test_leader_broadcasts_the_commit_index_before_it_returns_an_auth_token() -> None:
@@ -66,7 +66,7 @@ def test_leader_broadcasts_the_commit_index_before_it_returns_an_auth_token() ->
     etcd members reject the token until they apply the entry.
     """
     world = World()
-    for after in (1.0, WAIT / 5, WAIT / 5):
+    for after in (1.0, MAX_DELAY / 5, MAX_DELAY / 5):
         world.loop.advance(after)
         world.news.proposed()
         login = Proposal("authenticate", None, lambda _: None, 0.0)

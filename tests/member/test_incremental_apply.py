@@ -268,7 +268,7 @@ def test_member_stops_applying_a_large_entry_when_a_snapshot_replaces_its_databa
     """Otherwise the rest of the entry would change the new database while the snapshot is still being logged."""
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
-    busy.member.applier.replaced()
+    busy.member.applier.reset_after_snapshot()
     while busy.world.loop.turns:
         busy.turn()
     assert not busy.member.applier.busy
@@ -283,9 +283,9 @@ def test_member_accepts_requests_again_when_an_installed_snapshot_clears_its_app
     busy.begin("delete_range", LONG["delete_range"])
     busy.propose("put", rpc.PutRequest(key=b"behind"))
     busy.turn()
-    assert isinstance(busy.member.availability.refusal, TooManyRequests)
-    busy.member.applier.replaced()
-    assert busy.member.availability.refusal is None
+    assert isinstance(busy.member.availability.proposal_error, TooManyRequests)
+    busy.member.applier.reset_after_snapshot()
+    assert busy.member.availability.proposal_error is None
 
 
 def test_lease_renewal_on_a_single_node_waits_until_the_lease_grant_is_applied() -> None:

@@ -29,7 +29,7 @@ def fail_over_fast(cluster: SteppedCluster) -> Node:
     """Isolate member 1 so that its peers see refused connections, and return the new leader."""
     cluster.isolated = {1}
     for node in (cluster.second, cluster.third):
-        node.member.process_ended(1)
+        node.member.peer_exited(1)
     return cluster.successor()
 
 
@@ -170,7 +170,7 @@ def test_new_leader_honors_the_full_ttl_of_a_renewal_by_the_isolated_former_lead
     cluster.isolated = {1}
     isolated_at = renewed_at = cluster.time
     for node in (cluster.second, cluster.third) if is_fast else ():
-        node.member.process_ended(1)
+        node.member.peer_exited(1)
     while has_lease(cluster.second):
         assert cluster.time < isolated_at + 10
         if ttls(cluster.first.renew(LEASE)):

@@ -68,7 +68,7 @@ def test_member_sends_a_put_response_as_soon_as_the_wal_write_completes(world: W
     """The member does not wait for the next event loop iteration."""
     left: list[int] = []
     result = world.put(b"k")
-    world.member.flush_answers = lambda: left.append(len(result))
+    world.member.flush_responses = lambda: left.append(len(result))
     world.loop.run()
     world.log.complete()
     assert left == [1]

@@ -7,7 +7,7 @@ from typing import Any
 
 from pyetcd.errors import DeadlineExceeded, Timeout
 from pyetcd.member.latency_metrics import RequestTimings
-from pyetcd.member.pending_proposals import Pending
+from pyetcd.member.pending_proposals import PendingProposals
 from pyetcd.member.proposal import LeaderProposal, Proposal
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.member.stepped import SteppedLoop
@@ -22,7 +22,7 @@ class Leaderless:
         self.loop = SteppedLoop()
         self.results: list[object] = []
         consensus: Any = SimpleNamespace(engine=SimpleNamespace(leader=0))
-        self.pending = Pending(consensus, self.loop, TIMEOUT, RequestTimings(0.1), lambda began: Timeout())
+        self.pending = PendingProposals(consensus, self.loop, TIMEOUT, RequestTimings(0.1), lambda began: Timeout())
         self.pending.watch_deadlines()
 
     def sent(self, kind: type[Proposal] = Proposal) -> tuple[bytes, Proposal]:
@@ -34,11 +34,11 @@ class Leaderless:
 
 def test_unsent_proposal_is_not_retried_after_it_times_out() -> None:
     member = Leaderless()
-    member.pending.take_back([member.sent()])
+    member.pending.add_undelivered([member.sent()])
     member.loop.advance(1)
     member.pending.requests.append(member.sent())
     member.loop.advance(TIMEOUT - 0.5)
-    member.pending.retry_returned()
+    member.pending.retry_undelivered()
     assert len(member.pending.requests) == 1
     member.loop.advance(1)
     assert [type(result) for result in member.results] == [Timeout, DeadlineExceeded]
@@ -48,8 +48,8 @@ def test_unsent_proposal_is_not_retried_after_it_times_out() -> None:
 def test_proposals_time_out_on_schedule_even_if_they_are_requeued_out_of_order() -> None:
     member = Leaderless()
     first, second = member.sent(), member.sent()
-    member.pending.take_back([second, first])
-    member.pending.retry_returned()
+    member.pending.add_undelivered([second, first])
+    member.pending.retry_undelivered()
     member.loop.advance(TIMEOUT)
     assert [type(result) for result in member.results] == [DeadlineExceeded] * 2
     assert member.pending.requests == []

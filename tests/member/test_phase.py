@@ -49,7 +49,7 @@ def happen(availability: Availability, event: Event) -> None:
     if event is Event.DISK_FAILED:
         availability.disk_failed(FULL)
     else:
-        availability.on(event)
+        availability.transition(event)
 
 
 def cells() -> list[tuple[Phase, Event, Phase]]:
@@ -95,7 +95,7 @@ def test_member_reports_an_election_in_progress_when_the_leader_becomes_unknown(
 
 
 def test_stopping_after_a_disk_failure_rejects_requests_and_preserves_the_disk_error() -> None:
-    assert bring(Availability(ignore), Phase.READ_ONLY).refusal is FULL
+    assert bring(Availability(ignore), Phase.READ_ONLY).proposal_error is FULL
     stopping = bring(Availability(ignore), Phase.READ_ONLY)
-    stopping.on(Event.STOPPED)
-    assert type(stopping.refusal) is Stopped and stopping.failure is FULL
+    stopping.transition(Event.STOPPED)
+    assert type(stopping.proposal_error) is Stopped and stopping.failure is FULL

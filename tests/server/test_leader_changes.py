@@ -88,7 +88,7 @@ def stop_leader(cluster: SteppedCluster, monkeypatch: pytest.MonkeyPatch) -> Non
     old = cluster.first
     transfer = LeadershipTransfer(old.member, RecordingLog())
     monkeypatch.setattr(old, "active_for", {2: 9.0, 3: 5.0}.get)
-    monkeypatch.setattr(old, "follow_leader", transfer.follow_leader)
+    monkeypatch.setattr(old, "leader_changed", transfer.follow_leader)
     transfer.begin(lambda: old.loop.soon(lambda: old.member.stop(lambda: cluster.isolated.add(1))))
     cluster.run(2 * TICK)
     assert cluster.isolated == {1} and cluster.second.member.is_leader

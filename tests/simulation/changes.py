@@ -13,7 +13,7 @@ from tests.simulation.node import Node
 def _add(node: Node, step: Command) -> None:
     id, *learner = step.words
     new = MemberInfo(int(id), (f"http://{id}",), is_learner=bool(learner))
-    node.member.peers.welcome(partial(_propose, node, membership_changes.addition(new)))
+    node.member.peers.prepare_member_add(partial(_propose, node, membership_changes.addition(new)))
 
 
 def _remove(node: Node, step: Command) -> None:

@@ -177,7 +177,7 @@ class Members(World):
         self.network.refusing.add(id)
         for node in self.nodes.values():
             if node.is_up and node.id != id:
-                node.loop.soon(node.member.process_ended, id)
+                node.loop.soon(node.member.peer_exited, id)
 
     def _slow_apply(self, step: Command) -> None:
         node = self.nodes.get(step.options["on"])

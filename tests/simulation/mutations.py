@@ -21,9 +21,9 @@ from pyetcd.consensus.raft.engine import Role
 from pyetcd.consensus.raft.in_flight_requests import ReadIndexBatcher
 from pyetcd.consensus.raft.wal_records import decode_entry
 from pyetcd.member.leadership import Leadership
-from pyetcd.member.linearizable_reads import Reads
+from pyetcd.member.linearizable_reads import PendingReads
 from pyetcd.member.member import Member
-from pyetcd.member.pending_proposals import Pending
+from pyetcd.member.pending_proposals import PendingProposals
 from pyetcd.pb import raft_pb2 as raftpb
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.watch.hub import WatchHub
@@ -78,12 +78,12 @@ def stalled_leader_revokes() -> list[Change]:
     return [
         (
             Leadership,
-            "_ask_quorum",
+            "_request_confirmation",
             lambda leadership, original, waiter: leadership._consensus.engine.leader and original(leadership, waiter),
         ),
-        (Member, "_follow_raft", lambda member, original: member._saving or original(member)),
+        (Member, "_update_leader", lambda member, original: member._saving or original(member)),
         _returns(Leadership, "_lease_time_limit", inf),
-        _returns(Pending, "drop_leader_proposals"),
+        _returns(PendingProposals, "drop_leader_proposals"),
     ]
 
 
@@ -136,7 +136,7 @@ def snapshot_drops_events() -> list[Change]:
 @mutation
 def paused_leader_renews() -> list[Change]:
     """A leader renews leases without asking a quorum.  Fast failover is off, so that it cannot expose the bug."""
-    return [_never_asks_a_quorum(), _returns(Member, "process_ended")]
+    return [_never_asks_a_quorum(), _returns(Member, "peer_exited")]
 
 
 @mutation
@@ -228,7 +228,7 @@ def read_without_quorum() -> list[Change]:
 @mutation
 def read_before_apply() -> list[Change]:
     """A member serves a read as soon as it knows the read index, without waiting until that entry is applied."""
-    return [(Reads, "serve", lambda reads, original, applied: original(reads, 1 << 64))]
+    return [(PendingReads, "serve", lambda reads, original, applied: original(reads, 1 << 64))]
 
 
 @mutation

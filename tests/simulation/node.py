@@ -22,7 +22,7 @@ from pyetcd.consensus.raft import Engine, Entry, HardState, Ready
 from pyetcd.errors import DiskFailure, EtcdError
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.constructor_arguments import Events, Limits, State
+from pyetcd.member.constructor_arguments import Limits, MemberCallbacks, State
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
 from pyetcd.member.request_id import request_ids
@@ -130,7 +130,7 @@ class Node(Process):
             loop,
             request_ids(self.id, int(self.clock.time * 1000)),
             Limits(),
-            Events(crash=self._on_fatal_error, committed=self._applied, disk_failed=lambda error: None),
+            MemberCallbacks(crash=self._on_fatal_error, committed=self._applied, disk_failed=lambda error: None),
         )
         self.slow_applies = SlowApplies(self.member, loop.spend)
         if store.compaction is not None:

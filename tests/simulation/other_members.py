@@ -11,7 +11,7 @@ from pyetcd.api.http.peer_port import PeerHandlers
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.errors import EtcdError, Timeout
 from pyetcd.member.applier import CONSISTENT_INDEX
-from pyetcd.member.peer_interface import Answered, Reply
+from pyetcd.member.peer_interface import OnPeerResponse, Reply
 from pyetcd.pb import raft_pb2 as raftpb
 from pyetcd.server.peers.peer_requests import FINAL
 from pyetcd.state.mvcc.backend import Bucket
@@ -34,7 +34,7 @@ class SimulatedPeers:
         self.member = node.member
         self.nodes = nodes
         self.network = network
-        self.follow_leader = node.follow_leader
+        self.leader_changed = node.follow_leader
         self.install = node.install
 
     def start(self) -> None:
@@ -48,12 +48,12 @@ class SimulatedPeers:
         self.node.history.check_leadership(self.node)
         self.start()
 
-    def follow_members(self) -> None:
+    def members_changed(self) -> None:
         self.node.members_changed(self.member.membership)
 
-    def welcome(self, then: Callable[[], object]) -> None:
-        """Call ``then`` immediately, because this member is already part of a multi-node cluster."""
-        then()
+    def prepare_member_add(self, on_done: Callable[[], object]) -> None:
+        """Call ``on_done`` immediately, because this member is already part of a multi-node cluster."""
+        on_done()
 
     def active_for(self, member: int) -> float:
         """Return infinity, so that every member counts as connected."""
@@ -113,11 +113,13 @@ class SimulatedPeers:
 
     def _refused(self, other: Node) -> None:
         if other.is_up:
-            other.loop.soon(other.member.process_ended, self.node.id)
+            other.loop.soon(other.member.peer_exited, self.node.id)
 
     # -- leases -------------------------------------------------------------------------------------------------------
 
-    def ask_leader(self, path: str, body: bytes, answered: Answered, headers: Mapping[str, str] | None = None) -> None:
+    def post_to_leader(
+        self, path: str, body: bytes, answered: OnPeerResponse, headers: Mapping[str, str] | None = None
+    ) -> None:
         """Send a request to the leader, and retry until a response arrives, as server/peers/peer_requests.py does."""
         LeaseRequest(self, Request("POST", path, body=body), answered).ask()
 
@@ -125,12 +127,12 @@ class SimulatedPeers:
 class LeaseRequest:
     """A lease request to the leader's peer port. The server's own handlers serve the request."""
 
-    def __init__(self, peers: SimulatedPeers, request: Request, answered: Answered) -> None:
+    def __init__(self, peers: SimulatedPeers, request: Request, answered: OnPeerResponse) -> None:
         self._node = peers.node
         self._nodes = peers.nodes
         self._network = peers.network
         self._request = request
-        self._callback: Answered | None = answered
+        self._callback: OnPeerResponse | None = answered
         self._loop = self._node.loop  # A restart replaces the loop, which abandons the request.
         self._deadline = self._loop.now() + self._node.member.limits.request_timeout
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from pyetcd.member.applier import TURN
+from pyetcd.member.applier import MAX_APPLY_SECONDS
 from pyetcd.member.member import Member
 
 
@@ -27,11 +27,11 @@ class SlowApplies:
 
     def now(self) -> float:
         if self.seconds:
-            self._spend(TURN * 1.01)
+            self._spend(MAX_APPLY_SECONDS * 1.01)
         return self._member.now()
 
-    def next_turn(self, work: Callable[[], object]) -> None:
+    def schedule_work(self, work: Callable[[], object]) -> None:
         if self.seconds:
-            self._member.later(self.seconds, partial(self._member.next_turn, work))
+            self._member.later(self.seconds, partial(self._member.schedule_work, work))
         else:
-            self._member.next_turn(work)
+            self._member.schedule_work(work)

@@ -57,7 +57,7 @@ ONE_KEY_A_TURN: Sizes = {
     key_tree: {"FULL": 2, "LOADED": 1, "SPARSE": 1},
     mirrored_transactions: {"SLICE": 2},
     large_revision_delivery: {"SLICE_WORK": 2},
-    applier: {"SLICES": 1},
+    applier: {"MAX_SLICES": 1},
 }
 
 

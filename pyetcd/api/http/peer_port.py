@@ -318,10 +318,10 @@ class PeerHandlers:
         respond = partial(self._respond_time_to_live, parsed_request.LeaseTimeToLiveRequest, done)
         if not leadership.is_primary:
             respond(NotPrimaryLessor())
-        elif leadership.is_current():
+        elif leadership.is_caught_up():
             respond(None)
         else:
-            leadership.when_current(respond, WaitingRequest(done))
+            leadership.when_caught_up(respond, WaitingRequest(done))
 
     def _respond_time_to_live(self, parsed: rpc.LeaseTimeToLiveRequest, done: Done, error: EtcdError | None) -> None:
         if error is not None:
@@ -348,7 +348,7 @@ class PeerHandlers:
             done(self._error_response(*self._single_node_rejection(request)))
 
     def snapshot(self, request: Request, done: Done) -> None:
-        self._member.refused.snapshots[UNKNOWN_SENDER] += 1
+        self._member.rejections.snapshots[UNKNOWN_SENDER] += 1
         self.pipeline(request, done)
 
     def stream(self, request: Request, done: Done) -> None:

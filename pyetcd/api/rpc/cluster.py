@@ -98,7 +98,7 @@ class ClusterService:
         except EtcdError as error:
             fail(call, error)
             return
-        self.member.peers.welcome(abort_on_error(call, partial(self._propose_addition, call, new)))
+        self.member.peers.prepare_member_add(abort_on_error(call, partial(self._propose_addition, call, new)))
 
     def _propose_addition(self, call: Call, new: MemberInfo) -> None:
         """Propose adding the member ``new`` to the cluster.

@@ -18,7 +18,7 @@ from pyetcd.api.rpc.request_validation import check_delete, check_put, check_ran
 from pyetcd.errors import Compacted, EtcdError, NoLeader
 from pyetcd.event_loop_interface import abort_on_error, run_in_slices
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.latency_metrics import SAMPLE, TRACE_THRESHOLD
+from pyetcd.member.latency_metrics import SAMPLE_INTERVAL, TRACE_THRESHOLD
 from pyetcd.member.lifecycle import Phase
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
@@ -59,8 +59,8 @@ class KVService:
     ) -> None:
         """Create the KV service for ``member``.
 
-        To save time, the service normally measures the duration of only one in every ``SAMPLE`` single-key reads. If
-        ``times_every_read`` is true, the service measures every read.
+        To save time, the service normally measures the duration of only one in every ``SAMPLE_INTERVAL`` single-key
+        reads. If ``times_every_read`` is true, the service measures every read.
         """
         self.member = member
         self.guard = guard or Guard(member)
@@ -106,7 +106,7 @@ class KVService:
                 elif rest or self.member.availability.phase is not ELECTING:
                     quick = self.quick_reads
                     quick.count += 1
-                    if quick.count % SAMPLE == 1:
+                    if quick.count % SAMPLE_INTERVAL == 1:
                         self._timed_key(call, body[2:end])
                     else:
                         self._one_key(call, body[2:end])
@@ -139,7 +139,7 @@ class KVService:
         elif call.open:
             quick = self.quick_reads
             quick.count += 1
-            if quick.count % SAMPLE == 1:
+            if quick.count % SAMPLE_INTERVAL == 1:
                 quick.sample(seconds)
             self._one_key(call, body[2:])
 
@@ -200,7 +200,7 @@ class KVService:
         """Record the duration of a read that is about to be answered."""
         durations = self.durations
         seconds = self.member.now() - start_time
-        durations.read(kind, r, outcome, seconds)
+        durations.record_read(kind, r, outcome, seconds)
         if self.observer is not None:
             count = outcome.count if isinstance(outcome, RangeResult) else -1
             self.observer.counted(call, r, count, seconds)

@@ -56,7 +56,7 @@ def count_rejection(member: Member, error: EtcdError) -> None:
 
     Only the member that decided to reject the promotion counts it. For a forwarded request, that member is the leader.
     """
-    member.refused.promotions[rejection_reason(error)] += 1
+    member.rejections.promotions[rejection_reason(error)] += 1
 
 
 def promote(member: Member, id: int, done: Done, call: WaitingCall, *, strict: bool, authorization: str = "") -> None:
@@ -69,7 +69,7 @@ def promote(member: Member, id: int, done: Done, call: WaitingCall, *, strict: b
     if member.leader != member.id:
         headers = {"Authorization": authorization} if authorization else {}
         on_response = abort_on_error(call, lambda reply: done(_result(reply)))
-        member.peers.ask_leader(f"/members/promote/{id}", b"", on_response, headers)
+        member.peers.post_to_leader(f"/members/promote/{id}", b"", on_response, headers)
     elif id in member.membership.members:
         _promote_at_leader(member, id, done, call, strict, None)
     else:  # another member may already have applied and acknowledged the addition of this learner

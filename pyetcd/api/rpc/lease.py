@@ -103,10 +103,10 @@ class LeaseService:
         if self.member.auth.enabled and not check_or_fail(call, self._check_time_to_live, call, r):
             return
         leadership = self.member.leadership
-        if leadership.is_current():
+        if leadership.is_caught_up():
             self._read_time_to_live(call, r, None)
         elif leadership.is_primary:
-            leadership.when_current(partial(self._read_time_to_live, call, r), call)
+            leadership.when_caught_up(partial(self._read_time_to_live, call, r), call)
         else:
             self._forward_time_to_live(call, r)
 

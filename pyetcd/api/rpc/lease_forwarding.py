@@ -29,7 +29,7 @@ class LeaseForwarder:
             else:
                 done(rpc.LeaseKeepAliveResponse.FromString(response.body).TTL if response.status == HTTP_OK else 0)
 
-        self._member.peers.ask_leader("/leases", rpc.LeaseKeepAliveRequest(ID=id).SerializeToString(), answered)
+        self._member.peers.post_to_leader("/leases", rpc.LeaseKeepAliveRequest(ID=id).SerializeToString(), answered)
 
     def time_to_live(
         self, request: rpc.LeaseTimeToLiveRequest, done: Callable[[rpc.LeaseTimeToLiveResponse | EtcdError], object]
@@ -47,4 +47,4 @@ class LeaseForwarder:
             done(found)
 
         internal_request = leases.LeaseInternalRequest(LeaseTimeToLiveRequest=request)
-        self._member.peers.ask_leader("/leases/internal", internal_request.SerializeToString(), answered)
+        self._member.peers.post_to_leader("/leases/internal", internal_request.SerializeToString(), answered)

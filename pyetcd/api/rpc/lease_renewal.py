@@ -73,7 +73,7 @@ class Renewal:
             if self._may_report_missing():
                 return 0
             # A committed entry that has not been applied yet may grant the lease.
-            leadership.when_current(self._caught_up, self._call)
+            leadership.when_caught_up(self._caught_up, self._call)
         elif not self._may_acknowledge(now):
             # No quorum has recently confirmed that this member is still the leader.
             leadership.when_confirmed(self._confirmed, self._call)
@@ -95,7 +95,7 @@ class Renewal:
 
         Raises NotPrimaryLessor if this member is not the leader.
         """
-        self._member.leadership.when_current(self._caught_up, self._call)
+        self._member.leadership.when_caught_up(self._caught_up, self._call)
         return LATER
 
     def _may_report_missing(self) -> bool:
@@ -104,7 +104,7 @@ class Renewal:
         This is safe only after all committed entries have been applied, because an unapplied entry could grant the
         lease.
         """
-        return self._is_caught_up or self._member.leadership.is_current()
+        return self._is_caught_up or self._member.leadership.is_caught_up()
 
     def _may_acknowledge(self, now: float) -> bool:
         return self._is_confirmed or now < self._member.leadership.confirmed_until

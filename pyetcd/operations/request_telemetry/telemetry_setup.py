@@ -63,8 +63,8 @@ class RequestObservers:
         every_call = bool(wants_all) or log.debugging or times_every_call(config)
         self.paths = {method.path for method in methods if every_call or _is_observed_always(method)}
         self._traces = TraceLines(log)
-        durations.patience = min(TRACE_THRESHOLD, self._slow_threshold)
-        durations.on_slow_answer = log_exceptions(log, self._slow_answer)
+        durations.slow_threshold = min(TRACE_THRESHOLD, self._slow_threshold)
+        durations.on_slow_response = log_exceptions(log, self._slow_answer)
         durations.on_traced_read = log_exceptions(log, self._traces.read)
 
     def _slow_answer(self, proposal: Proposal, seconds: float) -> None:

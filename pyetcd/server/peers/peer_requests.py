@@ -17,8 +17,8 @@ from pyetcd.consensus.rafthttp.http_client import HTTPResponse
 from pyetcd.consensus.rafthttp.task_group import TaskGroup, gather, with_timeout
 from pyetcd.errors import EtcdError, NoLeader, Timeout
 from pyetcd.member.member import Member
-from pyetcd.member.peer_interface import Answered, Reply
-from pyetcd.member.version_monitor import ReleasesKnown
+from pyetcd.member.peer_interface import OnPeerResponse, Reply
+from pyetcd.member.version_monitor import OnVersions
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.corruption.peer_hashes import PATH, PeerHash, PeerHashes, peer_hash, request_body
 from pyetcd.server.peers.connection_pool import ConnectionPool
@@ -51,7 +51,7 @@ class PeerCalls:
         self._connections.close()
 
     def ask_leader(
-        self, path: str, body: bytes, on_response: Answered, headers: Mapping[str, str] | None = None
+        self, path: str, body: bytes, on_response: OnPeerResponse, headers: Mapping[str, str] | None = None
     ) -> None:
         self._begin(self._ask_leader(path, body, on_response, headers or {}))
 
@@ -65,7 +65,7 @@ class PeerCalls:
             for attempt in waiting:
                 attempt.cancel()
 
-    def ask_releases(self, on_response: ReleasesKnown) -> None:
+    def ask_releases(self, on_response: OnVersions) -> None:
         """Call ``on_response`` with the etcd versions that the peers run, or with None if any peer does not respond."""
         self._begin(self._ask_releases(on_response))
 
@@ -91,7 +91,9 @@ class PeerCalls:
                 failure = error
         raise failure
 
-    async def _ask_leader(self, path: str, body: bytes, on_response: Answered, headers: Mapping[str, str]) -> None:
+    async def _ask_leader(
+        self, path: str, body: bytes, on_response: OnPeerResponse, headers: Mapping[str, str]
+    ) -> None:
         error: EtcdError = NoLeader()
         reactor = self._dialer.reactor
 
@@ -136,7 +138,7 @@ class PeerCalls:
             return None
         return response if response.status in FINAL else None
 
-    async def _ask_releases(self, on_response: ReleasesKnown) -> None:
+    async def _ask_releases(self, on_response: OnVersions) -> None:
         others = [id for id in self._member.membership.members if id != self._member.id]
         releases = await gather(self._fetch_release(member) for member in others)
         known = [release for release in releases if release is not None]

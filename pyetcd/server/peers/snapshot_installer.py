@@ -223,7 +223,7 @@ def replace_state(
     """
     store = member.store
     known = store.revision
-    compactor.forget()
+    compactor.discard_all()
     store.take_over(index)
     if unfinished is not None:
         compactions.add(store.compact(unfinished))
@@ -233,4 +233,4 @@ def replace_state(
     member.auth.load()
     member.machine.quota.refresh()
     member.hub.replaced(known)
-    member.peers.follow_members()
+    member.peers.members_changed()

@@ -63,7 +63,7 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
 def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | None]) -> dict[str, int]:
     """Return how many snapshots this member has rejected from each sender."""
     # The member counts the rejections while it is a single node. After that, the peer transport counts them.
-    refused, transport = Counter(parts.member.refused.snapshots), current()
+    refused, transport = Counter(parts.member.rejections.snapshots), current()
     if transport is not None:
         refused[UNKNOWN_SENDER] += transport.rejected_snapshots
         refused[f"{UNKNOWN_SENDER_ID:x}"] += transport.undecodable_snapshots.failures

@@ -12,7 +12,7 @@ from typing import Any, cast
 from pyetcd.consensus.raft.engine import Role
 from pyetcd.consensus.raft.single_node_engine import SingleNodeEngine
 from pyetcd.errors import NotLeader, Timeout
-from pyetcd.member.linearizable_reads import Reads
+from pyetcd.member.linearizable_reads import PendingReads
 from pyetcd.testing.embedded_member import POLL_SECONDS, EmbeddedMember
 
 
@@ -69,7 +69,7 @@ async def _step_down(embedded: EmbeddedMember) -> None:
     member = embedded.parts.member
     engine = cast(SingleNodeEngine, member.engine)
     if member.reads is None:
-        member.reads = Reads(member.consensus, member.loop, member.limits.request_timeout, embedded.parts.log)
+        member.reads = PendingReads(member.consensus, member.loop, member.limits.request_timeout, embedded.parts.log)
     engine.role, engine.leader = Role.FOLLOWER, 0
     await _wait_for_leader_change(embedded)
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyetcd.api.rpc.wait_for_auth_token import MAX_BUFFERED_BYTES, wait_for_token
-from pyetcd.member.linearizable_reads import Action, Reads
+from pyetcd.member.linearizable_reads import Action, PendingReads
 from pyetcd.pb import election_pb2, raft_internal_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.api.rpc.auth_setup import AuthWorld
@@ -31,10 +31,10 @@ class Behind(AuthWorld):
     def __init__(self) -> None:
         super().__init__()
         self.waiting: list[Action] = []
-        self.reads = Reads(self.member.consensus, self.world.loop, 7.0)
+        self.reads = PendingReads(self.member.consensus, self.world.loop, 7.0)
 
     def fall_behind(self) -> None:
-        late = Reads(self.member.consensus, self.world.loop, 7.0)
+        late = PendingReads(self.member.consensus, self.world.loop, 7.0)
         late.add = lambda action, call: self.waiting.append(action)  # type: ignore[method-assign]
         self.member.reads = late
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd.api.rpc.kv import KVService
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.linearizable_reads import Reads
+from pyetcd.member.linearizable_reads import PendingReads
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.member.stepped import World
@@ -16,7 +16,7 @@ def among_others() -> tuple[World, KVService]:
     world = World()
     world.elect()
     member = world.member
-    member.reads = Reads(member.consensus, world.loop, 7.0)
+    member.reads = PendingReads(member.consensus, world.loop, 7.0)
     return world, KVService(member, Compactor(world.backend, world.loop, 0.01), 128)
 
 
@@ -36,6 +36,6 @@ def test_pending_and_new_reads_fail_when_the_member_is_removed() -> None:
     world, kv = among_others()
     waiting, late = (RecordedCall(rpc.RangeResponse) for _ in range(2))
     kv.range(waiting, ONE_KEY)
-    world.member.leave()
+    world.member.handle_removal()
     kv.range(late, ONE_KEY)
     assert [call.status for call in (waiting, late)] == [(14, "etcdserver: server stopped")] * 2

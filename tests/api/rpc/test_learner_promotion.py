@@ -40,11 +40,11 @@ def test_unauthorized_promotion_is_counted_as_a_failure_with_the_auth_error_as_t
     world.enable()
     monkeypatch.setattr(AuthStore, "check_root", refuse)
     ask_both(world, 7)
-    assert world.member.refused.promotions == {REFUSED_CALLERS[error]: 2}
+    assert world.member.rejections.promotions == {REFUSED_CALLERS[error]: 2}
 
 
 def test_promoting_an_unknown_member_increments_the_failure_counter_with_the_reason_id_not_found() -> None:
     world = AuthWorld()
     world.enable()
     ask_both(world, 7)
-    assert world.member.refused.promotions == {"membership: ID not found": 2}
+    assert world.member.rejections.promotions == {"membership: ID not found": 2}

@@ -32,7 +32,7 @@ class SlowApplier:
 
     def finish(self) -> None:
         self._resume_with(iter(()))
-        self._node.member.next_turn(self._node.member.applier._next_slices)
+        self._node.member.schedule_work(self._node.member.applier._next_slices)
 
     def _resume_with(self, slices: Iterator[None]) -> None:
         self._node.member.applier._slices = slices
@@ -127,7 +127,7 @@ def test_former_leader_does_not_report_a_lease_granted_by_the_new_leader_as_miss
     cluster.grant(LEASE + 1, 60)
     cluster.isolated = {1}
     for node in (cluster.second, cluster.third):
-        node.member.process_ended(1)
+        node.member.peer_exited(1)
     cluster.successor().grant(LEASE, 60)
     cluster.settle()
     old = cluster.first

@@ -61,13 +61,13 @@ def durations() -> RequestTimings:
     """Return timings with one observation of every kind."""
     found = RequestTimings()
     found.quick["put"] = 3
-    found.applied("put", None, LeaseNotFound(), 0.0003)
-    found.read("Range", None, None, 0.2)
+    found.record_apply("put", None, LeaseNotFound(), 0.0003)
+    found.record_read("Range", None, None, 0.2)
     found.quick_reads.count = 2
     found.quick_reads.sample(0.00001)
     proposal = Proposal("put", None, lambda result: None, 7.5)
-    found.answered([(proposal, LeaseNotFound())], 1.0, 7.0)
-    found.failed(proposal, 8.0, 7.0)
+    found.record_responses([(proposal, LeaseNotFound())], 1.0, 7.0)
+    found.record_failure(proposal, 8.0, 7.0)
     return found
 
 
@@ -276,13 +276,13 @@ def test_slow_or_failed_apply_triggers_the_matching_metrics_callback() -> None:
     found = RequestTimings(0.1)
     found.on_slow_apply = lambda field, message, outcome, seconds: told.append((f"slow {field}", seconds))
     found.on_failed_apply = lambda field, message, outcome, seconds: told.append((f"failed {field}", seconds))
-    found.on_slow_answer = lambda proposal, seconds: told.append((f"late {proposal.field}", round(seconds, 6)))
-    found.applied("put", None, LeaseNotFound(), 0.05)
-    found.applied("txn", None, Timeout(), 0.11)
+    found.on_slow_response = lambda proposal, seconds: told.append((f"late {proposal.field}", round(seconds, 6)))
+    found.record_apply("put", None, LeaseNotFound(), 0.05)
+    found.record_apply("txn", None, Timeout(), 0.11)
     assert told == [("failed put", 0.05), ("slow txn", 0.11), ("failed txn", 0.11)]
     told.clear()
     early, late = (Proposal("put", None, lambda result: None, 10 + began) for began in (0.0, 0.9))
-    found.answered([(early, LeaseNotFound()), (late, LeaseNotFound())], 1.0, 10.0)
+    found.record_responses([(early, LeaseNotFound()), (late, LeaseNotFound())], 1.0, 10.0)
     assert told == [("late put", 1.0)]
 
 

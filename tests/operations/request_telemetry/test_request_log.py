@@ -78,9 +78,9 @@ def test_slow_or_failed_requests_are_logged_with_their_duration_or_error(log: Lo
     durations = RequestTimings(0.1)
     ApplyLines(log.log, durations)
     put = rpc.PutRequest(key=b"k", value=b"v")
-    durations.applied("put", put, ApplyResult(5, b""), 0.25)
-    durations.applied("put", put, LeaseNotFound(), 0.001)
-    durations.read("Range", rpc.RangeRequest(key=b"k"), Compacted(), 1.5)
+    durations.record_apply("put", put, ApplyResult(5, b""), 0.25)
+    durations.record_apply("put", put, LeaseNotFound(), 0.001)
+    durations.record_read("Range", rpc.RangeRequest(key=b"k"), Compacted(), 1.5)
     slow, failed, read = log.records
     assert (slow["level"], slow["msg"], slow["took"]) == ("warn", "apply request took too long", "250ms")
     assert (slow["expected-duration"], slow["prefix"], slow["response"]) == ("100ms", "", "size:4")
@@ -97,7 +97,7 @@ def test_unknown_enum_values_in_a_txn_condition_are_logged_as_numbers() -> None:
 def test_request_formatting_error_is_logged_instead_of_raised(log: Log) -> None:
     durations = RequestTimings(0.1)
     ApplyLines(log.log, durations)
-    durations.applied("txn", object(), LeaseNotFound(), 0.001)
+    durations.record_apply("txn", object(), LeaseNotFound(), 0.001)
     (line,) = log.records
     assert (line["level"], line["msg"]) == ("error", "failed to log a request")
 

@@ -19,7 +19,7 @@ CALLS: dict[str, Any] = {
 @pytest.mark.parametrize("method", CALLS)
 def test_warning_about_a_slow_write_identifies_the_client_request(method: str) -> None:
     world, slow = AuthWorld(), list[tuple[Any, float]]()
-    world.member.durations.on_slow_answer = lambda proposal, seconds: slow.append((proposal.call, seconds))
+    world.member.durations.on_slow_response = lambda proposal, seconds: slow.append((proposal.call, seconds))
     call = world.start(method, CALLS[method])
     world.world.loop.advance(2.0)
     world.settle()
