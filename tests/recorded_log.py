@@ -11,14 +11,14 @@ class RecordedLog:
     def __init__(self) -> None:
         self.lines: dict[tuple[str, str], dict[str, Any]] = {}
 
-    def debug(self, text: str, fields: Any = None, /, **more: Any) -> None:
-        self.lines["debug", text] = {**(fields or {}), **more}
+    def debug(self, text: str, fields: Any = None, /, **extra: Any) -> None:
+        self.lines["debug", text] = {**(fields or {}), **extra}
 
-    def info(self, text: str, fields: Any = None, /, **more: Any) -> None:
-        self.lines["info", text] = {**(fields or {}), **more}
+    def info(self, text: str, fields: Any = None, /, **extra: Any) -> None:
+        self.lines["info", text] = {**(fields or {}), **extra}
 
-    def warn(self, text: str, fields: Any = None, /, **more: Any) -> None:
-        self.lines["warn", text] = {**(fields or {}), **more}
+    def warn(self, text: str, fields: Any = None, /, **extra: Any) -> None:
+        self.lines["warn", text] = {**(fields or {}), **extra}
 
-    def error(self, text: str, fields: Any = None, /, **more: Any) -> None:
-        self.lines["error", text] = {**(fields or {}), **more}
+    def error(self, text: str, fields: Any = None, /, **extra: Any) -> None:
+        self.lines["error", text] = {**(fields or {}), **extra}

@@ -27,11 +27,11 @@ class Warnings:
     def __init__(self) -> None:
         self._printed: set[str] = set()
 
-    def warn(self, text: str, fields: Any = None, /, **more: Any) -> None:
+    def warn(self, text: str, fields: Any = None, /, **extra: Any) -> None:
         if text in self._printed or len(self._printed) >= MAX_WARNINGS:
             return
         self._printed.add(text)
-        details = ", ".join(f"{name.replace('_', ' ')}: {_plain(value)}" for name, value in more.items())
+        details = ", ".join(f"{name.replace('_', ' ')}: {_plain(value)}" for name, value in extra.items())
         print_message((f"{text} ({details})" if details else text)[:MAX_WARNING_LENGTH])
 
     debug = info = error = warn

@@ -19,7 +19,7 @@ from pyetcd.cli.startup_error import (
 )
 from pyetcd.emulated_versions import RELEASES
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
-from pyetcd.operations.config.experimental_flags import current_flag
+from pyetcd.operations.config.experimental_flags import translate_flag
 from pyetcd.operations.config.unvalidated_flags import FatalExit, Settings
 
 
@@ -29,7 +29,7 @@ def run_server(program: str, arguments: Sequence[str]) -> int:
     As in etcd, the exit status is 0 on success, 1 after a fatal error, and 2 after a usage error.
     """
     try:
-        settings = parse_command_line(list(map(current_flag, arguments)) if is_etcd_alias(program) else arguments)
+        settings = parse_command_line(list(map(translate_flag, arguments)) if is_etcd_alias(program) else arguments)
     except HelpRequested:  # As in etcd, the usage goes to standard error and the rest to standard output.
         sys.stderr.write(USAGE + "\n")
         sys.stdout.write(overview_text() + help_text())
@@ -38,7 +38,7 @@ def run_server(program: str, arguments: Sequence[str]) -> int:
         sys.stderr.write(f"{error}\n{USAGE}\n")
         print_last_line(describe_usage_error(error))
         return 2
-    if settings.on("version") and not settings.positional:
+    if settings.enabled("version") and not settings.positional:
         sys.stdout.write(version_text(RELEASES[settings.text("compat-release")].version))
         return 0
     if settings.positional and settings.positional[0] == arguments[0] and is_mistyped_command(arguments[0]):

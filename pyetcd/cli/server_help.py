@@ -66,20 +66,20 @@ def flag_groups() -> dict[str, list[Flag]]:
     """Return the documented server flags by heading. The obsolete flags that etcd ignores are omitted."""
     groups: dict[str, list[Flag]] = {}
     for flag in FLAGS.values():
-        if flag.status is not Support.IGNORED:
+        if flag.support is not Support.IGNORED:
             groups.setdefault(flag.group or OTHER_GROUP, []).append(flag)
     return groups
 
 
 def flag_description(flag: Flag) -> str:
     """Return the help of a flag, with a note if the flag has no effect in pyetcd."""
-    return flag.help + (" Accepted for compatibility, with no effect." if flag.status is Support.ACCEPTED else "")
+    return flag.help + (" Accepted for compatibility, with no effect." if flag.support is Support.ACCEPTED else "")
 
 
 def format_default(flag: Flag) -> str:
     """Return the default value of a flag as the help prints it."""
-    if flag.shown is not None:
-        return flag.shown
+    if flag.default_text is not None:
+        return flag.default_text
     value = flag.default
     if isinstance(value, bool):
         return str(value).lower()

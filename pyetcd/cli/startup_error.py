@@ -37,9 +37,9 @@ def describe_usage_error(problem: UsageError) -> str:
     """Return the message for an invalid flag. For an unknown flag, the message suggests a similar name."""
     from pyetcd.command_line.parser import did_you_mean
 
-    if not problem.unknown:
+    if not problem.unknown_flag:
         return str(problem)
-    return f"unknown flag --{problem.unknown}{did_you_mean(problem.unknown, FLAGS, '--')}"
+    return f"unknown flag --{problem.unknown_flag}{did_you_mean(problem.unknown_flag, FLAGS, '--')}"
 
 
 def is_mistyped_command(argument: str) -> bool:

@@ -121,7 +121,7 @@ def _open(config: Config, log: Logger, loop: ServerLoop, directory: DataDirector
     )
     backend = RocksBackend(
         directory.state,
-        lambda error: log.error(messages.DAMAGED, error=str(error)),
+        lambda error: log.error(messages.DATABASE_CORRUPT, error=str(error)),
         may_change=directory.check_in_place,
     )
     try:

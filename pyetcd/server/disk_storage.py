@@ -151,7 +151,7 @@ class DiskStorage:
 
     def damaged(self, error: DamagedState) -> None:
         """Log that part of the database is unreadable."""
-        self._log.error(messages.DAMAGED, error=str(error))
+        self._log.error(messages.DATABASE_CORRUPT, error=str(error))
 
     def _log_slow_sync(self, seconds: float) -> None:
         self._log.warn("slow fdatasync", {"took": Seconds(seconds), "expected-duration": Seconds(SLOW_SYNC_SECONDS)})

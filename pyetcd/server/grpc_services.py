@@ -29,7 +29,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import added_member
 from pyetcd.operations.debug import http2_header_log
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.operations.request_telemetry.telemetry_setup import RequestObservers, times_every_call
+from pyetcd.operations.request_telemetry.telemetry_setup import RequestObservers, must_time_every_call
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.storage_usage import StorageUsage
 from pyetcd.server.twisted_event_loop import ServerLoop
@@ -96,7 +96,7 @@ def build_services(
     leases = LeaseService(member, guard)
     passwords = PasswordWorker(ThreadWorker(loop.from_thread, "passwords"), config.bcrypt_cost, os.urandom)
     sessions = InternalClient(member, config.max_txn_ops, guard)
-    kv = KVService(member, compactor, config.max_txn_ops, guard, times_every_read=times_every_call(config))
+    kv = KVService(member, compactor, config.max_txn_ops, guard, times_every_read=must_time_every_call(config))
     health = HealthService()
     pause = health.pause if config.gate("StopGRPCServiceOnDefrag") else bool
     services: list[Service] = [

@@ -39,11 +39,11 @@ class PythonLog(Logger):
         level: Level,
         text: str,
         fields: Fields | None,
-        more: Mapping[str, Any] | None = None,
+        extra: Mapping[str, Any] | None = None,
         depth: int = 2,
         caller: str = "",
     ) -> None:
-        all_fields = {**(fields or {}), **(more or {})}
+        all_fields = {**(fields or {}), **(extra or {})}
         failures = [value for value in all_fields.values() if isinstance(value, BaseException) and value.__traceback__]
         details = " ".join(f"{name.replace('_', '-')}={value}" for name, value in all_fields.items())
         self._target.log(

@@ -12,7 +12,7 @@ import pytest
 
 from pyetcd.cli.serve import run_server
 from pyetcd.operations.config.command_line import parse_command_line
-from pyetcd.operations.config.experimental_flags import current_flag
+from pyetcd.operations.config.experimental_flags import translate_flag
 from pyetcd.operations.config.flags import FLAGS
 from tests.servers import Server
 from tests.upstream_tools import ROOT, require_tool
@@ -51,7 +51,7 @@ def test_experimental_flags_are_translated_to_the_flags_and_feature_gates_that_r
         *("--experimental-initial-corrupt-check", "-experimental-txn-mode-write-with-shared-buffer=false"),
         *("--experimental-watch-progress-notify-interval", "5s", "--name", "experimental-max-learners"),
     ]
-    settings = parse_command_line([*map(current_flag, arguments)])
+    settings = parse_command_line([*map(translate_flag, arguments)])
     assert settings.gates() == {"InitialCorruptCheck": True, "TxnModeWriteWithSharedBuffer": False}
     assert settings.seconds("watch-progress-notify-interval") == 5
     assert settings.text("name") == "experimental-max-learners"
@@ -62,5 +62,5 @@ def test_experimental_flags_are_translated_to_the_flags_and_feature_gates_that_r
 def test_every_experimental_flag_of_an_earlier_etcd_release_maps_to_a_current_setting(release: str) -> None:
     done = subprocess.run([require_tool(release), "--help"], capture_output=True, text=True, timeout=60)
     flags = set(re.findall(r"^ +(--experimental-[\w-]+)", done.stdout + done.stderr, re.MULTILINE))
-    unknown = {flag for flag in flags if current_flag(flag).partition("=")[0].removeprefix("--") not in FLAGS}
+    unknown = {flag for flag in flags if translate_flag(flag).partition("=")[0].removeprefix("--") not in FLAGS}
     assert flags and unknown <= {"--experimental-enable-v2v3"}

@@ -88,7 +88,7 @@ def test_top_level_help_lists_the_commands_and_then_the_server_flags(
     commands, _, flags = out.partition("\nServer flags:\n")
     assert status == 0
     assert [name for name in SUB_COMMANDS if f"\n  {name} " not in commands] == []
-    documented = [flag for flag in FLAGS.values() if flag.status is not Support.IGNORED]
+    documented = [flag for flag in FLAGS.values() if flag.support is not Support.IGNORED]
     assert [flag.name for flag in documented if f"\n  --{flag.name} '" not in flags] == []
     assert [flag.name for flag in documented if not flag.help.endswith(".")] == []
 

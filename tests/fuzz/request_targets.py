@@ -11,7 +11,7 @@ from pyetcd.api.http.json_gateway.scanner import JSONSyntaxError, Scanner
 from pyetcd.api.http.json_gateway.tokenizer import JSONValueError
 from pyetcd.go_compat.url_paths import BadTarget, clean, escaped_path, segments, split_target, unescape
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.operations.request_telemetry.request_log import ApplyLines
+from pyetcd.operations.request_telemetry.request_log import ApplyLogger
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.grpc_method import Kind
 from tests.api.rpc.auth_setup import AuthCall, AuthWorld
@@ -40,7 +40,7 @@ class Members:
 def _with_slow_apply_logging(world: AuthWorld) -> AuthWorld:
     """Log every applied entry as slow, so that an error in formatting a log line also fails the target."""
     durations = world.member.durations
-    lines = ApplyLines(Logger(LogOutput([])), durations)
+    lines = ApplyLogger(Logger(LogOutput([])), durations)
     durations.warning = durations.fast_below = -1.0
     durations.on_slow_apply, durations.on_failed_apply = lines.slow_apply, lines.failed_apply
     return world

@@ -129,7 +129,7 @@ class FakeLog:
     def __init__(self) -> None:
         self.lines = io.StringIO()
 
-    def info(self, text: str, fields: object = None, /, **more: object) -> None:
+    def info(self, text: str, fields: object = None, /, **extra: object) -> None:
         self.lines.write(f"{text}\n")
 
     warn = error = info

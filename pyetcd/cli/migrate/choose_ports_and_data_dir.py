@@ -134,7 +134,7 @@ def choose_ports(settings: Settings, state_file: StateFile | None, endpoints: Se
     offsets = {
         kind: offset
         for kind, offset, flags in (("client", 0, CLIENT_FLAGS), ("peer", 1, PEER_FLAGS))
-        if settings.given.isdisjoint(flags)
+        if settings.explicit.isdisjoint(flags)
     }
     saved = {} if state_file is None else state_file.get("ports", {})
     if state_file is not None and state_file.state in PRIMARY_STATES:
@@ -162,7 +162,7 @@ def _source_ports(endpoints: Iterable[str]) -> Iterator[int]:
 
 
 def _specified_ports(settings: Settings) -> Iterator[int]:
-    for name in settings.given & {"listen-client-urls", "listen-client-http-urls", "listen-peer-urls"}:
+    for name in settings.explicit & {"listen-client-urls", "listen-client-http-urls", "listen-peer-urls"}:
         with suppress(ValueError):  # The validation of the configuration reports an invalid port.
             yield from (url.port for url in settings.urls(name) if not url.is_socket)
 
@@ -204,10 +204,10 @@ def _port_flags(ports: dict[str, int]) -> list[str]:
 
 def _identity_flags(settings: Settings, ports: dict[str, int]) -> list[str]:
     """Return the flags that make the member advertise the peer URLs on which it listens."""
-    if "initial-cluster" in settings.given:
+    if "initial-cluster" in settings.explicit:
         return []
     flags, urls = [], settings.urls("initial-advertise-peer-urls")
-    if "initial-advertise-peer-urls" not in settings.given:
+    if "initial-advertise-peer-urls" not in settings.explicit:
         urls = settings.urls("listen-peer-urls")
         if ports.get("peer", DEFAULT_PORT + 1) != DEFAULT_PORT + 1:
             urls = (parse_url(f"http://{LOOPBACK}:{ports['peer']}"),)

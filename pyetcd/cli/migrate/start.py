@@ -60,7 +60,7 @@ def start(args: argparse.Namespace, server_flags: Sequence[str]) -> int:
         choices = choose_settings(args, server_flags)
         log_file = (
             terminal_output.LogFile()
-            if human_readable and choices.settings.given.isdisjoint(terminal_output.LOG_FLAGS)
+            if human_readable and choices.settings.explicit.isdisjoint(terminal_output.LOG_FLAGS)
             else None
         )
         own_log = None if log_file is None else Logger(LogOutput((), sinks=[log_file]))

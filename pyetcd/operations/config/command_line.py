@@ -16,7 +16,7 @@ from pyetcd.operations.config.unvalidated_flags import Settings
 class UsageError(Exception):
     """The command line is invalid. The message and the usage go to standard error, and the exit status is 2."""
 
-    unknown = ""
+    unknown_flag = ""
     """The name of the unknown flag, if that is the problem."""
 
 
@@ -24,7 +24,7 @@ class HelpRequested(Exception):
     """The command line contains ``-h`` or ``--help``."""
 
 
-def parse_command_line(arguments: Sequence[str]) -> Settings:
+def parse_command_line(argv: Sequence[str]) -> Settings:
     """Parse the arguments, which do not include the program name.
 
     Raises:
@@ -33,19 +33,19 @@ def parse_command_line(arguments: Sequence[str]) -> Settings:
     """
     settings = Settings()
     position = 0
-    while position < len(arguments):
-        argument = arguments[position]
+    while position < len(argv):
+        argument = argv[position]
         if len(argument) < 2 or argument[0] != "-":
             break
         position += 1
         if argument == "--":
             break
-        position = _one_flag(settings, argument, arguments, position)
-    settings.positional = list(arguments[position:])
+        position = _parse_flag(settings, argument, argv, position)
+    settings.positional = list(argv[position:])
     return settings
 
 
-def _one_flag(settings: Settings, argument: str, arguments: Sequence[str], position: int) -> int:
+def _parse_flag(settings: Settings, argument: str, argv: Sequence[str], position: int) -> int:
     body = argument[2:] if argument.startswith("--") else argument[1:]
     if body[:1] in ("", "-", "="):
         raise UsageError(f"bad flag syntax: {argument}")
@@ -55,17 +55,17 @@ def _one_flag(settings: Settings, argument: str, arguments: Sequence[str], posit
         if name in ("help", "h"):
             raise HelpRequested
         problem = UsageError(f"flag provided but not defined: -{name}")
-        problem.unknown = name
+        problem.unknown_flag = name
         raise problem
     if not has_value:
         if flag.kind.is_boolean:
             value = "true"
-        elif position < len(arguments):
-            value, position = arguments[position], position + 1
+        elif position < len(argv):
+            value, position = argv[position], position + 1
         else:
             raise UsageError(f"flag needs an argument: -{name}")
     try:
-        settings.read(flag, value)
+        settings.set_from_text(flag, value)
     except ValueSyntaxError as error:
         what = "invalid boolean value {} for -{}: {}" if flag.kind.is_boolean else "invalid value {} for flag -{}: {}"
         raise UsageError(what.format(quote(value), name, error)) from None

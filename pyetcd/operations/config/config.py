@@ -161,7 +161,7 @@ class Config(NamedTuple):
         return feature_gates.enabled(dict(self.feature_gates), name)
 
 
-_INSTEAD_OF_ZERO = {
+_DEFAULTS_FOR_ZERO = {
     "compaction_batch_limit": 1_000,
     "compaction_sleep_interval": 0.01,
     "warning_unary_request_duration": 0.3,
@@ -174,7 +174,7 @@ def build_config(settings: Settings) -> Config:
     Raises ConfigError if the compaction retention is invalid.
     """
     values: dict[str, Any] = {flag.field: settings.values[name] for name, flag in FLAGS.items()}
-    values |= {name: default for name, default in _INSTEAD_OF_ZERO.items() if not values[name]}
+    values |= {name: default for name, default in _DEFAULTS_FOR_ZERO.items() if not values[name]}
     values |= {
         "auth_token_ttl": float(settings.number("auth-token-ttl")),
         "auto_compaction_retention": _retention(settings),

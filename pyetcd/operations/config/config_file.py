@@ -79,7 +79,7 @@ def read_config_file(path: str) -> Settings:
         raise _type_error(content, "", "Go value of type embed.configYAML", into="")
     for key in sorted(content, key=str):
         _read_key(settings, str(key), content[key])
-    settings.given.update(str(key) for key in content)
+    settings.explicit.update(str(key) for key in content)
     discovers = settings.strings("discovery-endpoints") or settings.text("discovery-srv")
     if discovers and not settings.changed("initial-cluster"):
         settings.values["initial-cluster"] = ""
@@ -152,18 +152,18 @@ def _store(settings: Settings, flag: Flag, value: Any) -> None:
     elif not isinstance(value, str) or _is_plain(flag.kind):
         settings.values[flag.name] = value
     elif value:
-        settings.values[flag.name] = _read_inner(flag, value)
+        settings.values[flag.name] = _parse_string_value(flag, value)
 
 
 def _is_plain(kind: ValueKind) -> bool:
     return kind.name in ("string", "choice", "choices")
 
 
-def _read_inner(flag: Flag, text: str) -> Value:
+def _parse_string_value(flag: Flag, text: str) -> Value:
     try:
         if flag.kind.name == "urls":
             return parse_urls(text.split(","))
-        return flag.kind.read(text, () if flag.kind.name in ("origins", "set") else {})
+        return flag.kind.parse(text, () if flag.kind.name in ("origins", "set") else {})
     except ValueSyntaxError as error:
         if flag.name == "feature-gates":
             raise ConfigError(str(error)) from None
@@ -178,10 +178,10 @@ def _read_security(settings: Settings, section: str, value: Any) -> None:
         raise _type_error(value, "embed.securityConfig", f"configYAML.configJSON.{section}")
     prefix = "peer-" if section.startswith("peer-") else ""
     for key in sorted(value, key=str):
-        wanted = _SECURITY_KEYS.get(str(key).lower())
-        if wanted is None or value[key] is None:
+        go_type = _SECURITY_KEYS.get(str(key).lower())
+        if go_type is None or value[key] is None:
             continue
-        found = _check_type(value[key], wanted, f"securityConfig.configJSON.{section}.{str(key).lower()}")
+        found = _check_type(value[key], go_type, f"securityConfig.configJSON.{section}.{str(key).lower()}")
         name = _security_flag(prefix, str(key).lower())
         if not found:
             continue
@@ -204,27 +204,27 @@ def _read_discovery(settings: Settings, value: Any) -> None:
                 settings.values["discovery-endpoints"] = tuple(str(item) for item in found)
 
 
-def _check_type(value: Any, wanted: str, field_path: str) -> Any:
-    """Check that ``value`` fits the Go type named ``wanted``, and return the converted value.
+def _check_type(value: Any, go_type: str, field_path: str) -> Any:
+    """Check that ``value`` fits the Go type named ``go_type``, and return the converted value.
 
     If the value does not fit, raise ConfigError with the same message as Go's JSON decoder.
     """
-    if wanted in ("string", "config.V2DeprecationEnum") and isinstance(value, str):
+    if go_type in ("string", "config.V2DeprecationEnum") and isinstance(value, str):
         return value
-    if wanted == "bool" and isinstance(value, bool):
+    if go_type == "bool" and isinstance(value, bool):
         return value
-    if wanted == "[]string" and isinstance(value, list):
+    if go_type == "[]string" and isinstance(value, list):
         return [_check_type(item, "string", field_path) for item in value if item is not None]
-    if wanted in _BOUNDS and isinstance(value, (int, float)) and not isinstance(value, bool):
-        lowest, highest = _BOUNDS[wanted]
+    if go_type in _BOUNDS and isinstance(value, (int, float)) and not isinstance(value, bool):
+        lowest, highest = _BOUNDS[go_type]
         if value == int(value) and lowest <= value <= highest:
             return int(value)
-        raise _type_error(value, wanted, field_path, number=True)
-    raise _type_error(value, wanted, field_path)
+        raise _type_error(value, go_type, field_path, number=True)
+    raise _type_error(value, go_type, field_path)
 
 
 def _type_error(
-    value: Any, wanted: str, field_path: str, *, into: str | None = None, number: bool = False
+    value: Any, go_type: str, field_path: str, *, into: str | None = None, number: bool = False
 ) -> ConfigError:
     if isinstance(value, bool):
         found = "bool"
@@ -232,5 +232,5 @@ def _type_error(
         found = f"number {value}" if number else "number"
     else:
         found = "array" if isinstance(value, list) else "object" if isinstance(value, dict) else "string"
-    target = field_path if into is not None else f"Go struct field {field_path} of type {wanted}"
+    target = field_path if into is not None else f"Go struct field {field_path} of type {go_type}"
     return ConfigError(f"error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {found} into {target}")

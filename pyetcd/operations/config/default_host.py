@@ -62,18 +62,18 @@ def with_default_host(config: Config, host: str) -> tuple[Config, bool]:
     """
     used = False
     advertised = config.initial_advertise_peer_urls
-    if host and _takes_every_address(config.listen_peer_urls, advertised, "initial-advertise-peer-urls"):
+    if host and _needs_default_host(config.listen_peer_urls, advertised, "initial-advertise-peer-urls"):
         port = config.listen_peer_urls[0].port
         config = config._replace(initial_advertise_peer_urls=(Url("http", f"{host}:{port}", ""),))
         used = True
     if config.name != "default" and config.initial_cluster == FLAGS["initial-cluster"].default:
         config = config._replace(initial_cluster=single_node_cluster(config.name, config.initial_advertise_peer_urls))
-    if host and _takes_every_address(config.listen_client_urls, config.advertise_client_urls, "advertise-client-urls"):
+    if host and _needs_default_host(config.listen_client_urls, config.advertise_client_urls, "advertise-client-urls"):
         port = config.listen_client_urls[0].port
         config = config._replace(advertise_client_urls=(Url("http", f"{host}:{port}", ""),))
         used = True
     return config, used
 
 
-def _takes_every_address(listening: tuple[Url, ...], advertised: tuple[Url, ...], flag: str) -> bool:
+def _needs_default_host(listening: tuple[Url, ...], advertised: tuple[Url, ...], flag: str) -> bool:
     return advertised == FLAGS[flag].default and listening[0].hostname == "0.0.0.0"

@@ -24,14 +24,14 @@ def apply_environment(settings: Settings, environ: Mapping[str, str], log: Logge
     FatalExit. If a variable has an invalid value, this function raises ConfigError. As in etcd, the error names only
     the last invalid variable.
     """
-    on_command_line = {FLAGS[name].variable for name in settings.given}
+    on_command_line = {FLAGS[name].env_var for name in settings.explicit}
     version = environ.get("ETCD_VERSION", "")
     if version:
         # Many container images set this variable. As a flag, it would print the version and exit.
         log.warn("cannot set special environment variable", key="ETCD_VERSION", value=version)
     environ = {key: value for key, value in environ.items() if key != "ETCD_VERSION" or not value}
     used, error_text = _read_variables(settings, environ, on_command_line, log)
-    _check_others(environ, used, on_command_line, log)
+    _check_unused_variables(environ, used, on_command_line, log)
     if error_text:
         raise ConfigError(error_text)
 
@@ -42,23 +42,23 @@ def _read_variables(
     used, error_text = set(), ""
     for name in sorted(FLAGS):
         flag = FLAGS[name]
-        value = environ.get(flag.variable, "")
-        if not value or flag.variable in skip:
+        value = environ.get(flag.env_var, "")
+        if not value or flag.env_var in skip:
             continue
-        used.add(flag.variable)
+        used.add(flag.env_var)
         try:
-            settings.read(flag, value)
+            settings.set_from_text(flag, value)
         except ValueSyntaxError as error:
-            error_text = f"invalid value {quote(value)} for {flag.variable}: {error}"
+            error_text = f"invalid value {quote(value)} for {flag.env_var}: {error}"
         else:
             log.info(
                 "recognized and used environment variable",
-                {"variable-name": flag.variable, "variable-value": redact_value(name, value)},
+                {"variable-name": flag.env_var, "variable-value": redact_value(name, value)},
             )
     return used, error_text
 
 
-def _check_others(environ: Mapping[str, str], used: set[str], on_command_line: set[str], log: Logger) -> None:
+def _check_unused_variables(environ: Mapping[str, str], used: set[str], on_command_line: set[str], log: Logger) -> None:
     for key, value in environ.items():
         if key in used:
             continue

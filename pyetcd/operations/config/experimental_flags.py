@@ -31,7 +31,7 @@ _RENAMED = frozenset(
 )
 
 
-def current_flag(argument: str) -> str:
+def translate_flag(argument: str) -> str:
     """Return the etcd 3.7 form of an experimental flag. Any other argument is returned unchanged."""
     flag, equals, value = argument.partition("=")
     if not flag.startswith((f"-{PREFIX}", f"--{PREFIX}")):

@@ -29,12 +29,12 @@ class Support(Enum):
 class ValueKind(NamedTuple):
     """The value type of a flag, with the function that parses such values.
 
-    ``read(text, current)`` receives the text to parse and the current value of the flag, and returns the new value. The
-    function raises ValueSyntaxError if the text is invalid.
+    ``parse(text, current)`` receives the text to parse and the current value of the flag, and returns the new value.
+    The function raises ValueSyntaxError if the text is invalid.
     """
 
     name: str
-    read: Callable[[str, Value], Value]
+    parse: Callable[[str, Value], Value]
     json: str  # The type in the configuration file: string, bool, int, uint, uint32, uint64, []string
     is_boolean: bool = False
 
@@ -111,8 +111,8 @@ class Flag(NamedTuple):
     default: Value
     help: str
     group: str
-    status: Support
-    shown: str | None = None  # The default as the help prints it, if that differs from the value.
+    support: Support
+    default_text: str | None = None  # The default as the help prints it, if that differs from the value.
 
     @property
     def field(self) -> str:
@@ -120,7 +120,7 @@ class Flag(NamedTuple):
         return self.name.replace("-", "_").replace(".", "_")
 
     @property
-    def variable(self) -> str:
+    def env_var(self) -> str:
         """The name of the ETCD_* environment variable that sets this flag."""
         return "ETCD_" + self.name.upper().replace("-", "_")
 

@@ -23,7 +23,7 @@ def member_id(peer_urls: Iterable[str], token: str) -> int:
 
     The ID is a hash of only the member's sorted peer URLs and the cluster token.
     """
-    return _first_eight("".join(sorted(peer_urls)).encode() + token.encode())
+    return _hash_to_id("".join(sorted(peer_urls)).encode() + token.encode())
 
 
 def added_member_id(peer_urls: Iterable[str], unix_seconds: int) -> int:
@@ -31,7 +31,7 @@ def added_member_id(peer_urls: Iterable[str], unix_seconds: int) -> int:
 
     The ID is a hash of the member's peer URLs and the current time, ``unix_seconds``.
     """
-    return _first_eight("".join(sorted(peer_urls)).encode() + str(unix_seconds).encode())
+    return _hash_to_id("".join(sorted(peer_urls)).encode() + str(unix_seconds).encode())
 
 
 def added_member(peer_urls: Iterable[str], is_learner: bool, unix_seconds: int) -> MemberInfo:
@@ -50,10 +50,10 @@ def added_member(peer_urls: Iterable[str], is_learner: bool, unix_seconds: int) 
 
 def cluster_id(member_ids: Iterable[int]) -> int:
     """Return the cluster ID, which is a hash of the IDs of the initial members."""
-    return _first_eight(b"".join(identity.to_bytes(8, "big") for identity in sorted(member_ids)))
+    return _hash_to_id(b"".join(identity.to_bytes(8, "big") for identity in sorted(member_ids)))
 
 
-def _first_eight(data: bytes) -> int:
+def _hash_to_id(data: bytes) -> int:
     # SHA-1 is not used for security. It is part of the data format.
     return int.from_bytes(hashlib.sha1(data, usedforsecurity=False).digest()[:8], "big")
 
@@ -133,30 +133,30 @@ def verify_bootstrap(
 
 
 def _verify_advertised(listed: Sequence[Url], name: str, advertised: Sequence[Url], resolve: Resolver) -> None:
-    initial, own = sorted(map(str, listed)), sorted(map(str, advertised))
-    reason = _difference(own, initial)
-    if reason and len(own) == len(initial):
+    initial, local_urls = sorted(map(str, listed)), sorted(map(str, advertised))
+    reason = _difference(local_urls, initial)
+    if reason and len(local_urls) == len(initial):
         reason = _difference(_resolved(advertised, resolve), _resolved(listed, resolve), "resolved urls: ")
     if not reason:
         return
-    missing = [f"{name}={url}" for url in initial if url not in own]
+    missing = [f"{name}={url}" for url in initial if url not in local_urls]
     if missing:
         raise ConfigError(
             f"--initial-cluster has {','.join(missing)} but missing from "
-            f"--initial-advertise-peer-urls={','.join(own)} ({reason})"
+            f"--initial-advertise-peer-urls={','.join(local_urls)} ({reason})"
         )
-    extra = [url for url in own if url not in initial]
+    extra = [url for url in local_urls if url not in initial]
     raise ConfigError(
         f"--initial-advertise-peer-urls has {','.join(extra)} but missing from "
         f"--initial-cluster={format_initial_cluster({name: advertised})}"
     )
 
 
-def _difference(own: list[str], initial: list[str], what: str = "") -> str:
+def _difference(local_urls: list[str], initial: list[str], what: str = "") -> str:
     """Describe the first difference between two lists of URLs, or return an empty string if the lists match."""
-    if len(own) != len(initial):
-        return f"len({_listed(own)}) != len({_listed(initial)})"
-    different = ((a, b) for a, b in zip(own, initial, strict=True) if a != b)
+    if len(local_urls) != len(initial):
+        return f"len({_format_list(local_urls)}) != len({_format_list(initial)})"
+    different = ((a, b) for a, b in zip(local_urls, initial, strict=True) if a != b)
     return next((f"{what}{quote(a)} != {quote(b)}" for a, b in different), "")
 
 
@@ -184,5 +184,5 @@ def same_urls(urls: Sequence[Url], texts: Sequence[str], resolve: Resolver = res
     return sorted(map(str, urls)) == sorted(map(str, others)) or _resolved(urls, resolve) == _resolved(others, resolve)
 
 
-def _listed(texts: list[str]) -> str:
+def _format_list(texts: list[str]) -> str:
     return "[" + " ".join(map(quote, texts)) + "]"

@@ -32,52 +32,52 @@ _SHORTEST_RAFT_TIMEOUT = 5.0
 
 
 def load_config(
-    command: Sequence[str], settings: Settings, environ: Mapping[str, str], instead: Logger | None = None
+    argv: Sequence[str], settings: Settings, environ: Mapping[str, str], log_override: Logger | None = None
 ) -> tuple[Config, Logger]:
     """Combine the flags with the environment or the configuration file, and return ``(config, logger)``.
 
     If the configuration is invalid, this function logs the reason and raises FatalExit.
 
     Args:
-        command: The full command line, which is used only for a log message.
+        argv: The full command line, which is used only for a log message.
         settings: The flags that were parsed from the command line.
-        instead: A logger that replaces the configured logger. If it is given, the configured log outputs are not
+        log_override: A logger that replaces the configured logger. If it is given, the configured log outputs are not
             opened.
     """
-    log, config_error = instead or Logger(), None
+    log, config_error = log_override or Logger(), None
     try:
         if settings.positional:
             raise ConfigError(f"{quote(settings.positional[0])} is not a valid flag")
         path = settings.text("config-file") or environ.get("ETCD_CONFIG_FILE", "")
         if path:
-            settings, log = _from_file(path, instead)
+            settings, log = _from_file(path, log_override)
         else:
             settings = _from_command_line(settings, environ, log)
-            log = instead or build_logger(settings)
+            log = log_override or build_logger(settings)
             _check(settings, log)
-        if settings.on("enable-distributed-tracing"):
+        if settings.enabled("enable-distributed-tracing"):
             _check_tracing_packages()
     except ConfigError as error:
         config_error = error
-    log.info("Running: ", args=without_secrets(command))
+    log.info("Running: ", args=without_secrets(argv))
     if config_error is not None:
         log.warn("failed to verify flags", error=config_error)
         if isinstance(config_error, UnsetAdvertiseClientUrls):
             log.warn("advertise client URLs are not set", error=config_error)
-        if instead is None:
+        if log_override is None:
             log.close()
         raise FatalExit("", reason=str(config_error))
     return _build(settings, log), log
 
 
-def _from_file(path: str, instead: Logger | None) -> tuple[Settings, Logger]:
+def _from_file(path: str, log_override: Logger | None) -> tuple[Settings, Logger]:
     """Read and validate the configuration file at ``path``, and return ``(settings, logger)``.
 
-    If the argument ``instead`` is a logger, that logger is used and returned. If the argument is None, a new logger is
-    built from the file's log settings.
+    If the argument ``log_override`` is a logger, that logger is used and returned. If the argument is None, a new
+    logger is built from the file's log settings.
     """
     settings = read_config_file(path)
-    log = instead or build_logger(settings)
+    log = log_override or build_logger(settings)
     # The check can log warnings even if it then fails. The messages after the check appear only for a valid file.
     check_settings(settings, log)
     log.info(
@@ -98,7 +98,7 @@ def _check(settings: Settings, log: Logger) -> None:
 
 def _warn_deprecated(settings: Settings, log: Logger) -> None:
     for name, text in _DEPRECATED.items():
-        if name in settings.given:
+        if name in settings.explicit:
             log.warn(text)
 
 
@@ -108,11 +108,11 @@ def _from_command_line(settings: Settings, environ: Mapping[str, str], log: Logg
         if settings.seconds(name) < _SHORTEST_RAFT_TIMEOUT:
             settings.values[name] = _SHORTEST_RAFT_TIMEOUT
             log.info(f"{name} increased to minimum value: {format_duration(_SHORTEST_RAFT_TIMEOUT)}")
-    if "listen-client-urls" in settings.given and "advertise-client-urls" not in settings.given:
+    if "listen-client-urls" in settings.explicit and "advertise-client-urls" not in settings.explicit:
         no_urls: tuple[Url, ...] = ()
         settings.values["advertise-client-urls"] = no_urls
     discovers = settings.text("discovery-srv") or settings.text("discovery-srv-name")
-    if (discovers or settings.strings("discovery-endpoints")) and "initial-cluster" not in settings.given:
+    if (discovers or settings.strings("discovery-endpoints")) and "initial-cluster" not in settings.explicit:
         settings.values["initial-cluster"] = ""
     if settings.text("discovery-fallback") == "proxy":
         raise ConfigError('v2 proxy is deprecated, and --discovery-fallback can\'t be configured as "proxy"')

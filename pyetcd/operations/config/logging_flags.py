@@ -32,7 +32,7 @@ def build_logger(settings: Settings) -> Logger:
     if len(outputs) > 1 and "default" in outputs:
         raise ConfigError(f"multi logoutput for {quote('default')} is not supported yet")
     rotation = None
-    if settings.on("enable-log-rotation"):
+    if settings.enabled("enable-log-rotation"):
         from pyetcd.operations.logs.rotation import parse_rotation
 
         _check_rotation(outputs)

@@ -44,7 +44,7 @@ def _info(settings: Settings, prefix: str, crl: str, allowed: str) -> TLSInfo:
         client_cert_file=text(f"{prefix}client-cert-file"),
         client_key_file=text(f"{prefix}client-key-file"),
         trusted_ca_file=text(f"{prefix}trusted-ca-file"),
-        client_cert_auth=settings.on(f"{prefix}client-cert-auth"),
+        client_cert_auth=settings.enabled(f"{prefix}client-cert-auth"),
         crl_file=text(crl),
         allowed_cns=more.get(f"{allowed}allowed-cn", ()),
         allowed_hostnames=more.get(f"{allowed}allowed-hostname", ()),

@@ -35,19 +35,19 @@ class Settings:
     """The values of all flags.
 
     Attributes:
-        given: The names of the flags that were set on the command line, in the environment or in the configuration
+        explicit: The names of the flags that were set on the command line, in the environment or in the configuration
             file.
         positional: The command-line arguments that are not flags.
     """
 
     values: dict[str, Value] = field(default_factory=defaults)
-    given: set[str] = field(default_factory=set)
+    explicit: set[str] = field(default_factory=set)
     positional: list[str] = field(default_factory=list)
 
-    def read(self, flag: Flag, text: str) -> None:
+    def set_from_text(self, flag: Flag, text: str) -> None:
         """Set a flag from its text. Raises ValueSyntaxError if the text is not valid for the flag's type."""
-        self.values[flag.name] = flag.kind.read(text, self.values[flag.name])
-        self.given.add(flag.name)
+        self.values[flag.name] = flag.kind.parse(text, self.values[flag.name])
+        self.explicit.add(flag.name)
 
     def text(self, name: str) -> str:
         value = self.values[name]
@@ -64,7 +64,7 @@ class Settings:
         assert isinstance(value, float)
         return value
 
-    def on(self, name: str) -> bool:
+    def enabled(self, name: str) -> bool:
         value = self.values[name]
         assert isinstance(value, bool)
         return value

@@ -96,22 +96,22 @@ def _split(text: str) -> tuple[str, str, str]:
     return scheme, authority, path
 
 
-def _check_authority(authority: str, bad: Callable[[str], ValueSyntaxError]) -> None:
+def _check_authority(authority: str, make_error: Callable[[str], ValueSyntaxError]) -> None:
     host = authority.rpartition("@")[2]
     if host.startswith("["):
         if "]" not in host:
-            raise bad("missing ']' in host")
+            raise make_error("missing ']' in host")
         port = host[host.rindex("]") + 1 :]
     else:
         port = host[host.rindex(":") :] if ":" in host else ""
     if port and not re.fullmatch(r":[0-9]*", port):
-        raise bad(f"invalid port {quote(port)} after host")
+        raise make_error(f"invalid port {quote(port)} after host")
     for escape in re.findall(r"%.{0,2}", host):
         if not _HOST_ESCAPE.fullmatch(escape):
-            raise bad(f"invalid URL escape {quote(escape)}")
+            raise make_error(f"invalid URL escape {quote(escape)}")
     if not _HOST_CHARACTERS.fullmatch(host):
         wrong = next(c for c in host if not _HOST_CHARACTERS.fullmatch(c))
-        raise bad(f"invalid character {quote(wrong)} in host name")
+        raise make_error(f"invalid character {quote(wrong)} in host name")
 
 
 def parse_urls(texts: Iterable[str]) -> tuple[Url, ...]:

@@ -122,7 +122,7 @@ def check_compaction(settings: Settings) -> None:
 
 
 def check_tracing(settings: Settings) -> None:
-    if not settings.on("enable-distributed-tracing"):
+    if not settings.enabled("enable-distributed-tracing"):
         return
     rate = settings.number("distributed-tracing-sampling-rate")
     if rate < 0:

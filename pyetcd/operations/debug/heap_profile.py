@@ -24,21 +24,21 @@ _BUSY = "Could not enable heap profiling: the heap profiler is already in use\n"
 class HeapProfiler:
     """The handler for ``/debug/pprof/heap``, which records one heap profile at a time.
 
-    ``later`` schedules a callback on the event loop's thread.
+    ``call_later`` schedules a callback on the event loop's thread.
     """
 
-    def __init__(self, later: Callable[[float, Callable[[], object]], object]) -> None:
-        self._later = later
+    def __init__(self, call_later: Callable[[float, Callable[[], object]], object]) -> None:
+        self._call_later = call_later
 
     def __call__(self, request: Request, done: Done) -> None:
         seconds = _seconds(request)
         if not seconds:
-            done(_text(200, objects()))
+            done(_text(200, object_report()))
         elif tracemalloc.is_tracing():
             done(_text(500, _BUSY))
         else:
             tracemalloc.start()
-            self._later(seconds, lambda: self._end(done))
+            self._call_later(seconds, lambda: self._end(done))
 
     def _end(self, done: Done) -> None:
         snapshot = tracemalloc.take_snapshot()
@@ -47,7 +47,7 @@ class HeapProfiler:
         done(_text(200, "memory allocated and not freed, by source line:\n" + "\n".join(lines[:_MAX_LINES]) + "\n"))
 
 
-def objects() -> str:
+def object_report() -> str:
     """Return a text report with the memory usage of the process and the number of objects of each type."""
     status = process_status()
     head = [f"{name}: {status.get(name, 0)} KiB" for name in ("VmRSS", "RssAnon", "VmData")]

@@ -19,7 +19,7 @@ from pyetcd.command_line.redact_args import without_secrets
 from pyetcd.operations.debug.heap_profile import HeapProfiler
 
 PREFIX = "/debug/pprof/"
-SECONDS = 30.0
+DEFAULT_SECONDS = 30.0
 """The duration of a profile in seconds, unless ``?seconds=`` is given."""
 MAX_SECONDS = 3600.0
 _MAX_LINES = 200
@@ -30,22 +30,22 @@ _DESCRIPTIONS = {
     "heap": "Object counts by type. Add ?seconds=30 to list the memory that is allocated and not freed in 30 seconds.",
     "profile": "A CPU profile of the event loop. Add ?seconds=N to set the duration, which is 30 seconds by default.",
 }
-Later = Callable[[float, Callable[[], object]], object]
+CallLater = Callable[[float, Callable[[], object]], object]
 """Calls a function on the event loop's thread after a number of seconds."""
 
 
-def profile_handlers(later: Later) -> Mapping[str, Handler]:
+def profile_handlers(call_later: CallLater) -> Mapping[str, Handler]:
     """Return the handlers of the profiling endpoints by path.
 
-    The function ``later`` schedules a callback after a delay. The callback must run on the same thread as the handlers,
-    because the profiler measures that thread.
+    The function ``call_later`` schedules a callback after a delay. The callback must run on the same thread as the
+    handlers, because the profiler measures that thread.
     """
     return {
         PREFIX: _index,
         PREFIX + "cmdline": _command_line,
         PREFIX + "goroutine": _threads,
-        PREFIX + "heap": HeapProfiler(later),
-        PREFIX + "profile": Profiler(later),
+        PREFIX + "heap": HeapProfiler(call_later),
+        PREFIX + "profile": Profiler(call_later),
     }
 
 
@@ -78,8 +78,8 @@ class Profiler:
     As in Go, only one profile can run at a time.
     """
 
-    def __init__(self, later: Later) -> None:
-        self._later = later
+    def __init__(self, call_later: CallLater) -> None:
+        self._call_later = call_later
         self._busy = False
 
     def __call__(self, request: Request, done: Done) -> None:
@@ -92,7 +92,7 @@ class Profiler:
             done(Response(500, _BUSY, {"Content-Type": TEXT, "X-Content-Type-Options": "nosniff", "X-Go-Pprof": "1"}))
             return
         self._busy = True
-        self._later(requested_seconds(request), lambda: self._end(profile, done))
+        self._call_later(requested_seconds(request), lambda: self._end(profile, done))
 
     def _end(self, profile: cProfile.Profile, done: Done) -> None:
         profile.disable()
@@ -108,5 +108,5 @@ def requested_seconds(request: Request) -> float:
     try:
         seconds = float(request.values("seconds")[0])
     except (IndexError, ValueError):
-        return SECONDS
-    return min(seconds, MAX_SECONDS) if seconds > 0 else SECONDS
+        return DEFAULT_SECONDS
+    return min(seconds, MAX_SECONDS) if seconds > 0 else DEFAULT_SECONDS

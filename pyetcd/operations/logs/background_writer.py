@@ -26,12 +26,12 @@ class BackgroundFile:
     ``max_bytes``, unless that limit is 0.
 
     Attributes:
-        refusal: The reason why logging is suspended, or "" to log normally. The caller sets this attribute. While
-            logging is suspended, lines are dropped.
+        suspend_reason: The reason why logging is suspended, or "" to log normally. The caller sets this attribute.
+            While logging is suspended, lines are dropped.
     """
 
     def __init__(self, path: str, max_bytes: int, max_backups: int) -> None:
-        self.refusal = ""
+        self.suspend_reason = ""
         self._path = path
         self._max_bytes = max_bytes or sys.maxsize
         self._max_backups = max_backups
@@ -74,8 +74,8 @@ class BackgroundFile:
             return
         batch, self._lines, self._size = "".join(self._lines).encode(), [], 0
         with self._changed:
-            if self.refusal or self._queued_bytes > MAX_QUEUED_BYTES:
-                self._drop(batch, self.refusal or TOO_SLOW)
+            if self.suspend_reason or self._queued_bytes > MAX_QUEUED_BYTES:
+                self._drop(batch, self.suspend_reason or TOO_SLOW)
             else:
                 self._queue.append(batch)
                 self._queued_bytes += len(batch)

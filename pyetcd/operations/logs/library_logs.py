@@ -38,7 +38,7 @@ class LibraryHandler(logging.Handler):
         )
 
 
-def adopt_library_log(log: Logger) -> None:
+def redirect_python_logging(log: Logger) -> None:
     """Redirect Python's logging module to ``log``."""
     logging.getLogger().addHandler(LibraryHandler(log))
 
@@ -72,12 +72,12 @@ class TwistedObserver:
         self._log.write(level, text, fields, caller="/".join(namespace.split(".")[-2:]) + ".py:0")
 
 
-def adopt_twisted_log(log: Logger) -> None:
+def redirect_twisted_log(log: Logger) -> None:
     """Redirect Twisted's log to ``log``."""
     globalLogPublisher.addObserver(TwistedObserver(log))  # type: ignore[arg-type]  # any callable works
 
 
-def adopt_loop_errors(reactor: LoopReactor, log: Logger) -> None:
+def log_uncaught_exceptions(reactor: LoopReactor, log: Logger) -> None:
     """Send uncaught exceptions, with their tracebacks, to ``log``."""
     reactor.on_uncaught(lambda text, error: _write(log, text, error))
     threading.excepthook = lambda arguments: _log_thread_exception(log, arguments)

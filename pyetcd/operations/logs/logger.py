@@ -66,7 +66,7 @@ def timestamp(now: float) -> str:
     return f"{time.strftime('%Y-%m-%dT%H:%M:%S', local)}.{micros % 1_000_000:06d}{zone}"
 
 
-def _plain(value: Any) -> Any:
+def _to_json_value(value: Any) -> Any:
     if isinstance(value, Seconds):
         return format_duration(value)
     if isinstance(value, (str, int, float)) or value is None:
@@ -74,9 +74,9 @@ def _plain(value: Any) -> Any:
     if isinstance(value, bytes):
         return value.decode("utf-8", "replace")
     if isinstance(value, Mapping):
-        return {str(key): _plain(item) for key, item in value.items()}
+        return {str(key): _to_json_value(item) for key, item in value.items()}
     if isinstance(value, (Sequence, set, frozenset)):
-        return [_plain(item) for item in value]
+        return [_to_json_value(item) for item in value]
     return str(value)
 
 
@@ -113,7 +113,7 @@ class LogOutput:
     def __init__(self, descriptors: Sequence[int], console: bool = False, sinks: Sequence[Sink] = ()) -> None:
         self.descriptors = tuple(descriptors)
         self.sinks = tuple(sinks)
-        self.shape = console_line if console else json_line
+        self.format_line = console_line if console else json_line
 
     def write(self, line: str) -> None:
         data = (line + "\n").encode("utf-8", "replace")
@@ -151,7 +151,7 @@ class Sampler:
         self._second = 0
         self._counts: dict[tuple[Level, str], int] = {}
 
-    def admits(self, level: Level, text: str, now: float) -> bool:
+    def should_log(self, level: Level, text: str, now: float) -> bool:
         second = int(now)
         if second != self._second:
             self._second, self._counts = second, {}
@@ -207,60 +207,60 @@ class Logger:
         """
         self._output.close()
 
-    def debug(self, text: str, fields: Fields | None = None, /, **more: Any) -> None:
+    def debug(self, text: str, fields: Fields | None = None, /, **extra: Any) -> None:
         if self.debugging:
-            self.write(Level.DEBUG, text, fields, more, 3)
+            self.write(Level.DEBUG, text, fields, extra, 3)
 
-    def info(self, text: str, fields: Fields | None = None, /, **more: Any) -> None:
+    def info(self, text: str, fields: Fields | None = None, /, **extra: Any) -> None:
         if self.level <= Level.INFO:
-            self.write(Level.INFO, text, fields, more, 3)
+            self.write(Level.INFO, text, fields, extra, 3)
 
-    def warn(self, text: str, fields: Fields | None = None, /, **more: Any) -> None:
+    def warn(self, text: str, fields: Fields | None = None, /, **extra: Any) -> None:
         if self.level <= Level.WARN:
-            self.write(Level.WARN, text, fields, more, 3)
+            self.write(Level.WARN, text, fields, extra, 3)
 
-    def error(self, text: str, fields: Fields | None = None, /, **more: Any) -> None:
+    def error(self, text: str, fields: Fields | None = None, /, **extra: Any) -> None:
         if self.level <= Level.ERROR:
-            self.write(Level.ERROR, text, fields, more, 3)
+            self.write(Level.ERROR, text, fields, extra, 3)
 
-    def fatal(self, text: str, fields: Fields | None = None, /, **more: Any) -> None:
+    def fatal(self, text: str, fields: Fields | None = None, /, **extra: Any) -> None:
         """Write a fatal message. Unlike zap, this does not exit the process."""
-        self.write(Level.FATAL, text, fields, more, 3)
+        self.write(Level.FATAL, text, fields, extra, 3)
 
     def write(
         self,
         level: Level,
         text: str,
         fields: Fields | None,
-        more: Mapping[str, Any] | None = None,
+        extra: Mapping[str, Any] | None = None,
         depth: int = 2,
         caller: str = "",
     ) -> None:
         """Write one log line.
 
         Args:
-            more: Additional fields. Underscores in their names become hyphens.
+            extra: Additional fields. Underscores in their names become hyphens.
             depth: The number of stack frames to go up to find the source location for the line.
             caller: A source location to log instead of the location from the stack.
         """
         now = self._clock()
-        if not self._sampler.admits(level, text, now):
+        if not self._sampler.should_log(level, text, now):
             return
-        written = {key: _plain(value) for key, value in (fields or {}).items()}
-        for key, value in (more or {}).items():
-            written[key.replace("_", "-")] = _plain(value)
+        written = {key: _to_json_value(value) for key, value in (fields or {}).items()}
+        for key, value in (extra or {}).items():
+            written[key.replace("_", "-")] = _to_json_value(value)
         if level >= Level.ERROR:
-            _add_stack(written, fields, more)
+            _add_stack(written, fields, extra)
         where = caller or _caller(depth)
-        self._output.write(self._output.shape(level, timestamp(now), self._name, where, text, written))
+        self._output.write(self._output.format_line(level, timestamp(now), self._name, where, text, written))
 
 
-def _add_stack(written: dict[str, Any], fields: Fields | None, more: Fields | None) -> None:
-    """Add a ``stacktrace`` field to ``written`` if a value in ``fields`` or ``more`` is an exception with a traceback.
+def _add_stack(written: dict[str, Any], fields: Fields | None, extra: Fields | None) -> None:
+    """Add a ``stacktrace`` field to ``written`` if a value in ``fields`` or ``extra`` is an exception with a traceback.
 
     Only the first such exception is used.
     """
-    for value in (*(fields or {}).values(), *(more or {}).values()):
+    for value in (*(fields or {}).values(), *(extra or {}).values()):
         if isinstance(value, BaseException) and value.__traceback__ is not None:
             written["stacktrace"] = "".join(traceback.format_exception(value)).rstrip()
             return

@@ -161,13 +161,13 @@ class RotatingFile:
 
     def _clean_up(self) -> None:
         with contextlib.suppress(OSError):
-            kept = self._remove_surplus()
+            kept = self._remove_old_backups()
             if self._rotation.compress:
                 for path in kept:
                     if not path.endswith(_GZIP_SUFFIX):
                         _compress(path)
 
-    def _remove_surplus(self) -> list[str]:
+    def _remove_old_backups(self) -> list[str]:
         rotation, kept = self._rotation, []
         oldest = time.time() - rotation.maxage * _DAY if rotation.maxage else 0.0
         for number, (when, path) in enumerate(self.backups()):

@@ -12,7 +12,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from pyetcd.api.rpc.router import ServiceRouter
-from pyetcd.operations.metrics.samples import Buckets, histogram, number, numbers
+from pyetcd.operations.metrics.samples import Buckets, histogram, scalar, scalars
 from pyetcd.state.apply.kv import Operations
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.store import Store
@@ -42,7 +42,7 @@ GRPC_CODES = (
 _TYPES = {Kind.UNARY: "unary", Kind.SERVER_STREAM: "server_stream", Kind.BIDI: "bidi_stream"}
 
 
-class _Sum:
+class _MethodTotals:
     """The request and message counters of one gRPC method, summed over all client API versions.
 
     The server keeps separate counters for each value of the ``client-api-version`` header, and this class adds them up.
@@ -64,7 +64,7 @@ class _Sum:
             self.handled[code] = self.handled.get(code, 0) + count
 
 
-class WireCollector(Collector):
+class GrpcCollector(Collector):
     """Reports the number of calls and messages for each gRPC method, and the total bytes for all methods."""
 
     def __init__(self, router: ServiceRouter, traffic: Traffic) -> None:
@@ -72,22 +72,22 @@ class WireCollector(Collector):
         self._traffic = traffic
 
     def collect(self) -> Iterator[Metric]:
-        sums: dict[bytes, tuple[_Sum, dict[str, str]]] = {}
+        sums: dict[bytes, tuple[_MethodTotals, dict[str, str]]] = {}
         versions: dict[tuple[str, str], int] = {}
         for version, of_version in self._router.by_version():
             for method in of_version:
-                sums.setdefault(method.path, (_Sum(), method_labels(method)))[0].add(method)
+                sums.setdefault(method.path, (_MethodTotals(), method_labels(method)))[0].add(method)
                 kind = version, "unary" if method.kind is Kind.UNARY else "stream"
                 versions[kind] = versions.get(kind, 0) + method.started
         methods = [(m, labels) for m, labels in sums.values() if m.started or not is_hidden_until_used(labels)]
-        yield numbers(
+        yield scalars(
             "etcd_server_client_requests_total",
             (({"client_api_version": v, "type": kind}, n) for (v, kind), n in versions.items() if n),
         )
-        yield numbers("grpc_server_started_total", ((labels, m.started) for m, labels in methods))
-        yield numbers("grpc_server_msg_received_total", ((labels, m.received) for m, labels in methods))
-        yield numbers("grpc_server_msg_sent_total", ((labels, m.sent) for m, labels in methods))
-        yield numbers(
+        yield scalars("grpc_server_started_total", ((labels, m.started) for m, labels in methods))
+        yield scalars("grpc_server_msg_received_total", ((labels, m.received) for m, labels in methods))
+        yield scalars("grpc_server_msg_sent_total", ((labels, m.sent) for m, labels in methods))
+        yield scalars(
             "grpc_server_handled_total",
             (
                 ({**labels, "grpc_code": code}, m.handled.get(number, 0))
@@ -96,8 +96,8 @@ class WireCollector(Collector):
                 if m.handled.get(number, 0) or not is_hidden_until_used(labels)
             ),
         )
-        yield number("etcd_network_client_grpc_received_bytes_total", self._traffic.received)
-        yield number("etcd_network_client_grpc_sent_bytes_total", self._traffic.sent)
+        yield scalar("etcd_network_client_grpc_received_bytes_total", self._traffic.received)
+        yield scalar("etcd_network_client_grpc_sent_bytes_total", self._traffic.sent)
 
 
 def is_hidden_until_used(labels: Mapping[str, str]) -> bool:
@@ -128,11 +128,11 @@ class StoreCollector(Collector):
         self._size_in_use = size_in_use
 
     def collect(self) -> Iterator[Metric]:
-        yield number("etcd_debugging_mvcc_current_revision", self._store.revision)
-        yield number("etcd_debugging_mvcc_compact_revision", self._store.compact_revision)
-        yield number("etcd_debugging_mvcc_keys_total", len(self._store.live))
-        yield number("etcd_mvcc_db_total_size_in_bytes", self._size())
-        yield number("etcd_mvcc_db_total_size_in_use_in_bytes", self._size_in_use())
+        yield scalar("etcd_debugging_mvcc_current_revision", self._store.revision)
+        yield scalar("etcd_debugging_mvcc_compact_revision", self._store.compact_revision)
+        yield scalar("etcd_debugging_mvcc_keys_total", len(self._store.live))
+        yield scalar("etcd_mvcc_db_total_size_in_bytes", self._size())
+        yield scalar("etcd_mvcc_db_total_size_in_use_in_bytes", self._size_in_use())
 
 
 class OperationCollector(Collector):
@@ -140,19 +140,20 @@ class OperationCollector(Collector):
 
     Args:
         operations: The store's counters, which omit the single-key reads that take the fast path.
-        quick: A function that returns the number of those single-key reads. This collector adds them to the ranges.
+        fast_reads: A function that returns the number of those single-key reads. This collector adds them to the
+            ranges.
     """
 
-    def __init__(self, operations: Operations, quick: Callable[[], int] = lambda: 0) -> None:
+    def __init__(self, operations: Operations, fast_reads: Callable[[], int] = lambda: 0) -> None:
         self._operations = operations
-        self._quick = quick
+        self._fast_reads = fast_reads
 
     def collect(self) -> Iterator[Metric]:
-        yield number("etcd_mvcc_put_total", self._operations.puts)
-        yield number("etcd_mvcc_delete_total", self._operations.deletes)
-        yield number("etcd_mvcc_range_total", self._operations.ranges + self._quick())
-        yield number("etcd_mvcc_txn_total", self._operations.txns)
-        yield number("etcd_debugging_mvcc_total_put_size_in_bytes", self._operations.put_bytes)
+        yield scalar("etcd_mvcc_put_total", self._operations.puts)
+        yield scalar("etcd_mvcc_delete_total", self._operations.deletes)
+        yield scalar("etcd_mvcc_range_total", self._operations.ranges + self._fast_reads())
+        yield scalar("etcd_mvcc_txn_total", self._operations.txns)
+        yield scalar("etcd_debugging_mvcc_total_put_size_in_bytes", self._operations.put_bytes)
 
 
 class WatchCollector(Collector):
@@ -160,10 +161,10 @@ class WatchCollector(Collector):
         self._hub = hub
 
     def collect(self) -> Iterator[Metric]:
-        yield number("etcd_debugging_mvcc_watch_stream_total", self._hub.stream_count)
-        yield number("etcd_debugging_mvcc_watcher_total", self._hub.watcher_count)
-        yield number("etcd_debugging_mvcc_slow_watcher_total", self._hub.slow_count)
-        yield number("etcd_debugging_mvcc_events_total", self._hub.event_count)
+        yield scalar("etcd_debugging_mvcc_watch_stream_total", self._hub.stream_count)
+        yield scalar("etcd_debugging_mvcc_watcher_total", self._hub.watcher_count)
+        yield scalar("etcd_debugging_mvcc_slow_watcher_total", self._hub.slow_count)
+        yield scalar("etcd_debugging_mvcc_events_total", self._hub.event_count)
 
 
 class LeaseCollector(Collector):
@@ -171,10 +172,10 @@ class LeaseCollector(Collector):
         self._leases = leases
 
     def collect(self) -> Iterator[Metric]:
-        yield number("etcd_debugging_lease_granted_total", self._leases.granted_count)
-        yield number("etcd_debugging_lease_renewed_total", self._leases.renewed_count)
-        yield number("etcd_debugging_lease_revoked_total", self._leases.revoked_count)
-        yield number("etcd_debugging_server_lease_expired_total", self._leases.expired_count)
+        yield scalar("etcd_debugging_lease_granted_total", self._leases.granted_count)
+        yield scalar("etcd_debugging_lease_renewed_total", self._leases.renewed_count)
+        yield scalar("etcd_debugging_lease_revoked_total", self._leases.revoked_count)
+        yield scalar("etcd_debugging_server_lease_expired_total", self._leases.expired_count)
         yield histogram("etcd_debugging_lease_ttl_total", _TTLs(self._leases))
 
 
@@ -187,7 +188,7 @@ class _TTLs:
         self.total = float(leases.granted_seconds)
 
 
-class LogSource(Protocol):
+class WalMetricsSource(Protocol):
     """The interface through which the disk metrics are read from the write-ahead log."""
 
     @property
@@ -205,8 +206,8 @@ class DiskCollector(Collector):
     - ``saving``: writing and syncing a .snap file.
     """
 
-    def __init__(self, log: LogSource, sync: Buckets, commit: Buckets, encoding: Buckets, saving: Buckets):
-        self._log = log
+    def __init__(self, wal: WalMetricsSource, sync: Buckets, commit: Buckets, encoding: Buckets, saving: Buckets):
+        self._wal = wal
         self._histograms = {
             "etcd_disk_wal_fsync_duration_seconds": sync,
             "etcd_disk_wal_write_duration_seconds": sync,
@@ -218,6 +219,6 @@ class DiskCollector(Collector):
         }
 
     def collect(self) -> Iterator[Metric]:
-        yield number("etcd_disk_wal_write_bytes_total", self._log.bytes_written)
+        yield scalar("etcd_disk_wal_write_bytes_total", self._wal.bytes_written)
         for name, values in self._histograms.items():
             yield histogram(name, values)

@@ -9,7 +9,7 @@ PROTOBUF = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFa
 _ESCAPINGS = frozenset(("allow-utf-8", "underscores", "dots", "values"))
 
 
-class Range(NamedTuple):
+class MediaRange(NamedTuple):
     """One media range in the Accept header."""
 
     kind: str
@@ -43,10 +43,10 @@ def format_for(accept: str) -> str:
     return f"{TEXT}; escaping={escaping}"
 
 
-def _range(text: str) -> Range:
+def _range(text: str) -> MediaRange:
     kind, *parameters = (part.strip(" ") for part in text.split(";"))
     pairs = (part.partition("=") for part in parameters)
-    return Range(kind, {name.strip(" "): value.strip(" ") for name, _, value in pairs})
+    return MediaRange(kind, {name.strip(" "): value.strip(" ") for name, _, value in pairs})
 
 
 def _is_protobuf(kind: str, parameters: dict[str, str]) -> bool:

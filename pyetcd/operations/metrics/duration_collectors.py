@@ -12,7 +12,7 @@ from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.operations.metrics.call_timings import CallTimings
 from pyetcd.operations.metrics.collectors import is_hidden_until_used, method_labels
-from pyetcd.operations.metrics.samples import histogram, histograms, number
+from pyetcd.operations.metrics.samples import histogram, histograms, scalar
 
 
 class DurationCollector(Collector):
@@ -23,7 +23,7 @@ class DurationCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         d = self._durations
-        yield number("etcd_server_slow_apply_total", d.slow_applies)
+        yield scalar("etcd_server_slow_apply_total", d.slow_applies)
         yield histograms(
             "etcd_server_apply_duration_seconds",
             (({"version": "v3", "op": op, "success": _text(ok)}, timings) for op, ok, timings in d.applies()),
@@ -37,8 +37,8 @@ class DurationCollector(Collector):
         yield histogram("etcd_mvcc_hash_rev_duration_seconds", d.revision_hashes)
         yield histogram("etcd_disk_backend_snapshot_duration_seconds", d.snapshots)
         yield histogram("etcd_disk_backend_defrag_duration_seconds", d.defragmentations)
-        yield number("etcd_disk_defrag_inflight", int(d.defragmenting))
-        yield number("etcd_mvcc_db_open_read_transactions", d.open_snapshots)
+        yield scalar("etcd_disk_defrag_inflight", int(d.defragmenting))
+        yield scalar("etcd_mvcc_db_open_read_transactions", d.open_snapshots)
 
     def _reads(self) -> Iterator[Metric]:
         """Yield the histograms ``etcd_server_range_duration_seconds`` and ``etcd_server_request_duration_seconds``.
@@ -50,8 +50,8 @@ class DurationCollector(Collector):
         ranges = {success: timings for (_, success), timings in d.ranges.timings.items()}
         requests = dict(d.requests.timings)
         if d.quick_reads.count:
-            ranges[True] = _with_quick(ranges.get(True), d, d.ranges.bounds)
-            requests["Range", True] = _with_quick(requests.get(("Range", True)), d, d.requests.bounds)
+            ranges[True] = _with_fast_reads(ranges.get(True), d, d.ranges.bounds)
+            requests["Range", True] = _with_fast_reads(requests.get(("Range", True)), d, d.requests.bounds)
         yield histograms(
             "etcd_server_range_duration_seconds", (({"success": _text(ok)}, timings) for ok, timings in ranges.items())
         )
@@ -61,7 +61,7 @@ class DurationCollector(Collector):
         )
 
 
-def _with_quick(timings: Histogram | None, durations: RequestTimings, bounds: tuple[float, ...]) -> Histogram:
+def _with_fast_reads(timings: Histogram | None, durations: RequestTimings, bounds: tuple[float, ...]) -> Histogram:
     whole = Histogram(bounds)
     if timings is not None:
         whole.counts, whole.total = list(timings.counts), timings.total
@@ -80,14 +80,14 @@ class CompactionCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         c = self._compactions
-        yield number("etcd_debugging_mvcc_db_compaction_keys_total", c.keys)
-        yield number("etcd_debugging_mvcc_db_compaction_last", int(c.last))
+        yield scalar("etcd_debugging_mvcc_db_compaction_keys_total", c.keys)
+        yield scalar("etcd_debugging_mvcc_db_compaction_last", int(c.last))
         yield histogram("etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds", c.index_pauses)
         yield histogram("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", c.pauses)
         yield histogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", c.totals)
 
 
-class HandlingCollector(Collector):
+class GrpcDurationCollector(Collector):
     """Reports how long gRPC calls take (``grpc_server_handling_seconds``). Used only if --metrics=extensive is set."""
 
     def __init__(self, calls: CallTimings) -> None:

@@ -13,7 +13,7 @@ from pyetcd.operations.metrics.content_negotiation import PROTOBUF, format_for
 from pyetcd.operations.metrics.exposition import render
 from pyetcd.operations.metrics.process import ProcessCollector
 from pyetcd.operations.metrics.protobuf_exposition import render_protobuf
-from pyetcd.operations.metrics.samples import number, numbers
+from pyetcd.operations.metrics.samples import scalar, scalars
 from pyetcd.operations.metrics.server_collectors import ConstantCollector
 
 
@@ -28,8 +28,8 @@ class Metrics:
         """Yield the metric families of all collectors."""
         for collector in self._collectors:
             yield from collector.collect()
-        yield number("promhttp_metric_handler_requests_in_flight", 1)
-        yield numbers(
+        yield scalar("promhttp_metric_handler_requests_in_flight", 1)
+        yield scalars(
             "promhttp_metric_handler_requests_total",
             (({"code": str(code)}, count) for code, count in self._scrapes.items()),
         )
@@ -38,13 +38,13 @@ class Metrics:
         content_type = format_for(request.headers.get("accept", ""))
         body = (render_protobuf if content_type.startswith(PROTOBUF) else render)(self.collect())
         headers = {"Content-Type": content_type}
-        if _takes_gzip(request.headers.get("accept-encoding", "")):
+        if _accepts_gzip(request.headers.get("accept-encoding", "")):
             body, headers["Content-Encoding"] = gzip.compress(body, compresslevel=1), "gzip"
         self._scrapes[200] += 1
         done(Response(200, body, headers))
 
 
-def _takes_gzip(accepted: str) -> bool:
+def _accepts_gzip(accepted: str) -> bool:
     for part in accepted.lower().split(","):
         name, _, parameters = part.partition(";")
         if name.strip() == "gzip":

@@ -19,18 +19,18 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from pyetcd.operations.metrics.metric_definitions import GO_RUNTIME
-from pyetcd.operations.metrics.samples import family, number
+from pyetcd.operations.metrics.samples import family, scalar
 
-_KEPT = 256
+_RECENT_PAUSES = 256
 """The number of recent pauses from which the quantiles are computed."""
 _NO_LIMIT = float(2**63 - 1)
 
 
-class Pauses:
+class GcPauses:
     """Measures the pauses of Python's garbage collector. An instance is registered in ``gc.callbacks``."""
 
     def __init__(self) -> None:
-        self.recent: deque[float] = deque(maxlen=_KEPT)
+        self.recent: deque[float] = deque(maxlen=_RECENT_PAUSES)
         self.count = 0
         self.total = 0.0
         self.last = 0.0
@@ -57,12 +57,12 @@ class Pauses:
 
 
 @cache
-def pauses_of_this_process() -> Pauses:
+def gc_pauses() -> GcPauses:
     """Return the object that measures garbage collection pauses. The first call starts the measurement.
 
     Every call returns the same object, because all servers in a process share one garbage collector.
     """
-    pauses = Pauses()
+    pauses = GcPauses()
     gc.callbacks.append(pauses)
     return pauses
 
@@ -70,15 +70,15 @@ def pauses_of_this_process() -> Pauses:
 class RuntimeCollector(Collector):
     def __init__(self, interpreter: str) -> None:
         self._interpreter = interpreter
-        self.pauses = pauses_of_this_process()
+        self.pauses = gc_pauses()
 
     def collect(self) -> Iterator[Metric]:
         yield self.pauses.summary("go_gc_duration_seconds")
-        yield number("go_info", 1, {"version": self._interpreter})
+        yield scalar("go_info", 1, {"version": self._interpreter})
         values = self._values()
         for name in GO_RUNTIME:
             if name not in ("go_gc_duration_seconds", "go_info"):
-                yield number(name, values.get(name, 0))
+                yield scalar(name, values.get(name, 0))
 
     def _values(self) -> dict[str, float]:
         status = process_status()

@@ -10,7 +10,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.process_collector import ProcessCollector as Standard
 from prometheus_client.registry import Collector
 
-from pyetcd.operations.metrics.samples import FAMILIES, number
+from pyetcd.operations.metrics.samples import FAMILIES, scalar
 
 _UNLIMITED = float(2**64 - 1)
 
@@ -28,15 +28,15 @@ class ProcessCollector(Collector):
         for metric in self._standard.collect():
             for sample in metric.samples:
                 if sample.name in FAMILIES:
-                    yield number(sample.name, sample.value)
+                    yield scalar(sample.name, sample.value)
         soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        yield number("os_fd_limit", soft)
-        yield number("os_fd_used", len(os.listdir("/proc/self/fd")) if os.path.isdir("/proc/self/fd") else 0)
+        yield scalar("os_fd_limit", soft)
+        yield scalar("os_fd_used", len(os.listdir("/proc/self/fd")) if os.path.isdir("/proc/self/fd") else 0)
         max_memory, _ = resource.getrlimit(resource.RLIMIT_AS)
-        yield number("process_virtual_memory_max_bytes", _UNLIMITED if max_memory < 0 else max_memory)
+        yield scalar("process_virtual_memory_max_bytes", _UNLIMITED if max_memory < 0 else max_memory)
         received, sent = _network_bytes()
-        yield number("process_network_receive_bytes_total", received)
-        yield number("process_network_transmit_bytes_total", sent)
+        yield scalar("process_network_receive_bytes_total", received)
+        yield scalar("process_network_transmit_bytes_total", sent)
 
 
 def _network_bytes() -> tuple[int, int]:

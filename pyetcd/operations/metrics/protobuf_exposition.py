@@ -36,23 +36,23 @@ def _metrics(metric: Metric) -> Iterator[bytes]:
         for sample in sorted(metric.samples, key=lambda sample: [value for _, value in sorted(sample.labels.items())]):
             yield _labels(sample.labels) + _bytes(_VALUE_FIELDS[metric.type], _double(1, sample.value))
         return
-    field, own_label = (_HISTOGRAM, "le") if metric.type == "histogram" else (_SUMMARY, "quantile")
-    for labels, samples in groupby(metric.samples, lambda sample: _labels(sample.labels, own_label)):
-        yield labels + _bytes(field, b"".join(_part(metric.name, sample, own_label) for sample in samples))
+    field, bound_label = (_HISTOGRAM, "le") if metric.type == "histogram" else (_SUMMARY, "quantile")
+    for labels, samples in groupby(metric.samples, lambda sample: _labels(sample.labels, bound_label)):
+        yield labels + _bytes(field, b"".join(_encode_sample(metric.name, sample, bound_label) for sample in samples))
 
 
-def _part(name: str, sample: Sample, own_label: str) -> bytes:
+def _encode_sample(name: str, sample: Sample, bound_label: str) -> bytes:
     """Encode one sample of a histogram or a summary as a field of the protobuf Histogram or Summary message.
 
-    ``own_label`` is "le" for a histogram and "quantile" for a summary. For a histogram's +Inf bucket, the result is
+    ``bound_label`` is "le" for a histogram and "quantile" for a summary. For a histogram's +Inf bucket, the result is
     empty, because that bucket equals the total count.
     """
     if sample.name == f"{name}_count":
         return b"\x08" + varint(int(sample.value))
     if sample.name == f"{name}_sum":
         return _double(2, sample.value)
-    bound = float(sample.labels[own_label])
-    if own_label == "quantile":
+    bound = float(sample.labels[bound_label])
+    if bound_label == "quantile":
         return _bytes(3, _double(1, bound) + _double(2, sample.value))
     return b"" if bound == float("inf") else _bytes(3, b"\x08" + varint(int(sample.value)) + _double(2, bound))
 

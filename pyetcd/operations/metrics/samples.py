@@ -44,12 +44,12 @@ def family(name: str) -> Metric:
     return Metric(name, str(text), str(kind))
 
 
-def number(name: str, value: float, labels: Mapping[str, str] | None = None) -> Metric:
+def scalar(name: str, value: float, labels: Mapping[str, str] | None = None) -> Metric:
     """Return a metric family with one sample."""
-    return numbers(name, [(labels or {}, value)])
+    return scalars(name, [(labels or {}, value)])
 
 
-def numbers(name: str, samples: Iterable[tuple[Mapping[str, str], float]]) -> Metric:
+def scalars(name: str, samples: Iterable[tuple[Mapping[str, str], float]]) -> Metric:
     """Return a metric family with one sample for each set of labels."""
     metric = family(name)
     for labels, value in samples:

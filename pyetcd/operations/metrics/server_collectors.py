@@ -10,7 +10,7 @@ from prometheus_client.registry import Collector
 
 from pyetcd.api.http.status_source import HealthCounters
 from pyetcd.latency_histogram import Histogram
-from pyetcd.operations.metrics.samples import bucket_bounds, histogram, number, numbers
+from pyetcd.operations.metrics.samples import bucket_bounds, histogram, scalar, scalars
 
 
 class ServerSource(Protocol):
@@ -91,31 +91,31 @@ class ServerCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         server, own = self._server, f"{self._server.id:x}"
-        yield number("etcd_server_has_leader", int(server.has_leader))
-        yield number("etcd_server_is_leader", int(server.is_leader))
-        yield number("etcd_server_is_learner", int(server.is_learner))
-        yield number("etcd_server_leader_changes_seen_total", server.leader_changes)
-        yield number("etcd_server_heartbeat_send_failures_total", server.late_heartbeats)
-        yield number("etcd_server_learner_promote_successes", server.promotions)
-        yield number("etcd_server_read_indexes_failed_total", server.failed_reads)
-        yield number("etcd_server_slow_read_indexes_total", server.slow_reads)
-        yield number("etcd_server_proposals_applied_total", server.applied_index)
-        yield number("etcd_server_proposals_committed_total", server.commit_index)
-        yield number("etcd_server_proposals_pending", server.pending_proposals)
-        yield number("etcd_server_proposals_failed_total", server.failed_proposals)
-        yield number("etcd_server_quota_backend_bytes", self._quota)
-        yield number("etcd_server_version", 1, {"server_version": self._version})
-        yield number("etcd_server_go_version", 1, {"server_go_version": self._interpreter})
-        yield number("etcd_debugging_auth_revision", server.auth_revision)
-        yield number("etcd_server_id", 1, {"server_id": own})
-        yield numbers(
+        yield scalar("etcd_server_has_leader", int(server.has_leader))
+        yield scalar("etcd_server_is_leader", int(server.is_leader))
+        yield scalar("etcd_server_is_learner", int(server.is_learner))
+        yield scalar("etcd_server_leader_changes_seen_total", server.leader_changes)
+        yield scalar("etcd_server_heartbeat_send_failures_total", server.late_heartbeats)
+        yield scalar("etcd_server_learner_promote_successes", server.promotions)
+        yield scalar("etcd_server_read_indexes_failed_total", server.failed_reads)
+        yield scalar("etcd_server_slow_read_indexes_total", server.slow_reads)
+        yield scalar("etcd_server_proposals_applied_total", server.applied_index)
+        yield scalar("etcd_server_proposals_committed_total", server.commit_index)
+        yield scalar("etcd_server_proposals_pending", server.pending_proposals)
+        yield scalar("etcd_server_proposals_failed_total", server.failed_proposals)
+        yield scalar("etcd_server_quota_backend_bytes", self._quota)
+        yield scalar("etcd_server_version", 1, {"server_version": self._version})
+        yield scalar("etcd_server_go_version", 1, {"server_go_version": self._interpreter})
+        yield scalar("etcd_debugging_auth_revision", server.auth_revision)
+        yield scalar("etcd_server_id", 1, {"server_id": own})
+        yield scalars(
             "etcd_network_known_peers",
             (({"Local": own, "Remote": f"{id:x}"}, int(present)) for id, present in server.peers.items()),
         )
         if server.cluster_version:
             short_version = server.cluster_version.rpartition(".")[0]
-            yield number("etcd_cluster_version", 1, {"cluster_version": short_version})
-        yield numbers(
+            yield scalar("etcd_cluster_version", 1, {"cluster_version": short_version})
+        yield scalars(
             "etcd_server_feature_enabled",
             (({"name": name, "stage": stage}, int(on)) for name, (on, stage) in self._gates.items()),
         )
@@ -140,11 +140,11 @@ class RareEventCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         source = self._source
-        yield numbers(
+        yield scalars(
             "etcd_debugging_server_alarms",
             (({"server_id": id, "alarm_type": kind}, n) for (id, kind), n in source.alarm_balance.items()),
         )
-        yield numbers(
+        yield scalars(
             "etcd_server_learner_promote_failures",
             (({"Reason": reason}, count) for reason, count in source.refused_promotions.items()),
         )
@@ -156,13 +156,13 @@ class HealthCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         counters = self._counters
-        yield number("etcd_server_health_success", counters.successes)
-        yield number("etcd_server_health_failures", counters.failures)
-        yield numbers(
+        yield scalar("etcd_server_health_success", counters.successes)
+        yield scalar("etcd_server_health_failures", counters.failures)
+        yield scalars(
             "etcd_server_healthcheck",
             (({"type": kind, "name": name}, int(passed)) for (kind, name), passed in counters.last.items()),
         )
-        yield numbers(
+        yield scalars(
             "etcd_server_healthchecks_total",
             (
                 ({"type": kind, "name": name, "status": status}, count)
@@ -203,6 +203,6 @@ class ConstantCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         for name in self.NAMES:
-            yield number(name, 0)
+            yield scalar(name, 0)
         for name in self.HISTOGRAMS:
             yield histogram(name, Histogram(bucket_bounds(name)))

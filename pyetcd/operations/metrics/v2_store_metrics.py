@@ -15,10 +15,10 @@ from typing import Final, Protocol
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from pyetcd.operations.metrics.samples import numbers
+from pyetcd.operations.metrics.samples import scalars
 
-SPARE_ENTRIES: Final = 100
-DISK_ENTRIES: Final = 10_000
+MEMORY_SNAPSHOT_ENTRIES: Final = 100
+DISK_SNAPSHOT_ENTRIES: Final = 10_000
 
 
 class CountedMember(Protocol):
@@ -44,7 +44,7 @@ class AppliedSource(Protocol):
     def applied_index(self) -> int: ...
 
 
-class MembershipCopies(Collector):
+class V2StoreCollector(Collector):
     """Emulates etcd's read and write counters for the v2 store. pyetcd itself has no v2 store.
 
     Each time etcd takes a snapshot, it copies the list of cluster members to its v2 store. This collector estimates
@@ -57,22 +57,23 @@ class MembershipCopies(Collector):
         self._membership = membership
         self._reads = self._creates = self._sets = 0
         # At startup, etcd replays the log entries that follow its last snapshot on disk. Assume that etcd saves such
-        # a snapshot every ``snapshot_count`` entries. Replaying more than SPARE_ENTRIES triggers one extra snapshot.
+        # a snapshot every ``snapshot_count`` entries. Replaying more than MEMORY_SNAPSHOT_ENTRIES triggers one extra
+        # snapshot.
         at_start = server.applied_index
-        self._last = at_start - at_start % ((snapshot_count or DISK_ENTRIES) + 1)
-        if at_start - self._last > SPARE_ENTRIES:  # entries replayed from the WAL are applied in one batch
+        self._last = at_start - at_start % ((snapshot_count or DISK_SNAPSHOT_ENTRIES) + 1)
+        if at_start - self._last > MEMORY_SNAPSHOT_ENTRIES:  # entries replayed from the WAL are applied in one batch
             self._count(1)
             self._last = at_start
 
     def collect(self) -> Iterator[Metric]:
-        copies = (self._server.applied_index - self._last) // (SPARE_ENTRIES + 1)
-        self._last += copies * (SPARE_ENTRIES + 1)
+        copies = (self._server.applied_index - self._last) // (MEMORY_SNAPSHOT_ENTRIES + 1)
+        self._last += copies * (MEMORY_SNAPSHOT_ENTRIES + 1)
         self._count(copies)
         reads = {"getRecursive": self._reads}
         writes = {"create": self._creates, "set": self._sets}
         for name, counts in (("reads", reads), ("writes", writes)):
             rows = (({"action": action}, count) for action, count in counts.items() if count)
-            yield numbers(f"etcd_debugging_store_{name}_total", rows)
+            yield scalars(f"etcd_debugging_store_{name}_total", rows)
 
     def _count(self, copies: int) -> None:
         known = self._membership

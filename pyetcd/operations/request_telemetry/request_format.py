@@ -17,7 +17,7 @@ from google.protobuf.descriptor import FieldDescriptor
 
 from pyetcd.pb.field_descriptors import is_repeated
 
-_HIDDEN = {
+_REDACTORS = {
     "lease_grant": lambda r: f"ttl:{r.TTL}-second id:{_hex(r.ID)}",
     "lease_revoke": lambda r: f"id:{_hex(r.ID)}",
     "authenticate": lambda r: f"name:{r.name}",  # etcd logs the token, which any reader of the log could use
@@ -31,13 +31,13 @@ _HIDDEN = {
 def entry_text(field: str, request: Any, request_id: int = 0) -> str:
     """Format the request in a Raft entry for a log message. ``request_id`` is 0 if the ID is unknown."""
     header = f"ID:{request_id}" if request_id else ""
-    hide = _HIDDEN.get(field)
+    hide = _REDACTORS.get(field)
     if hide is not None:
         return f"header:<{header}> {field}:<{hide(request)}>"
-    return f"header:{{{header}}}  {field}:{{{text(request)}}}"
+    return f"header:{{{header}}}  {field}:{{{message_text(request)}}}"
 
 
-def text(message: Any) -> str:
+def message_text(message: Any) -> str:
     """Format a message as one line of protobuf text."""
     parts = []
     for field, value in message.ListFields():
@@ -48,7 +48,7 @@ def text(message: Any) -> str:
 
 def _value(field: FieldDescriptor, value: Any) -> str:
     if field.type == FieldDescriptor.TYPE_MESSAGE:
-        return f"{{{text(value)}}}"
+        return f"{{{message_text(value)}}}"
     if field.enum_type is not None:
         known = field.enum_type.values_by_number.get(value)
         return str(value) if known is None else str(known.name)
@@ -85,12 +85,12 @@ def _operation(op: Any) -> str:
         return f"request_put:<{put_text(op.request_put)}>"
     if kind == "request_txn":
         return f"request_txn:<{txn_text(op.request_txn)}>"
-    return text(op)
+    return message_text(op)
 
 
 def _compare(c: Any) -> str:
     if c.WhichOneof("target_union") != "value":
-        return text(c)
+        return message_text(c)
     names = c.DESCRIPTOR.fields_by_name
     return _old_text(
         [

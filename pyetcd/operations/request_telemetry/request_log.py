@@ -18,7 +18,7 @@ from pyetcd.member.proposal import Proposal
 from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.logger import Logger, Seconds, timestamp
 from pyetcd.operations.logs.safe_log_callbacks import log_exceptions
-from pyetcd.operations.request_telemetry.request_format import entry_text, put_text, text, txn_text
+from pyetcd.operations.request_telemetry.request_format import entry_text, message_text, put_text, txn_text
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import read_varint, varint
 from pyetcd.state.apply.result import ApplyResult, LongApplyResult
@@ -30,7 +30,7 @@ _PREFIX = b"/etcdserverpb.KV/"
 _OPERATIONS = {"put": "put", "txn": "transaction", "delete_range": "delete_range", "compaction": "compact"}
 
 
-class RequestStats:
+class RequestStatsLogger:
     """Writes the ``request stats`` log message when a unary request finishes.
 
     If the log level is debug, every unary request is logged. Otherwise, only slow requests are logged, as warnings.
@@ -41,59 +41,66 @@ class RequestStats:
         self._slow_threshold = slow_threshold
         self.ended = log_exceptions(log, self._ended)
 
-    def _ended(self, seen: ObservedCall, seconds: float, code: int, size: int, body: bytes | None) -> None:
-        if seen.method.kind is not Kind.UNARY:
+    def _ended(self, observed: ObservedCall, seconds: float, code: int, size: int, body: bytes | None) -> None:
+        if observed.method.kind is not Kind.UNARY:
             return
         if self._log.debugging:
-            self._log.debug(messages.REQUEST_STATS, _stats(seen, seconds, size, body))
+            self._log.debug(messages.REQUEST_STATS, _stats(observed, seconds, size, body))
         elif seconds > self._slow_threshold:
-            self._log.warn(messages.REQUEST_STATS, _stats(seen, seconds, size, body))
+            self._log.warn(messages.REQUEST_STATS, _stats(observed, seconds, size, body))
 
 
-def _stats(seen: ObservedCall, seconds: float, size: int, body: bytes | None) -> dict[str, Any]:
-    count, asked, found, response_size, content = _contents(seen, size, body)
+def _stats(observed: ObservedCall, seconds: float, size: int, body: bytes | None) -> dict[str, Any]:
+    count, request_size, found, response_size, content = _contents(observed, size, body)
     return {
         "start time": timestamp(time.time() - seconds),
         "time spent": Seconds(seconds),
-        "remote": seen.call.peer,
-        "response type": seen.method.path.decode(),
+        "remote": observed.call.peer,
+        "response type": observed.method.path.decode(),
         "request count": count,
-        "request size": asked,
+        "request size": request_size,
         "response count": found,
         "response size": response_size,
         "request content": content,
     }
 
 
-def _contents(seen: ObservedCall, size: int, body: bytes | None) -> tuple[int, int, int, int, str]:
+def _contents(observed: ObservedCall, size: int, body: bytes | None) -> tuple[int, int, int, int, str]:
     """Return the values for the ``request stats`` log message of one finished request.
 
     Args:
-        seen: The finished request.
+        observed: The finished request.
         size: The size of the response in bytes, or -1 if there is no response.
         body: The encoded response, or None if the response was sent incrementally.
 
     Returns:
-        ``(request count, request size, response count, response size, request text)``. As in etcd, all four numbers are
+        ``(request count, request size, response count, response size, request message_text)``. As in etcd, all four
+        numbers are
         -1 unless the request is a Range, Put, DeleteRange or Txn. The request count is 1 for a Put, and the number of
         executed operations for a Txn. The response count is the number of keys that a Range found or a DeleteRange
         deleted. The other counts are 0.
     """
-    kind = seen.method.path.removeprefix(_PREFIX)
+    kind = observed.method.path.removeprefix(_PREFIX)
     if kind not in (b"Range", b"Put", b"DeleteRange", b"Txn"):
         return -1, -1, -1, -1, ""
     size = max(size, 0)
     if kind == b"Put":
-        put = _decoded(seen.message, rpc.PutRequest)
+        put = _decoded(observed.message, rpc.PutRequest)
         return 1, put.ByteSize(), 0, size, put_text(put)
     if kind == b"Txn":
-        return _txn_contents(_decoded(seen.message, rpc.TxnRequest), size, body)
+        return _txn_contents(_decoded(observed.message, rpc.TxnRequest), size, body)
     if kind == b"DeleteRange":
-        asked = _decoded(seen.message, rpc.DeleteRangeRequest)
-        return 0, asked.ByteSize(), rpc.DeleteRangeResponse.FromString(body or b"").deleted, size, text(asked)
-    query = _decoded(seen.message, rpc.RangeRequest)
-    count = max(seen.count, 0) if body is None else rpc.RangeResponse.FromString(body).count
-    return 0, query.ByteSize(), count, size, text(query)
+        request = _decoded(observed.message, rpc.DeleteRangeRequest)
+        return (
+            0,
+            request.ByteSize(),
+            rpc.DeleteRangeResponse.FromString(body or b"").deleted,
+            size,
+            message_text(request),
+        )
+    query = _decoded(observed.message, rpc.RangeRequest)
+    count = max(observed.count, 0) if body is None else rpc.RangeResponse.FromString(body).count
+    return 0, query.ByteSize(), count, size, message_text(query)
 
 
 def _txn_contents(r: Any, size: int, body: bytes | None) -> tuple[int, int, int, int, str]:
@@ -119,7 +126,7 @@ def _decoded(message: Any, kind: Any) -> Any:
     return kind.FromString(message) if isinstance(message, bytes) else message
 
 
-class ApplyLines:
+class ApplyLogger:
     """Writes log messages about slow reads, and about Raft entries that were applied slowly or failed.
 
     The constructor subscribes to these events by setting callbacks on the member's RequestTimings object.
@@ -150,7 +157,7 @@ class ApplyLines:
             if isinstance(outcome, RangeResult):
                 size = outcome.kvs.size + _header_size(outcome.revision)
                 summary = f"range_response_count:{outcome.returned} size:{size}"
-            self._slow("read-only range ", text(message), summary, outcome, seconds)
+            self._slow("read-only range ", message_text(message), summary, outcome, seconds)
         else:
             self._slow("read-only txn ", txn_text(message), _txn_response(outcome), outcome, seconds)
 
@@ -190,18 +197,18 @@ def _txn_response(outcome: Any) -> str:
     return f"responses:<{found}> {_size(outcome)}"
 
 
-class TraceLines:
+class TraceLogger:
     """Writes ``trace`` messages, which show where a slow request spent its time on this member."""
 
     def __init__(self, log: Logger) -> None:
         self._log = log
 
-    def write(self, proposal: Proposal, seconds: float) -> None:
+    def trace_write(self, proposal: Proposal, seconds: float) -> None:
         operation = _OPERATIONS.get(proposal.field)
         if operation is not None and seconds > TRACE_THRESHOLD:
             self._trace(operation, _detail(proposal.field, proposal.message), "process raft request", seconds)
 
-    def read(self, kind: str, message: Any, seconds: float) -> None:
+    def trace_read(self, kind: str, message: Any, seconds: float) -> None:
         if kind == "Range":
             self._trace("range", _detail("range", message), "range keys from in-memory index tree", seconds)
         else:

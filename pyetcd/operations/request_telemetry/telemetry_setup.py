@@ -11,7 +11,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs.logger import Level, Logger
 from pyetcd.operations.logs.safe_log_callbacks import log_exceptions
 from pyetcd.operations.metrics.call_timings import CallTimings
-from pyetcd.operations.request_telemetry.request_log import ApplyLines, RequestStats, TraceLines
+from pyetcd.operations.request_telemetry.request_log import ApplyLogger, RequestStatsLogger, TraceLogger
 from pyetcd.transport.http2.call_observer import CallObserver
 from pyetcd.transport.http2.grpc_method import Kind, Method
 
@@ -19,17 +19,17 @@ _OBSERVED_WHEN_SLOW: Final = frozenset(
     b"/etcdserverpb.KV/" + name for name in (b"Put", b"Range", b"DeleteRange", b"Txn")
 )
 """The hot KV methods, which are observed only when the member or the service reports a slow request."""
-_QUICK_READ: Final = 0.001
+_FAST_READ_SECONDS: Final = 0.001
 """An upper bound in seconds for a single-key read. With a lower slow-request threshold, every request is observed."""
 
 
-def times_every_call(config: Config) -> bool:
+def must_time_every_call(config: Config) -> bool:
     """Return whether the server must measure the duration of every request.
 
     Normally, the server times only a sample of the single-key reads, because they are fast. The result is True if
     --warning-apply-duration or --warning-unary-request-duration is so low that even such a read could count as slow.
     """
-    return min(config.warning_apply_duration, config.warning_unary_request_duration) < _QUICK_READ
+    return min(config.warning_apply_duration, config.warning_unary_request_duration) < _FAST_READ_SECONDS
 
 
 class RequestObservers:
@@ -53,22 +53,22 @@ class RequestObservers:
         self._slow_threshold = config.warning_unary_request_duration
         self.calls = CallObserver(now, self._slow_threshold)
         if log.level <= Level.WARN:
-            self.calls.add(RequestStats(log, self._slow_threshold))
-            ApplyLines(log, durations)
+            self.calls.add(RequestStatsLogger(log, self._slow_threshold))
+            ApplyLogger(log, durations)
         self._timings = CallTimings(methods) if config.metrics == "extensive" else None
         self._spans: Any = _spans(config, log) if config.enable_distributed_tracing else None
         wants_all = [listener for listener in (self._timings, self._spans) if listener is not None]
         for listener in wants_all:
             self.calls.add(listener)
-        every_call = bool(wants_all) or log.debugging or times_every_call(config)
+        every_call = bool(wants_all) or log.debugging or must_time_every_call(config)
         self.paths = {method.path for method in methods if every_call or _is_observed_always(method)}
-        self._traces = TraceLines(log)
+        self._traces = TraceLogger(log)
         durations.slow_threshold = min(TRACE_THRESHOLD, self._slow_threshold)
-        durations.on_slow_response = log_exceptions(log, self._slow_answer)
-        durations.on_traced_read = log_exceptions(log, self._traces.read)
+        durations.on_slow_response = log_exceptions(log, self._on_slow_response)
+        durations.on_traced_read = log_exceptions(log, self._traces.trace_read)
 
-    def _slow_answer(self, proposal: Proposal, seconds: float) -> None:
-        self._traces.write(proposal, seconds)
+    def _on_slow_response(self, proposal: Proposal, seconds: float) -> None:
+        self._traces.trace_write(proposal, seconds)
         call = proposal.call
         if seconds > self._slow_threshold and call is not None and call.method.kind is Kind.UNARY:
             self.calls.adopt(call, seconds, proposal.message)
@@ -83,9 +83,9 @@ class RequestObservers:
         if self._timings is None:
             return []
         # Imported here, so that a server never loads the collectors unless it receives an HTTP request.
-        from pyetcd.operations.metrics.duration_collectors import HandlingCollector
+        from pyetcd.operations.metrics.duration_collectors import GrpcDurationCollector
 
-        return [HandlingCollector(self._timings)]
+        return [GrpcDurationCollector(self._timings)]
 
 
 def _is_observed_always(method: Method) -> bool:
@@ -93,7 +93,7 @@ def _is_observed_always(method: Method) -> bool:
 
 
 def _spans(config: Config, log: Logger) -> Any:
-    from pyetcd.operations.request_telemetry.tracing import Spans, open_provider
+    from pyetcd.operations.request_telemetry.tracing import RequestTracer, open_provider
 
     address, service = config.distributed_tracing_address, config.distributed_tracing_service_name
     instance, rate = config.distributed_tracing_instance_id, config.distributed_tracing_sampling_rate
@@ -101,4 +101,4 @@ def _spans(config: Config, log: Logger) -> Any:
     named = {"address": address, "service-name": service, "service-instance-id": instance, "sampling-rate": rate}
     log.debug("distributed tracing enabled", named)
     log.info("distributed tracing setup enabled")
-    return Spans(provider)
+    return RequestTracer(provider)

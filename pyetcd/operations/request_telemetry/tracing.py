@@ -48,7 +48,7 @@ def open_provider(address: str, service: str, instance: str, rate: int) -> Trace
     return provider
 
 
-class Spans:
+class RequestTracer:
     """Creates a trace span for each finished gRPC request.
 
     A unary KV or Lease request also gets a child span that describes the operation.
@@ -85,10 +85,10 @@ class Spans:
                 span.set_status(self._failed)
             operation = _OPERATIONS.get(seen.method.path)
             if operation is not None:
-                below, decode, describe = operation
+                child_name, decode, describe = operation
                 attributes = describe(decode(seen.message) if isinstance(seen.message, bytes) else seen.message)
                 child = self._tracer.start_span(
-                    below, context=set_span_in_context(span), start_time=start, attributes=attributes
+                    child_name, context=set_span_in_context(span), start_time=start, attributes=attributes
                 )
                 child.end(end)
         span.end(end)

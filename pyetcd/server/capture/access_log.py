@@ -79,7 +79,7 @@ class AccessLog:
         self._warn_if_dropped()
 
     def _tick(self) -> None:
-        self._file.refusal = "" if self._disk.has_room() else ALMOST_FULL
+        self._file.suspend_reason = "" if self._disk.has_room() else ALMOST_FULL
         self._file.flush()
         self._interceptor.forget_origins()
         if time.monotonic() >= self._next_warning:

@@ -16,7 +16,7 @@ from pyetcd.operations.metrics import collectors, duration_collectors, server_co
 from pyetcd.operations.metrics.endpoint import Metrics
 from pyetcd.operations.metrics.go_runtime import RuntimeCollector
 from pyetcd.operations.metrics.peer_collector import PeerCollector
-from pyetcd.operations.metrics.v2_store_metrics import MembershipCopies
+from pyetcd.operations.metrics.v2_store_metrics import V2StoreCollector
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.version import runtime_label
 
@@ -30,7 +30,7 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
     config, state, member, services = parts.config, parts.state, parts.member, parts.services
     storage = state.storage
     return Metrics(
-        collectors.WireCollector(services.router, services.traffic),
+        collectors.GrpcCollector(services.router, services.traffic),
         collectors.StoreCollector(state.store, parts.space.size, parts.space.size_in_use),
         collectors.OperationCollector(member.machine.writes.operations, lambda: member.durations.quick_reads.count),
         collectors.WatchCollector(member.hub),
@@ -50,7 +50,7 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
             gates=feature_gates.stages(dict(config.feature_gates)),
         ),
         server_collectors.RareEventCollector(parts.status),
-        MembershipCopies(parts.status, state.membership, config.snapshot_count),
+        V2StoreCollector(parts.status, state.membership, config.snapshot_count),
         PeerCollector(member.id, partial(_peers, parts, transport), partial(_refused_snapshots, parts, transport)),
         duration_collectors.DurationCollector(member.durations),
         duration_collectors.CompactionCollector(parts.compactions),

@@ -17,7 +17,7 @@ from twisted.internet.defer import Deferred
 from pyetcd.errors import DiskFailure
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs import messages
-from pyetcd.operations.logs.library_logs import adopt_library_log, adopt_loop_errors, adopt_twisted_log
+from pyetcd.operations.logs.library_logs import log_uncaught_exceptions, redirect_python_logging, redirect_twisted_log
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.bootstrap import StartError
 from pyetcd.server.ports.listeners import ListenError, OwnCertificateError, ServingError
@@ -172,9 +172,9 @@ def serve(
         return 1
     sys.setswitchinterval(SWITCH_INTERVAL)
     reactor: Reactor = LoopReactor()
-    adopt_loop_errors(reactor, log)
-    adopt_library_log(log)
-    adopt_twisted_log(log)
+    log_uncaught_exceptions(reactor, log)
+    redirect_python_logging(log)
+    redirect_twisted_log(log)
     process = Process(config, log, reactor, failed)
     reactor.callLater(0, process.begin, build)
     reactor.run(installSignalHandlers=False)

@@ -42,8 +42,8 @@ class RecordingLog:
     def __init__(self) -> None:
         self.lines: list[tuple[str, dict[str, Any]]] = []
 
-    def info(self, text: str, fields: Any = None, /, **more: Any) -> None:
-        self.lines.append((text, {**(fields or {}), **more}))
+    def info(self, text: str, fields: Any = None, /, **extra: Any) -> None:
+        self.lines.append((text, {**(fields or {}), **extra}))
 
     debug = warn = error = info
 

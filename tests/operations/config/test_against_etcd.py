@@ -100,7 +100,7 @@ def test_every_etcd_flag_is_known_and_has_the_same_default() -> None:
     for name, default in official.items():
         if default and name not in SHOWN_OTHERWISE:
             assert f"  --{name} '{default}'\n" in ours
-    assert all(flag.help for flag in FLAGS.values() if flag.status is not Support.IGNORED)
+    assert all(flag.help for flag in FLAGS.values() if flag.support is not Support.IGNORED)
 
 
 def test_installed_etcd_still_rejects_invalid_configurations_with_the_recorded_errors() -> None:

@@ -54,7 +54,7 @@ def test_feature_gates_are_parsed() -> None:
 def given_settings(**values: str) -> Settings:
     settings = Settings()
     for name, text in values.items():
-        settings.read(FLAGS[name.replace("_", "-")], text)
+        settings.set_from_text(FLAGS[name.replace("_", "-")], text)
     return settings
 
 
@@ -76,7 +76,7 @@ def test_flag_is_marked_as_supported_if_and_only_if_the_server_reads_it() -> Non
     read = set(Config._fields) & set(fields_read())
     assert read == set(Config._fields)
     elsewhere = {"logger", "config-file", "version"} | CLIENT_FLAGS | PEER_FLAGS | COMMON_FLAGS | LOGGING_FLAGS
-    served = {flag.field for name, flag in FLAGS.items() if flag.status is Support.SERVED and name not in elsewhere}
+    served = {flag.field for name, flag in FLAGS.items() if flag.support is Support.SERVED and name not in elsewhere}
     assert served == read - {"client_tls", "peer_tls"}
 
 

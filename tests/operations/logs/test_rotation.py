@@ -18,7 +18,7 @@ from pyetcd.errors import ConfigError
 from pyetcd.operations.config.logging_flags import build_logger
 from pyetcd.operations.config.unvalidated_flags import Settings
 from pyetcd.operations.logs import rotation
-from pyetcd.operations.logs.library_logs import adopt_loop_errors
+from pyetcd.operations.logs.library_logs import log_uncaught_exceptions
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.operations.logs.rotation import RotatingFile, Rotation, parse_rotation
 from pyetcd.transport.net.reactor.reactor import LoopReactor
@@ -177,7 +177,7 @@ def test_uncaught_exceptions_are_logged(log: Any, monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(threading, "excepthook", threading.excepthook)
     monkeypatch.setattr(sys, "unraisablehook", sys.unraisablehook)
     reactor: Any = LoopReactor()
-    adopt_loop_errors(reactor, log.log)
+    log_uncaught_exceptions(reactor, log.log)
     reactor.callLater(0, fail)
     reactor.callLater(0, reactor.crash)
     reactor.run(installSignalHandlers=False)

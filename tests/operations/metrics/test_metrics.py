@@ -25,10 +25,10 @@ from pyetcd.operations.metrics.call_timings import CallTimings
 from pyetcd.operations.metrics.content_negotiation import format_for
 from pyetcd.operations.metrics.endpoint import Metrics
 from pyetcd.operations.metrics.exposition import number_text, render
-from pyetcd.operations.metrics.go_runtime import Pauses, RuntimeCollector
+from pyetcd.operations.metrics.go_runtime import GcPauses, RuntimeCollector
 from pyetcd.operations.metrics.peer_collector import PeerCollector
-from pyetcd.operations.metrics.samples import FAMILIES, bound_text, bucket_bounds, histogram, number, numbers
-from pyetcd.operations.metrics.v2_store_metrics import MembershipCopies
+from pyetcd.operations.metrics.samples import FAMILIES, bound_text, bucket_bounds, histogram, scalar, scalars
+from pyetcd.operations.metrics.v2_store_metrics import V2StoreCollector
 from pyetcd.transport.http2.grpc_method import Kind, Method
 from tests.operations.metrics.metric_family import families
 
@@ -36,7 +36,7 @@ LISTED = Path(__file__).parents[2] / "testdata" / "gateway" / "metric_families.t
 
 
 class Silent:
-    def info(self, text: str, fields: Any = None, /, **more: Any) -> None: ...
+    def info(self, text: str, fields: Any = None, /, **extra: Any) -> None: ...
 
     warn = info
 
@@ -113,7 +113,7 @@ def everything() -> Metrics:
     health = HealthCounters()
     health.record("livez", "serializable_read", True)
     return Metrics(
-        rooms.WireCollector(router, SimpleNamespace(received=10, sent=20)),
+        rooms.GrpcCollector(router, SimpleNamespace(received=10, sent=20)),
         rooms.StoreCollector(store, lambda: 20480, lambda: 16384),
         rooms.OperationCollector(SimpleNamespace(puts=1, deletes=2, ranges=3, txns=4, put_bytes=5), lambda: 10),
         rooms.WatchCollector(watch),
@@ -123,12 +123,12 @@ def everything() -> Metrics:
             server, version="3.7.1", interpreter="CPython 3", quota_bytes=2 << 30, gates=stages({})
         ),
         server_collectors.RareEventCollector(trouble),
-        MembershipCopies(SimpleNamespace(applied_index=101), members, 0),
+        V2StoreCollector(SimpleNamespace(applied_index=101), members, 0),
         server_collectors.HealthCollector(health),
         PeerCollector(0x8E9E05C52164694D, lambda: [peer()], lambda: {"0": 1}),
         duration_collectors.DurationCollector(durations()),
         duration_collectors.CompactionCollector(CompactionTimings(None, lambda: 0.0, lambda: 0.0, print)),
-        duration_collectors.HandlingCollector(CallTimings(methods)),
+        duration_collectors.GrpcDurationCollector(CallTimings(methods)),
         RuntimeCollector("CPython 3"),
     )
 
@@ -207,11 +207,11 @@ def test_numbers_are_formatted_as_in_go(value: float, text: str) -> None:
 
 
 def test_label_values_are_escaped_and_a_histogram_with_a_wrong_bucket_count_is_rejected() -> None:
-    metric = numbers("etcd_server_id", [({"server_id": 'a"\\\n'}, 1)])
+    metric = scalars("etcd_server_id", [({"server_id": 'a"\\\n'}, 1)])
     assert b'etcd_server_id{server_id="a\\"\\\\\\n"} 1\n' in render([metric])
     with pytest.raises(ValueError, match="zip"):
         histogram("etcd_disk_wal_fsync_duration_seconds", SimpleNamespace(counts=[1], total=0.0))
-    assert render([number("etcd_server_has_leader", 1)]).endswith(b"etcd_server_has_leader 1\n")
+    assert render([scalar("etcd_server_has_leader", 1)]).endswith(b"etcd_server_has_leader 1\n")
 
 
 def test_metrics_handler_counts_requests_and_uses_gzip_only_if_the_client_accepts_it() -> None:
@@ -262,7 +262,7 @@ def test_protobuf_format_has_the_same_families_as_the_text_format() -> None:
 
 
 def test_gc_pauses_are_reported_as_a_summary() -> None:
-    pauses = Pauses()
+    pauses = GcPauses()
     for _ in range(3):
         pauses("start", {})
         pauses("stop", {})

@@ -13,8 +13,8 @@ from pyetcd.errors import Compacted, LeaseNotFound
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.proposal import Proposal
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
-from pyetcd.operations.request_telemetry.request_format import entry_text, put_text, text, txn_text
-from pyetcd.operations.request_telemetry.request_log import ApplyLines, TraceLines
+from pyetcd.operations.request_telemetry.request_format import entry_text, message_text, put_text, txn_text
+from pyetcd.operations.request_telemetry.request_log import ApplyLogger, TraceLogger
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult
 
@@ -42,7 +42,7 @@ def log(tmp_path: Path) -> Log:
 def test_logged_request_hides_values_and_escapes_keys() -> None:
     put = rpc.PutRequest(key=b'\x00\n"\xff\xc3\xa4', value=b"secret", lease=7, prev_kv=True)
     assert put_text(put) == 'key:"\\000\\n\\"\\377ä" value_size:6 lease:7 prev_kv:true '
-    assert text(rpc.RangeRequest(key=b"\x00\xff", count_only=True)) == 'key:"\\x00\\xff"  count_only:true'
+    assert message_text(rpc.RangeRequest(key=b"\x00\xff", count_only=True)) == 'key:"\\x00\\xff"  count_only:true'
 
 
 def test_transaction_is_formatted_with_values_hidden() -> None:
@@ -76,7 +76,7 @@ def test_raft_entries_are_formatted_with_passwords_hidden() -> None:
 
 def test_slow_or_failed_requests_are_logged_with_their_duration_or_error(log: Log) -> None:
     durations = RequestTimings(0.1)
-    ApplyLines(log.log, durations)
+    ApplyLogger(log.log, durations)
     put = rpc.PutRequest(key=b"k", value=b"v")
     durations.record_apply("put", put, ApplyResult(5, b""), 0.25)
     durations.record_apply("put", put, LeaseNotFound(), 0.001)
@@ -96,18 +96,18 @@ def test_unknown_enum_values_in_a_txn_condition_are_logged_as_numbers() -> None:
 
 def test_request_formatting_error_is_logged_instead_of_raised(log: Log) -> None:
     durations = RequestTimings(0.1)
-    ApplyLines(log.log, durations)
+    ApplyLogger(log.log, durations)
     durations.record_apply("txn", object(), LeaseNotFound(), 0.001)
     (line,) = log.records
     assert (line["level"], line["msg"]) == ("error", "failed to log a request")
 
 
 def test_slow_write_or_read_is_logged_with_the_duration_of_its_steps(log: Log) -> None:
-    lines = TraceLines(log.log)
-    lines.write(Proposal("put", rpc.PutRequest(key=b"k", value=b"v"), lambda result: None, 0.0), 0.2)
-    lines.write(Proposal("put", rpc.PutRequest(key=b"k"), lambda result: None, 0.0), 0.1)
-    lines.write(Proposal("alarm", rpc.AlarmRequest(), lambda result: None, 0.0), 9.0)
-    lines.read("Range", rpc.RangeRequest(key=b"a", range_end=b"b"), 0.3)
+    lines = TraceLogger(log.log)
+    lines.trace_write(Proposal("put", rpc.PutRequest(key=b"k", value=b"v"), lambda result: None, 0.0), 0.2)
+    lines.trace_write(Proposal("put", rpc.PutRequest(key=b"k"), lambda result: None, 0.0), 0.1)
+    lines.trace_write(Proposal("alarm", rpc.AlarmRequest(), lambda result: None, 0.0), 9.0)
+    lines.trace_read("Range", rpc.RangeRequest(key=b"a", range_end=b"b"), 0.3)
     put, read = log.records
     assert list(put)[3:] == [
         "msg", "trace_id", "operation", "detail", "duration", "start", "end", "steps", "step_count"
