@@ -15,7 +15,7 @@ from prometheus_client.registry import Collector
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
 from pyetcd.remote_cluster.client import WATCH, ClusterClient, is_retryable
-from pyetcd.remote_cluster.errors import SourceError, SourceLost
+from pyetcd.remote_cluster.errors import ClusterError, ClusterUnavailable
 from pyetcd.remote_cluster.recent_errors import describe_error
 
 from .prefix_grouping import prefix_for_key
@@ -82,11 +82,11 @@ class WriteCounter:
     def wait_until_connected(self, seconds: float) -> None:
         """Wait up to ``seconds`` until the watch is established.
 
-        Raises SourceError if the time runs out, or if the first attempt has failed at every endpoint.
+        Raises ClusterError if the time runs out, or if the first attempt has failed at every endpoint.
         """
         self._tried.wait(seconds)
         if not self._has_connected:
-            raise SourceError(self.problem)
+            raise ClusterError(self.problem)
 
     def take_counts(self) -> tuple[float, dict[str, WriteStats]]:
         """Return the seconds since the previous call and the counts for that interval."""
@@ -127,7 +127,7 @@ class WriteCounter:
         endpoint = self.source.endpoint
         try:
             self._watch()
-        except (grpc.RpcError, SourceError, OSError) as error:
+        except (grpc.RpcError, ClusterError, OSError) as error:
             self.problem = f"{endpoint}: {describe_error(error)}"
             if not (isinstance(error, grpc.RpcError) and is_retryable(error)):
                 self.source.discard_tokens()  # only if the token may be the cause, because each login is a Raft entry
@@ -135,10 +135,10 @@ class WriteCounter:
 
     def _watch(self) -> None:
         create = rpc.WatchCreateRequest(key=b"\0", range_end=self.source.end_of_keys, fragment=True)
-        for body in chain.from_iterable(self.source.bulk(WATCH, rpc.WatchRequest(create_request=create))):
+        for body in chain.from_iterable(self.source.batched_stream(WATCH, rpc.WatchRequest(create_request=create))):
             response = rpc.WatchResponse.FromString(body)
             if response.canceled:
-                raise SourceLost(
+                raise ClusterUnavailable(
                     "the server canceled the watch: "
                     f"{response.cancel_reason or 'revisions were compacted before the watch received them'}"
                 )

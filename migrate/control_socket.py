@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
-from pyetcd.remote_cluster.supervised_thread import Supervised
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from .errors import MigrateError
 from .journal import STATE_DIR
@@ -56,7 +56,7 @@ class ControlSocket:
         self._server.errors = errors
         os.chmod(self._path, 0o600)
         self._file = self._path.lstat()
-        Supervised("the control socket", self._server.handle_request, errors).start()
+        SupervisedThread("the control socket", self._server.handle_request, errors).start()
 
     def close(self) -> None:
         """Stop accepting requests, and wait up to DRAIN_SECONDS for the requests in flight to finish.

@@ -208,7 +208,7 @@ def observe_usage(source: ClusterClient, own_watches: int = 0) -> SourceUsage:
     The function does not write to the source. ``own_watches`` is the number of watch streams that the caller has open.
     The summary excludes those streams.
 
-    Raises SourceLost if the source does not respond, and grpc.RpcError if the source rejects a request.
+    Raises ClusterUnavailable if the source does not respond, and grpc.RpcError if the source rejects a request.
     """
     with closing(MemberMetrics(source)) as metrics:
         ids, detector, readings = lease_ids(source)[:MAX_LEASES], RenewalDetector(), [metrics.read()]

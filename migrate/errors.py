@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.remote_cluster.errors import SourceError
+from pyetcd.remote_cluster.errors import ClusterError
 
-MigrateError = SourceError
+MigrateError = ClusterError
 """An error from a migration or from one of its clusters. Commands handle both in the same way."""

@@ -19,10 +19,10 @@ from functools import partial
 from typing import Any
 
 import grpc
-from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient, details
+from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient, error_message
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, Log
-from pyetcd.remote_cluster.supervised_thread import Supervised, until_done
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread, run_or_retry_later
 
 from .background_task_names import HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY, UNFENCE
 from .compare.verify import Verification
@@ -101,7 +101,7 @@ class Migration:
         self._lock = OperationLock(self.errors)
         self.fence = ActiveFence(options, self.source, state_file, self.errors, self._lock.shutdown)
         self.coordinator = CutoverCoordinator(state_file, self.fence, self._lock, self.errors)
-        self._tasks: list[Supervised] = []
+        self._tasks: list[SupervisedThread] = []
         self._has_begun = threading.Event()
 
     @property
@@ -151,14 +151,14 @@ class Migration:
         """
         if closed := leftover_fence_message(self.state_file):
             self.errors.record("unfencing the source", closed)
-            self.source.patience = UNFENCE_TIMEOUT_SECONDS
+            self.source.retry_timeout = UNFENCE_TIMEOUT_SECONDS
             self.fence.try_remove()
-            self.source.patience = RETRY_SECONDS
+            self.source.retry_timeout = RETRY_SECONDS
 
     def start_replication(self, member: MirrorMember) -> None:
         """Start replicating to the member, which is now serving. This method runs on the member's event loop thread."""
         work = MIRROR_STARTUP, partial(self._run, member), self.errors
-        threading.Thread(target=until_done, args=work, name="migration", daemon=True).start()
+        threading.Thread(target=run_or_retry_later, args=work, name="migration", daemon=True).start()
 
     def prepare_shutdown(self) -> None:
         """Prepare for shutdown.
@@ -178,7 +178,7 @@ class Migration:
     def _run(self, member: MirrorMember) -> None:
         self.source.has_comparable_history = self.state_file.get("base") != "range"
         replication = self.coordinator.replication = self._build_replication(member)
-        self.identity.doubt()  # verify again, now that there is a history to compare
+        self.identity.mark_unverified()  # verify again, now that there is a history to compare
         member.forward_to(WriteForwarder(self.source))
         if self.state_file.state not in PRIMARY_STATES:
             replication.fence_member()
@@ -232,11 +232,13 @@ class Migration:
             (UNFENCE, FENCE_SECONDS, self.fence.remove_unless_needed, frozenset(State)),
         ]
         for name, period, task, states in tasks:
-            self._tasks.append(Supervised(name, partial(self._run_task, task, states), self.errors, every=period))
+            self._tasks.append(
+                SupervisedThread(name, partial(self._run_task, task, states), self.errors, interval=period)
+            )
         # These tasks also run during a cutover or rollback. They change no data, and they can be slow if a cluster is
         # down.
         for name, work in ((HEALTH_CHECK, self._poll_health), (PRIMARY_LEASE, self.fence.primary_lease.renew)):
-            self._tasks.append(Supervised(name, work, self.errors, every=RENEW_SECONDS))
+            self._tasks.append(SupervisedThread(name, work, self.errors, interval=RENEW_SECONDS))
         for each in self._tasks:
             each.start()
 
@@ -273,7 +275,7 @@ class Migration:
         """
         serves_soon = self.state_file.state in (State.FOLLOWING, State.CUTTING_OVER, State.REVERSING)
         if serves_soon and not self._has_begun.wait(STARTUP_SECONDS):
-            why = self.errors.why(MIRROR_STARTUP) or "it is still starting"
+            why = self.errors.stall_reason(MIRROR_STARTUP) or "it is still starting"
             raise MigrateError(f"this member is not ready yet: {why}")
 
     def verify(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -294,7 +296,9 @@ class Migration:
         try:
             return self.verification.run(bool(request.get("restart")))
         except grpc.RpcError as error:
-            raise MigrateError(f"the verification was interrupted ({details(error)}); run it again to resume") from None
+            raise MigrateError(
+                f"the verification was interrupted ({error_message(error)}); run it again to resume"
+            ) from None
 
     def cutover(self, request: dict[str, Any]) -> dict[str, Any]:
         """Cut over and return the report.

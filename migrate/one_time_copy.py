@@ -38,7 +38,7 @@ def verify_and_detach(migration: Migration) -> dict[str, Any]:
             "cannot verify the copy, because replication has not started (the state of the migration is "
             f"'{migration.state_file.state.value}')"
         )
-    if not migration.progress.carried:  # An earlier run made the copy, so the state of the source is unknown.
+    if not migration.progress.cumulative:  # An earlier run made the copy, so the state of the source is unknown.
         connect(migration.source, migration.options.first_contact_seconds or NO_PROGRESS_SECONDS, without_quorum=True)
     if migration.source.has_quorum:
         _catch_up(replication)

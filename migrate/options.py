@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pyetcd.remote_cluster.client import Access
+from pyetcd.remote_cluster.client import AccessSettings
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -16,7 +16,7 @@ class MigrationOptions:
     name: str = ""  # name of the new member
     client_urls: tuple[str, ...] = ()  # URLs at which clients reach the new member
     data_dir: Path
-    access: Access = field(default_factory=Access)
+    access: AccessSettings = field(default_factory=AccessSettings)
     max_rate: float = 0.0  # bytes per second for the initial copy, or 0 for no limit
     copy_retry_timeout: float = 3600.0  # how long the initial copy is retried while no endpoint responds
     first_contact_seconds: float | None = None  # a shorter limit that applies if the source has never responded

@@ -177,7 +177,7 @@ def make_plan(
         accept_v2_loss: Whether use of the v2 API is only a warning instead of a blocker.
     """
     fence = "" if once else fence
-    source.patience = TIMEOUT_SECONDS
+    source.retry_timeout = TIMEOUT_SECONDS
     findings = [Finding("directory", BLOCKER, data_dir_problem)] if data_dir_problem else []
     members, responding = _contact(source)
     findings += members

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.supervised_thread import until_done
+from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
 
 from .background_task_names import SAVE_STATE
 from .compare.hashes import same_history
@@ -74,7 +74,7 @@ class Replication:
         If the write fails, the method returns normally and retries in the background. The values may therefore never
         reach the disk, so use this method only for values that are safe to lose.
         """
-        until_done(SAVE_STATE, partial(self.state_file.save, **values), self.errors)
+        run_or_retry_later(SAVE_STATE, partial(self.state_file.save, **values), self.errors)
 
     def shares_history(self, cluster: ClusterClient) -> bool | None:
         """Return whether ``cluster`` has the same revision history as this member, or None if that is unknown."""

@@ -9,10 +9,10 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.alarms import active_alarms
 from pyetcd.remote_cluster.auth import AUTH, has_root_role, is_auth_enabled, read_auth_status
-from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, details, is_retryable, is_unimplemented
+from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, error_message, is_retryable, is_unimplemented
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
-from pyetcd.remote_cluster.endpoint_check import AnyCluster
-from pyetcd.remote_cluster.endpoint_selection import Probe, explain
+from pyetcd.remote_cluster.endpoint_check import NoIdentityCheck
+from pyetcd.remote_cluster.endpoint_selection import ProbeResult, explain_unusable
 from pyetcd.remote_cluster.kine import is_kine
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 from pyetcd.remote_cluster.snapshot import SNAPSHOT
@@ -31,10 +31,10 @@ MAX_LEASES = 200
 ONCE_ADVICE = "To copy the source's data without a cutover, pass --once"
 
 
-def check_members(source: ClusterClient, probes: dict[str, Probe]) -> Iterator[Finding]:
+def check_members(source: ClusterClient, probes: dict[str, ProbeResult]) -> Iterator[Finding]:
     """Report each member's version and database size, or the reason why the member does not respond."""
     failed = {name: each for name, each in probes.items() if not isinstance(each, rpc.StatusResponse)}
-    causes = explain(source, dict(failed))
+    causes = explain_unusable(source, dict(failed))
     for name, probe in probes.items():
         if isinstance(probe, rpc.StatusResponse):
             yield Finding(f"member {name}", *_member(probe))
@@ -77,9 +77,11 @@ def check_one_cluster(source: ClusterClient) -> Iterator[Finding]:
     """
     advice = "All URLs in --from must belong to the same cluster"
     try:
-        ClusterIdentity(source, _NoStateFile(), "cluster", lambda _: None, lambda: advice, source.endpoint).settle()
+        ClusterIdentity(
+            source, _NoStateFile(), "cluster", lambda _: None, lambda: advice, source.endpoint
+        ).adopt_or_verify()
     finally:
-        source.identity = AnyCluster()
+        source.identity = NoIdentityCheck()
     yield Finding("endpoints", OK, "all responding endpoints belong to one cluster")
 
 
@@ -114,12 +116,14 @@ def check_copy(source: ClusterClient, copy: str) -> Iterator[Finding]:
         "the initial copy uses range requests, which do not copy the revision history or the order of keys within "
         "transactions"
     )
-    stream = source.download(SNAPSHOT, rpc.SnapshotRequest(), source.endpoint)
+    stream = source.server_stream(SNAPSHOT, rpc.SnapshotRequest(), source.endpoint)
     try:
         first = next(iter(map(rpc.SnapshotResponse.FromString, stream)))
     except grpc.RpcError as error:
         if not is_unimplemented(error):
-            yield Finding("base copy", BLOCKER, f"{source.endpoint} rejected the snapshot request: {details(error)}")
+            yield Finding(
+                "base copy", BLOCKER, f"{source.endpoint} rejected the snapshot request: {error_message(error)}"
+            )
         elif copy == "snapshot":
             yield Finding("base copy", BLOCKER, "the source does not support snapshots; remove --copy snapshot")
         else:

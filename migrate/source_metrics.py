@@ -58,8 +58,8 @@ class MemberMetrics:
     Each member counts only its own clients' requests, so the endpoints of ``source`` may not be enough. The other
     members are read at their advertised client URLs.
 
-    The attribute ``member_count`` is the size of the cluster. The constructor raises SourceLost if the source does not
-    respond.
+    The attribute ``member_count`` is the size of the cluster. The constructor raises ClusterUnavailable if the source
+    does not respond.
     """
 
     def __init__(self, source: ClusterClient) -> None:

@@ -36,7 +36,7 @@ def _fields(m: Migration) -> Iterator[tuple[str, Any]]:
         yield from _replication_fields(m.replication, state)
     yield "verify", None if m.verification is None else m.verification.status()
     yield "old_cluster", m.fence.describe_access() if state in PRIMARY_STATES else None
-    yield "stands_still", m.errors.standing() or None
+    yield "stands_still", m.errors.stalls() or None
     yield "last_error", m.errors.last or None
     yield "last_error_at", m.errors.last_at
     yield from ((name, m.state_file.get(name)) for name in SAVED_FIELDS)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import KeyValue
-from pyetcd.remote_cluster.client import ClusterClient, details
+from pyetcd.remote_cluster.client import ClusterClient, error_message
 from pyetcd.remote_cluster.leases import GRANT, TIME_TO_LIVE
 
 from ..value_format import format_key
@@ -42,14 +42,14 @@ class KeyRecovery:
     _new_leases: dict[int, int] = field(default_factory=dict, init=False)
 
     def run(self, keys: Iterable[KeyValue]) -> Iterator[RecoveryOutcome]:
-        """Recover each key, and yield its outcome. Raises SourceError or grpc.RpcError if the cluster fails."""
+        """Recover each key, and yield its outcome. Raises ClusterError or grpc.RpcError if the cluster fails."""
         for kv in keys:
             try:
                 action, detail = self._recover(kv)
             except grpc.RpcError as error:
                 if error.code() not in KEY_ERRORS:
                     raise
-                action, detail = Action.FAIL, details(error)
+                action, detail = Action.FAIL, error_message(error)
             yield RecoveryOutcome(action, format_key(kv.key), detail)
 
     def _recover(self, kv: KeyValue) -> tuple[Action, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.remote_cluster.supervised_thread import Supervised
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from ..key_index import RowReader
 from ..storage.storage import Storage
@@ -22,7 +22,7 @@ SETTLED_MILLISECONDS = 60_000
 
 def create_maintenance_thread(
     storage: Storage, retention: int, build_base: BuildBase, read_rows: RowReader, recorder: Recorder
-) -> Supervised:
+) -> SupervisedThread:
     """Return an unstarted thread that merges small files, adds snapshots and indexes, and deletes expired data.
 
     ``retention`` is the retention period in milliseconds, or 0 to keep everything. ``build_base`` is a function that
@@ -35,7 +35,7 @@ def create_maintenance_thread(
         apply_retention(
             storage,
             oldest,
-            0 if errors.why(WRITE_TASK) else leeway,  # If writes fail, the disk may be full.
+            0 if errors.stall_reason(WRITE_TASK) else leeway,  # If writes fail, the disk may be full.
             build_base,
             manifest_updater=recorder.manifest_updater,
             pause_writes=recorder.writer.lock,
@@ -52,6 +52,6 @@ def create_maintenance_thread(
             errors.attempt("deleting data older than the retention period", delete_old_data)
         errors.attempt("indexing the archive", lambda: add_indexes(storage, read_rows))
 
-    return Supervised(
-        "archive maintenance", one_round, errors, every=min(leeway / 2000 or INTERVAL_SECONDS, INTERVAL_SECONDS)
+    return SupervisedThread(
+        "archive maintenance", one_round, errors, interval=min(leeway / 2000 or INTERVAL_SECONDS, INTERVAL_SECONDS)
     )

@@ -16,13 +16,13 @@ class PinnedClient(ClusterClient):
     """A cluster client that accepts responses from only one cluster.
 
     The client remembers the cluster ID in the first response. If a later response has a different cluster ID, ``call``
-    and ``download`` switch to the next endpoint and raise WrongCluster.
+    and ``server_stream`` switch to the next endpoint and raise WrongCluster.
     """
 
     _cluster = 0
 
     def call(
-        self, path: str, request: Any, answer: Callable[[bytes], T], *, endpoint: str = "", timeout: float = TIMEOUT
+        self, path: str, request: Any, decode: Callable[[bytes], T], *, endpoint: str = "", timeout: float = TIMEOUT
     ) -> T:
         body = super().call(path, request, bytes, endpoint=endpoint, timeout=timeout)
         cluster = rpc.CompactionResponse.FromString(body).header.cluster_id  # every response starts with a header
@@ -33,10 +33,10 @@ class PinnedClient(ClusterClient):
                 f"cluster {cluster:x} responded, but the archive belongs to cluster {self._cluster:x}. "
                 "Check the --from URLs"
             )
-        return answer(body)
+        return decode(body)
 
-    def download(self, path: str, request: Any, endpoint: str) -> Iterator[bytes]:
+    def server_stream(self, path: str, request: Any, endpoint: str) -> Iterator[bytes]:
         """Download a snapshot, and check the cluster ID before and after, because snapshot responses omit the ID."""
         self.status(endpoint)
-        yield from super().download(path, request, endpoint)
+        yield from super().server_stream(path, request, endpoint)
         self.status(endpoint)

@@ -44,7 +44,7 @@ class SourceGuard:
             self.position = self.position._replace(raft_index=raft_index, revision=revision)
 
     def check(self) -> None:
-        """Raise TimelineChanged if the source was restored. Also raises SourceError or grpc.RpcError."""
+        """Raise TimelineChanged if the source was restored. Also raises ClusterError or grpc.RpcError."""
         self.check_position()
         expected = self._buffer.recent_changes()
         start = max(expected[0].kv.mod_revision - 1, 1) if expected else 0

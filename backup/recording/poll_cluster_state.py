@@ -10,7 +10,7 @@ from collections.abc import Callable
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import SourceHash
-from pyetcd.remote_cluster.client import details, is_compacted
+from pyetcd.remote_cluster.client import error_message, is_compacted
 from pyetcd.remote_cluster.compaction import compact_revision
 from pyetcd.remote_cluster.errors import TimelineChanged
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
@@ -49,7 +49,7 @@ class SourcePoller:
     def poll(self) -> None:
         """Query the source's revision, compactions and leases once. No request adds an entry to the source's Raft log.
 
-        Raises TimelineChanged if the revision has decreased, and SourceError or grpc.RpcError if a request fails.
+        Raises TimelineChanged if the revision has decreased, and ClusterError or grpc.RpcError if a request fails.
         """
         status = self.source.status()
         self._poll_revision(status.raftIndex)
@@ -87,7 +87,7 @@ class SourcePoller:
             if is_compacted(error):
                 self.compacted = compact_revision(self.source, self.compacted)
                 self.buffer.record_compaction(self.compacted)
-            elif "future revision" not in details(error):
+            elif "future revision" not in error_message(error):
                 raise
             header = self._header(0)
         return header.revision

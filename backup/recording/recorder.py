@@ -36,7 +36,7 @@ WRITE_TASK = "writing to the archive"
 class Recorder:
     """Continuously backs up one cluster to an archive.
 
-    The constructor raises BackupError or OSError if the archive cannot be read, and SourceError if the cluster is
+    The constructor raises BackupError or OSError if the archive cannot be read, and ClusterError if the cluster is
     unreachable.
 
     Args:
@@ -139,7 +139,7 @@ class Recorder:
         - The source cluster was restored from an older backup.
         - A compaction canceled the backup's watch.
 
-        Raises OSError if the archive cannot be written, and SourceError or grpc.RpcError if a request to the cluster
+        Raises OSError if the archive cannot be written, and ClusterError or grpc.RpcError if a request to the cluster
         fails.
         """
         ended, ending = self.session, self.session.fatal_error
@@ -152,7 +152,7 @@ class Recorder:
             self.session, self._is_clock_changed = self._new_timeline(timeline + 1), False
             self.report_gap(CAUSES[GapKind.CLOCK])
         elif isinstance(ending, WatchCompacted):
-            buffer = ChangeBuffer(timeline, ending.compacted, start_mark)
+            buffer = ChangeBuffer(timeline, ending.compact_revision, start_mark)
             self.session = Session(self._context, buffer, None, ended.guard.position)
             if buffer.last > last + 1:  # If only one revision was missed, the new snapshot contains it.
                 self.report_gap(Gap(0, 0, GapKind.COMPACTED, timeline, last + 1, buffer.last - 1).cause)
@@ -195,7 +195,7 @@ class Recorder:
 
     def _wait(self) -> None:
         """Wait for one second, or until the buffer is full."""
-        if self.errors.why(WRITE_TASK):  # while writes fail, the full buffer would end every wait immediately
+        if self.errors.stall_reason(WRITE_TASK):  # while writes fail, the full buffer would end every wait immediately
             self.stopped.wait(WRITE_SECONDS)
             return
         buffer = self.session.buffer

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
-from pyetcd.remote_cluster.supervised_thread import Supervised
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from ..archive import Archive
 from ..errors import ArchiveFileMissing, ArchiveMismatch, CorruptArchive
@@ -142,7 +142,7 @@ def _can_restore(catalog: Catalog, base: BaseSnapshot, written: ChangeFile | Non
     )
 
 
-class _ThrottledTask(Supervised):
+class _ThrottledTask(SupervisedThread):
     """A background thread that repeats a task, with a pause after each run.
 
     To limit CPU usage, the pause is proportional to the time that the task took. ``min_pause`` and ``max_pause`` are
@@ -155,9 +155,9 @@ class _ThrottledTask(Supervised):
         super().__init__(name, step, recorder.errors)
         self._min_pause, self._max_pause = min_pause, max_pause
 
-    def turn(self) -> float:
+    def run_once(self) -> float:
         started = time.monotonic()
-        super().turn()
-        if self.stands_still:
+        super().run_once()
+        if self.stall_reason:
             return min(self._min_pause, BUCKET_SECONDS[0])
         return max(self._min_pause, min(self._max_pause, IDLE_FACTOR * (time.monotonic() - started)))

@@ -16,11 +16,11 @@ import grpc
 from pyetcd.pb.kv_pb2 import Event
 from pyetcd.remote_cluster.auth import AuthPoller
 from pyetcd.remote_cluster.change_stream import ChangeStream, WatchCompacted
-from pyetcd.remote_cluster.errors import SourceError, TimelineChanged
+from pyetcd.remote_cluster.errors import ClusterError, TimelineChanged
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
-from pyetcd.remote_cluster.snapshot import download
-from pyetcd.remote_cluster.supervised_thread import Supervised
+from pyetcd.remote_cluster.snapshot import download_snapshot
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from ..archive import Archive
 from ..errors import ArchiveFileMissing, CorruptArchive
@@ -78,7 +78,7 @@ class _DownloadProgress(Progress):
     def add(self, count: int, left_before: int) -> None:
         super().add(count, left_before)
         if self.is_canceled:
-            raise SourceError("the snapshot download was canceled because the snapshot is no longer needed")
+            raise ClusterError("the snapshot download was canceled because the snapshot is no longer needed")
 
 
 class Session:
@@ -116,17 +116,17 @@ class Session:
         self._stream = ChangeStream(source, context.cluster_id, buffer, context.clock, errors, self.guard)
         self._poller = SourcePoller(source, buffer, context.clock, self.guard)
         self._threads = [
-            Supervised(
+            SupervisedThread(
                 "polling the source cluster",
                 lambda: self._run_if_confirmed(self._poller.poll),
                 errors,
-                every=POLL_SECONDS,
+                interval=POLL_SECONDS,
             ),
-            Supervised(
+            SupervisedThread(
                 "downloading a base snapshot",
                 lambda: self._run_if_confirmed(self._update_base_and_hash),
                 errors,
-                every=POLL_SECONDS,
+                interval=POLL_SECONDS,
             ),
         ]
         for each in self._threads:
@@ -134,7 +134,7 @@ class Session:
 
     @property
     def fatal_error(self) -> WatchCompacted | TimelineChanged | None:
-        return self._timeline_change or self._stream.ending
+        return self._timeline_change or self._stream.fatal_error
 
     def stop(self) -> None:
         """Stop receiving data, and abort any snapshot download."""
@@ -207,8 +207,8 @@ class Session:
         self.archived_auth = None
         timestamp = self._context.clock()
         incoming = self._context.storage.temp_path(f"base-{timestamp}")
-        self.progress.begin("snapshot")
-        download(self._context.source, incoming, self.progress)
+        self.progress.begin_phase("snapshot")
+        download_snapshot(self._context.source, incoming, self.progress)
         try:
             found = self._context.describe_snapshot(incoming)
             self._store_base(incoming, found, auth, timestamp)
@@ -221,7 +221,7 @@ class Session:
         self.guard.check_position()  # The source may have been restored just before the download.
         if found.revision < self._begin:
             source.next_endpoint(source.endpoint)
-            raise SourceError(
+            raise ClusterError(
                 f"the snapshot came from a lagging member: the snapshot is at revision {found.revision}, but the "
                 f"backup requires revision {self._begin} or later. The backup retries the download automatically"
             )

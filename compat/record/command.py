@@ -10,7 +10,7 @@ import argparse
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
 from pyetcd.go_compat.flag_values import parse_duration
-from pyetcd.remote_cluster.connection_flags import access_flags
+from pyetcd.remote_cluster.connection_flags import add_connection_flags
 from pyetcd.traffic_recording.limit_options import parse_size
 
 from .console_output import print_message
@@ -74,7 +74,7 @@ def add_command(parent: CommandParser) -> None:
         "'openssl rand -hex 32'.",
     )
     _add_listener_tls(parser)
-    access_flags(parser, "", "the cluster")
+    add_connection_flags(parser, "", "the cluster")
 
 
 def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
@@ -113,14 +113,14 @@ def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Record until a signal arrives, and return the exit status."""
     from pyetcd.encryption_keys import KeyFileError
-    from pyetcd.remote_cluster.errors import SourceError
+    from pyetcd.remote_cluster.errors import ClusterError
     from pyetcd.traffic_recording.records import RecordingError
 
     from .session import record
 
     try:
         return 0 if record(arguments) else 1
-    except (RecordingError, SourceError, KeyFileError, OSError) as problem:
+    except (RecordingError, ClusterError, KeyFileError, OSError) as problem:
         print_message(sentence(problem))
     except KeyboardInterrupt:
         print_message("interrupted before the recording started")

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pyetcd.command_line.redact_args import without_url_passwords
 from pyetcd.grpc_client.endpoints import Endpoint
-from pyetcd.remote_cluster.connection_settings import Access
+from pyetcd.remote_cluster.connection_settings import AccessSettings
 from pyetcd.traffic_recording.records import RecordingError
 from pyetcd.transport.net.address import Address, parse_url
 
@@ -30,7 +30,7 @@ class Route(NamedTuple):
         return f"{'https' if self.member.secure else 'http'}://{self.member.target}"
 
 
-def parse_routes(values: Sequence[str], access: Access, *, has_certificate: bool) -> list[Route]:
+def parse_routes(values: Sequence[str], access: AccessSettings, *, has_certificate: bool) -> list[Route]:
     """Parse the values of ``--route``.
 
     ``has_certificate`` is true if the user passed ``--cert-file``.
@@ -38,12 +38,12 @@ def parse_routes(values: Sequence[str], access: Access, *, has_certificate: bool
     Raises:
         RecordingError: If a route is malformed, forwards to its own listen address, or uses TLS without a certificate.
             Also raised if a route accepts unencrypted connections for a member that uses TLS.
-        SourceError: If the member's endpoint in a route is invalid.
+        ClusterError: If the member's endpoint in a route is invalid.
     """
     return [_parse_route(without_url_passwords(text), access, has_certificate) for text in values]
 
 
-def _parse_route(text: str, access: Access, has_certificate: bool) -> Route:
+def _parse_route(text: str, access: AccessSettings, has_certificate: bool) -> Route:
     listen, _, member = text.partition("=")
     if not listen or not member or "," in member:
         raise RecordingError(

@@ -18,12 +18,12 @@ from pyetcd.remote_cluster.change_stream import ChangeStream, WatchCompacted
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.compaction import compact_revision, is_revision_compacted
 from pyetcd.remote_cluster.endpoint_selection import connect, probe_endpoints
-from pyetcd.remote_cluster.errors import SourceError, TimelineChanged, WrongCluster
+from pyetcd.remote_cluster.errors import ClusterError, TimelineChanged, WrongCluster
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.snapshot import stream_snapshot
-from pyetcd.remote_cluster.supervised_thread import Supervised
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 from pyetcd.traffic_recording.block_encoder import ChangeLog
 from pyetcd.traffic_recording.writer import RecordingWriter
 
@@ -40,8 +40,8 @@ class ClusterStateRecorder:
     """Records the state of the cluster: first a snapshot, and then all changes.
 
     The constructor saves the snapshot through ``writer``, and starts background threads that watch and poll the
-    cluster. It raises SourceError or grpc.RpcError if the cluster cannot be read, and OSError if the snapshot cannot be
-    saved.
+    cluster. It raises ClusterError or grpc.RpcError if the cluster cannot be read, and OSError if the snapshot cannot
+    be saved.
     """
 
     def __init__(self, source: ClusterClient, writer: RecordingWriter, warnings: Warnings) -> None:
@@ -54,7 +54,7 @@ class ClusterStateRecorder:
         _require_one_cluster(source)
         status, revision = source.status(), source.revision()
         errors = ErrorTracker(warnings, "recording")
-        self._polls = Supervised("polling the cluster", self._poll, errors, every=POLL_SECONDS)
+        self._polls = SupervisedThread("polling the cluster", self._poll, errors, interval=POLL_SECONDS)
         self._changes = changes = _Changes(source, writer.changes, revision)
         # The watch starts first, because a snapshot does not say which revision it has.
         self._watch = ChangeStream(source, status.header.cluster_id, changes, time.monotonic_ns, errors, changes)
@@ -66,9 +66,9 @@ class ClusterStateRecorder:
     @property
     def gap_reason(self) -> str:
         """The reason why the cluster's changes can no longer be recorded, or "" while they are being recorded."""
-        if isinstance(self._watch.ending, WatchCompacted):
+        if isinstance(self._watch.fatal_error, WatchCompacted):
             return f"the cluster compacted revision {self._changes.last} before the next revision was recorded"
-        return "the cluster was restored from a backup" if self._watch.ending else ""
+        return "the cluster was restored from a backup" if self._watch.fatal_error else ""
 
     def flush(self) -> None:
         with self._changes.lock:
@@ -81,15 +81,15 @@ class ClusterStateRecorder:
         not.
         """
         self._polls.stop()
-        self._source.patience = FINAL_TIMEOUT_SECONDS
+        self._source.retry_timeout = FINAL_TIMEOUT_SECONDS
         current = 0
-        with suppress(grpc.RpcError, SourceError):
+        with suppress(grpc.RpcError, ClusterError):
             current = self._poll(is_final=True)
         self._catch_up(max(required, current))
         self._watch.stop()
         last = self._changes.last
         if current:
-            with suppress(grpc.RpcError, SourceError):  # A replay works without the hash.
+            with suppress(grpc.RpcError, ClusterError):  # A replay works without the hash.
                 self._record_hash(last)
         if last >= required:
             return ""
@@ -107,7 +107,7 @@ class ClusterStateRecorder:
 
     def _record_hash(self, revision: int) -> None:
         request = rpc.HashKVRequest(revision=revision)
-        response = self._source.once(HASH_KV, request, rpc.HashKVResponse.FromString, HASH_SECONDS)
+        response = self._source.call_once(HASH_KV, request, rpc.HashKVResponse.FromString, HASH_SECONDS)
         compacted = max(response.compact_revision, 0)
         self._changes.log.final_hash(time.monotonic(), revision=revision, compacted=compacted, hash=response.hash)
 

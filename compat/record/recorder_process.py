@@ -17,8 +17,8 @@ from time import monotonic
 
 import grpc
 from pyetcd.errors import sentence
-from pyetcd.remote_cluster.client import ClusterClient, details
-from pyetcd.remote_cluster.errors import SourceError
+from pyetcd.remote_cluster.client import ClusterClient, error_message
+from pyetcd.remote_cluster.errors import ClusterError
 from pyetcd.traffic_recording.records import RecordingError
 from pyetcd.traffic_recording.writer import RecordingWriter
 
@@ -40,10 +40,10 @@ def main() -> None:
     warnings = Warnings()
     try:
         writer, observer = _start(pickle.load(sys.stdin.buffer), warnings)
-    except (RecordingError, SourceError, OSError) as problem:
+    except (RecordingError, ClusterError, OSError) as problem:
         _report(error=sentence(problem))
     except grpc.RpcError as problem:
-        _report(error=f"cannot read the cluster: {details(problem)}")
+        _report(error=f"cannot read the cluster: {error_message(problem)}")
     except (KeyboardInterrupt, EOFError):
         _report(error="interrupted before the recording started")
     else:

@@ -42,7 +42,7 @@ FINISH_SECONDS = 120.0
 def record(arguments: argparse.Namespace) -> bool:
     """Record until a signal arrives, and return whether the recording is complete.
 
-    Raises RecordingError, SourceError, KeyFileError or OSError if the recording cannot start.
+    Raises RecordingError, ClusterError, KeyFileError or OSError if the recording cannot start.
     """
     access, warnings = access_from_args(arguments), Warnings()
     listener = TLSInfo(

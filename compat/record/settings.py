@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from pyetcd.remote_cluster.connection_settings import Access
+from pyetcd.remote_cluster.connection_settings import AccessSettings
 
 
 class Settings(NamedTuple):
@@ -20,6 +20,6 @@ class Settings(NamedTuple):
 
     directory: Path
     members: list[str]
-    access: Access
+    access: AccessSettings
     key: bytes
     max_bytes: int

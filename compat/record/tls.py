@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from cryptography import x509
 from pyetcd.grpc_client.credentials import BadCertificate, check_files
-from pyetcd.remote_cluster.connection_settings import Access
+from pyetcd.remote_cluster.connection_settings import AccessSettings
 from pyetcd.traffic_recording.records import RecordingError
 from pyetcd.transport.net.tls_transport import TLSTransport
 from pyetcd.transport.tls.certificate_files import TLSError, certificates, read_file
@@ -47,7 +47,7 @@ class Certificates:
         pairs: The values of ``--client-identity``, each in the form CERT_FILE,KEY_FILE.
     """
 
-    def __init__(self, listener: TLSInfo, pairs: Sequence[str], access: Access, warnings: Warnings) -> None:
+    def __init__(self, listener: TLSInfo, pairs: Sequence[str], access: AccessSettings, warnings: Warnings) -> None:
         if bool(listener.cert_file) != bool(listener.key_file):
             raise RecordingError("--cert-file and --key-file must be used together")
         if listener.trusted_ca_file and not listener.cert_file:

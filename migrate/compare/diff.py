@@ -51,7 +51,8 @@ def run_diff(diff: Diff, source: ClusterClient, member: MirrorMember, on_page: C
     After each page of keys, the function calls ``on_page(diff)``, so that the caller can save the progress. The
     callback can raise an exception to stop the comparison.
 
-    Raises SourceLost or grpc.RpcError if a read from the source fails, and EtcdError if a read from the mirror fails.
+    Raises ClusterUnavailable or grpc.RpcError if a read from the source fails, and EtcdError if a read from the mirror
+    fails.
     """
     page = PAGE_KEYS
     revision = _pin_revision(diff, member)

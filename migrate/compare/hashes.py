@@ -14,7 +14,7 @@ import grpc
 from pyetcd.errors import Compacted
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
-from pyetcd.remote_cluster.client import RANGE, ClusterClient, details, is_compacted, is_unimplemented
+from pyetcd.remote_cluster.client import RANGE, ClusterClient, error_message, is_compacted, is_unimplemented
 
 from ..follow.compaction_sync import sync_compaction
 from ..mirror_interface import MirrorMember, Replica
@@ -57,7 +57,7 @@ def _same_page(cluster: ClusterClient, member: MirrorMember, revision: int) -> b
     except grpc.RpcError as error:
         if is_compacted(error):
             return None
-        if "future revision" in details(error):
+        if "future revision" in error_message(error):
             return False
         raise
     return not (diff.missing or diff.extra or diff.different) if diff.compared else None
@@ -101,7 +101,7 @@ def equal_hashes(one: ClusterClient, other: ClusterClient, revision: int) -> boo
     try:
         found = [each.call(HASH_KV, request, rpc.HashKVResponse.FromString, timeout=60.0) for each in (one, other)]
     except grpc.RpcError as error:
-        if is_unimplemented(error) or is_compacted(error) or "future revision" in details(error):
+        if is_unimplemented(error) or is_compacted(error) or "future revision" in error_message(error):
             return None
         raise
     if found[0].compact_revision != found[1].compact_revision:
@@ -132,8 +132,8 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
             return {"equal": None, "revision": revision, "reason": "the mirror has compacted this revision"}
         except grpc.RpcError as error:
             if is_unimplemented(error) or is_compacted(error):
-                return {"equal": None, "revision": revision, "reason": details(error)}
-            if "future revision" not in details(error):
+                return {"equal": None, "revision": revision, "reason": error_message(error)}
+            if "future revision" not in error_message(error):
                 raise
             result["reason"] = f"the source member has not reached revision {revision} yet"
         if result["equal"] is not None:

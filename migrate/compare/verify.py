@@ -12,9 +12,9 @@ from functools import partial
 from typing import Any
 
 from pyetcd.durable_files import write_atomically
-from pyetcd.remote_cluster.errors import SourceLost
+from pyetcd.remote_cluster.errors import ClusterUnavailable
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
-from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised, until_done
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread, run_or_retry_later
 
 from ..background_task_names import VERIFICATION_FILE
 from ..errors import MigrateError
@@ -94,7 +94,7 @@ class Verification:
         unfinished = {} if restart else self.last().get("progress", {})
         diff = self.running = Diff(**unfinished)
         self._stop = False
-        self.source.identity.doubt()  # reject a different cluster instead of comparing with it
+        self.source.identity.mark_unverified()  # reject a different cluster instead of comparing with it
         try:
             outcome = self._compare_with_retries(diff)
         except Exception:
@@ -116,13 +116,13 @@ class Verification:
             self._work.stop()
 
         def on_failure(problem: Exception) -> float:
-            refused = isinstance(problem, MigrateError) and not isinstance(problem, SourceLost)
+            refused = isinstance(problem, MigrateError) and not isinstance(problem, ClusterUnavailable)
             if refused or time.monotonic() - self._progress_at > NO_PROGRESS_TIMEOUT_SECONDS:
                 fatal_errors.append(problem)
                 self._work.stop()
             return RETRY_INTERVAL_SECONDS
 
-        self._work = Supervised("the verification", step, self.errors, on_failure=on_failure)
+        self._work = SupervisedThread("the verification", step, self.errors, on_failure=on_failure)
         self._work.run()
         if fatal_errors:
             raise fatal_errors[0]
@@ -156,7 +156,7 @@ class Verification:
     def _save(self, result: dict[str, Any]) -> None:
         """Save a verification's result or progress in verify.json. If the write fails, retry it in the background."""
         self._last = result
-        until_done(
+        run_or_retry_later(
             VERIFICATION_FILE, lambda: write_atomically(self.path, json.dumps(self._last, indent=1)), self.errors
         )
 

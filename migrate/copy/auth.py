@@ -7,7 +7,7 @@ from threading import Lock
 from pyetcd.pb.mirror_pb2 import MirroredAuth
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.progress_meter import Progress
-from pyetcd.remote_cluster.snapshot import download
+from pyetcd.remote_cluster.snapshot import download_snapshot
 
 from ..follow.auth_sync import auth_by_api
 from ..journal import StateFile
@@ -35,7 +35,7 @@ class AuthReader:
         # All threads download to the same file.
         with self._lock:
             try:
-                download(self._source, snapshot, Progress(self._max_rate))
+                download_snapshot(self._source, snapshot, Progress(self._max_rate))
                 return self._builder.read_auth(snapshot)
             finally:
                 snapshot.unlink(missing_ok=True)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
-from pyetcd.remote_cluster.supervised_thread import Supervised
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from ..background_task_names import REPEATED_COPY
 from ..errors import MigrateError
@@ -27,14 +27,14 @@ class FullResync:
         self.restart = restart
         self._copy = copy
         self._errors = errors
-        self._work: Supervised | None = None
+        self._work: SupervisedThread | None = None
 
     def begin(self, reason: MigrateError) -> None:
         """Start copying the source again, unless a copy is already in progress."""
         self._errors.record("copying the source again", reason)
         if self._work is None or self._work.has_ended():
             work = REPEATED_COPY, self._copy_and_restart, self._errors
-            self._work = Supervised(*work, on_failure=lambda _: RETRY_INTERVAL_SECONDS)
+            self._work = SupervisedThread(*work, on_failure=lambda _: RETRY_INTERVAL_SECONDS)
             self._work.start()
 
     def _copy_and_restart(self) -> None:

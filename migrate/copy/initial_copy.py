@@ -14,11 +14,11 @@ from collections.abc import Callable
 
 import grpc
 from pyetcd.durable_files import sync_directory
-from pyetcd.remote_cluster.client import ClusterClient, details, is_retryable
-from pyetcd.remote_cluster.errors import SourceLost
-from pyetcd.remote_cluster.leases import describe_leases, granted_seconds
+from pyetcd.remote_cluster.client import ClusterClient, error_message, is_retryable
+from pyetcd.remote_cluster.errors import ClusterUnavailable
+from pyetcd.remote_cluster.leases import describe_leases, granted_ttls
 from pyetcd.remote_cluster.progress_meter import Progress
-from pyetcd.remote_cluster.snapshot import NoSnapshot, download
+from pyetcd.remote_cluster.snapshot import SnapshotUnsupported, download_snapshot
 
 from ..errors import MigrateError
 from ..journal import VERIFY_JSON, StateFile
@@ -38,8 +38,8 @@ def copy_to_staging(
     source has no Snapshot RPC.
 
     Raises:
-        SourceLost: If the source is unavailable.
-        NoSnapshot: If ``method`` is ``snapshot`` and the source has no Snapshot RPC.
+        ClusterUnavailable: If the source is unavailable.
+        SnapshotUnsupported: If ``method`` is ``snapshot`` and the source has no Snapshot RPC.
         MigrateError: If the source rejects a request, or if the snapshot is corrupt.
     """
     state_file.save(next_ready=None)
@@ -49,7 +49,7 @@ def copy_to_staging(
     else:
         try:
             _copy_snapshot(state_file, source, builder, progress)
-        except NoSnapshot:
+        except SnapshotUnsupported:
             if method != "auto":
                 raise
             _copy_pages(state_file, source, builder, progress)
@@ -57,7 +57,7 @@ def copy_to_staging(
     if source.is_kine:
         state_file.save(is_etcd=False, is_kine=True)
     source.identity.check_still_same()  # check that all of the data came from the source
-    state_file.save(next_ready=True, endpoint=source.endpoint, **source.identity.record())
+    state_file.save(next_ready=True, endpoint=source.endpoint, **source.identity.as_dict())
     for leftover in (state_file.state_dir / "base.db", state_file.state_dir / PAGES_FILE):
         leftover.unlink(missing_ok=True)
 
@@ -65,29 +65,31 @@ def copy_to_staging(
 def _copy_snapshot(state_file: StateFile, source: ClusterClient, builder: DataDirBuilder, progress: Progress) -> None:
     snapshot = state_file.state_dir / "base.db"
     if not snapshot.exists():
-        progress.begin("downloading")
-        download(source, snapshot, progress)
-    progress.begin("loading")
-    source.identity.learn(builder.from_snapshot(snapshot, state_file.state_dir / "next"))
+        progress.begin_phase("downloading")
+        download_snapshot(source, snapshot, progress)
+    progress.begin_phase("loading")
+    source.identity.record_changes(builder.from_snapshot(snapshot, state_file.state_dir / "next"))
     state_file.save(base="snapshot")
 
 
 def _copy_pages(state_file: StateFile, source: ClusterClient, builder: DataDirBuilder, progress: Progress) -> None:
     pages = RangeCopy(state_file.state_dir / PAGES_FILE)
     try:
-        progress.begin("reading")
+        progress.begin_phase("reading")
         require_complete_listing(source)
         pages.read(source, progress)
-        progress.begin("loading")
+        progress.begin_phase("loading")
         if source.is_kine:  # kine cannot list leases
             leases = {each.ID: each.grantedTTL for each in describe_leases(source, pages.lease_ids())}
         else:
-            leases = granted_seconds(source)
-        source.identity.learn(builder.from_keys(pages.rows, pages.revision, leases, state_file.state_dir / "next"))
+            leases = granted_ttls(source)
+        source.identity.record_changes(
+            builder.from_keys(pages.rows, pages.revision, leases, state_file.state_dir / "next")
+        )
     except grpc.RpcError as error:
         if is_retryable(error):
-            raise SourceLost(details(error)) from None
-        raise MigrateError(f"cannot read the keys of the source: {details(error)}") from None
+            raise ClusterUnavailable(error_message(error)) from None
+        raise MigrateError(f"cannot read the keys of the source: {error_message(error)}") from None
     finally:
         pages.close()
     state_file.save(base="range")
@@ -119,16 +121,17 @@ def discard_copy(state_file: StateFile) -> None:
 
 
 def retry_while_unreachable(attempt: Callable[[], None], timeout: float, report: Callable[[str], object]) -> None:
-    """Call the function ``attempt``, and retry once per second while it raises SourceLost.
+    """Call the function ``attempt``, and retry once per second while it raises ClusterUnavailable.
 
-    Before each retry, pass the error message to ``report``. After ``timeout`` seconds, let SourceLost propagate.
+    Before each retry, pass the error message to ``report``. After ``timeout`` seconds, let ClusterUnavailable
+    propagate.
     """
     deadline = time.monotonic() + timeout
     while True:
         try:
             attempt()
             return
-        except SourceLost as error:
+        except ClusterUnavailable as error:
             if time.monotonic() > deadline:
                 raise
             report(str(error))

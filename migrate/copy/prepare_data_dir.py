@@ -40,7 +40,7 @@ class DataDirPreparer:
         self.state_file = state_file
         self.builder = builder
         self.identity = identity
-        self.source = identity.source
+        self.source = identity.client
         self.source.is_kine = bool(state_file.get("is_kine"))
         self.errors = errors
         self.progress = Progress(options.max_rate)
@@ -99,7 +99,7 @@ class DataDirPreparer:
                 "an empty directory"
             )
         self.state_file.enter_state(State.COPYING, moved_in=None, source=list(self.options.endpoints))
-        if self.options.first_contact_seconds is not None and not self.source.has_answered:
+        if self.options.first_contact_seconds is not None and not self.source.has_responded:
             self._connect(self.options.first_contact_seconds)
         retry_while_unreachable(
             self._copy_from_the_source,
@@ -109,7 +109,7 @@ class DataDirPreparer:
 
     def _connect(self, seconds: float) -> None:
         """Connect to the member of the source cluster from which to copy the data."""
-        self.progress.begin("waiting for the source")
+        self.progress.begin_phase("waiting for the source")
         # A source member without a quorum may lack recent writes, so its data must never replace an existing mirror.
         connect(self.source, seconds, without_quorum=self.options.copy != "range" and not self._has_member())
 
@@ -123,7 +123,7 @@ class DataDirPreparer:
             self.errors.log.warn(text, member=self.source.endpoint)
         if not (self.options.accept_v2_loss or self.source.is_kine or self._has_member()):
             require_no_v2_usage(self.source)
-        self.identity.settle()
+        self.identity.adopt_or_verify()
         copy_to_staging(self.state_file, self.source, self.builder, self.progress, self.options.copy)
 
     # -- cluster identity --------------------------------------------------------------------------------------------
@@ -152,13 +152,13 @@ class DataDirPreparer:
 
     def _switch_source(self) -> None:
         """Make the cluster that is now at the endpoints the source of the migration."""
-        self.identity.forget()
+        self.identity.reset()
         self.source.log_in_as(self.options.access.user, self.options.access.password)
         # Writes to the previous source may still be blocked. "left_fence" keeps the information that the user needs to
         # unblock them manually.
         replaced = {"fence": None, "left_fence": self.state_file.get("fence"), "claim": None, "closed": None}
         if self.state_file.state is State.REVERSING:
-            self.identity.settle()
+            self.identity.adopt_or_verify()
             self.state_file.save(lockstep=False, unmended=True, **replaced)
             return
         if self.state_file.state is State.CUTTING_OVER:

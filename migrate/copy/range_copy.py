@@ -49,7 +49,7 @@ class RangeCopy:
         """Read the remaining keys from the source cluster, and save each page in this object's SQLite file.
 
         All pages are read at one revision. If the source compacts that revision, the copy starts over. Raises
-        SourceLost or grpc.RpcError if a read fails for another reason.
+        ClusterUnavailable or grpc.RpcError if a read fails for another reason.
         """
         page = PAGE_KEYS
         while (next_key := self._next_key()) is not None:

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, describe_error
-from pyetcd.remote_cluster.supervised_thread import until_done
+from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
 
 from ..background_task_names import SAVE_STATE
 from ..compare.verify import Verification
@@ -128,7 +128,7 @@ class CutoverCoordinator:
         if self.replication is None:
             return
         # Write the state file now, so that a disk error shows up as an unmet precondition.
-        until_done(SAVE_STATE, self._state_file.save, self._errors)
+        run_or_retry_later(SAVE_STATE, self._state_file.save, self._errors)
         self.replication.health.poll()
         deadline = time.monotonic() + SETTLE_SECONDS
         while all_blockers_transient(conditions()) and time.monotonic() < deadline:
@@ -246,4 +246,4 @@ class CutoverCoordinator:
         self._fence.primary_lease.revoke(RESPONSE_TIMEOUT_SECONDS)
         if unfence:
             self._fence.remove()
-        until_done(SAVE_STATE, self._state_file.save, self._errors)
+        run_or_retry_later(SAVE_STATE, self._state_file.save, self._errors)

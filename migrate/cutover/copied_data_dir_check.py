@@ -115,7 +115,7 @@ class PrimaryLease:
         identified.
         """
         self.source.identity.check_still_same()
-        return self.source.only(self.source.endpoint, TIMEOUT_SECONDS)
+        return self.source.for_endpoint(self.source.endpoint, TIMEOUT_SECONDS)
 
     def _directory_identity(self) -> list[str | int]:
         """Return the identity of the migration's state directory: the machine's boot ID, the device and the inode.

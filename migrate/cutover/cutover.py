@@ -19,7 +19,7 @@ from typing import Any
 
 import grpc
 from pyetcd.errors import EtcdError
-from pyetcd.remote_cluster.client import RETRY_SECONDS, details
+from pyetcd.remote_cluster.client import RETRY_SECONDS, error_message
 from pyetcd.remote_cluster.recent_errors import describe_error
 
 from ..background_task_names import MIRROR, UNFENCE
@@ -124,7 +124,7 @@ class Cutover:
 
     def _set_timeout(self, seconds: float) -> None:
         """Set the timeout of requests to the source to ``seconds``, or less if the process is shutting down."""
-        self.source.patience = seconds
+        self.source.retry_timeout = seconds
         self.replication.lock.shorten_timeout(self.source)
 
     def _remove_previous_fence(self) -> None:
@@ -136,7 +136,7 @@ class Cutover:
         # The state file has room to record only one way of unblocking writes. A new attempt would overwrite the record
         # that is needed to undo the previous attempt.
         if self.state_file.get("fence") is not None or self.state_file.get("claim") is not None:
-            why = self.replication.errors.why(UNFENCE)
+            why = self.replication.errors.stall_reason(UNFENCE)
             raise MigrateError(
                 "cannot cut over yet, because the previous cutover attempt may still block writes to the source or "
                 f"hold the migration lock. Cleaning up after that attempt failed: {why}. Fix the cause of this error, "
@@ -217,7 +217,7 @@ class Cutover:
         except grpc.RpcError as error:  # a lease has just expired, and some fences block its revocation
             self.log.warn(
                 "mirror: failed to renew some leases at the source; the cutover continues, and no action is needed",
-                problem=details(error),
+                problem=error_message(error),
             )
         return remaining
 
@@ -292,7 +292,7 @@ class Cutover:
     def _check_deadline(self) -> None:
         self.replication.lock.raise_if_shutting_down()
         if time.monotonic() - self._began > self.options.max_pause:
-            raise pause_exceeded(self.options.max_pause, self.replication.replicator.errors.why(MIRROR))
+            raise pause_exceeded(self.options.max_pause, self.replication.replicator.errors.stall_reason(MIRROR))
 
     def _pause_ms(self) -> int:
         return round((time.monotonic() - self._began) * 1000)

@@ -75,7 +75,7 @@ class ActiveFence:
         try:
             self.remove_unless_needed()
         except Exception as error:
-            self.errors.stands_still(UNFENCE, error)
+            self.errors.mark_stalled(UNFENCE, error)
 
     def remove_unless_needed(self) -> None:
         """Unblock writes to the source, unless the current state of the migration requires the fence."""

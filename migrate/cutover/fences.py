@@ -18,7 +18,7 @@ from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.auth import AUTH, auth_status
 from pyetcd.remote_cluster.client import ALARM, ClusterClient
-from pyetcd.remote_cluster.errors import SourceLost
+from pyetcd.remote_cluster.errors import ClusterUnavailable
 
 from ..errors import MigrateError
 from ..journal import StateFile
@@ -297,7 +297,7 @@ class CommandFence:
         self.state_file.save(fence={"kind": "command", "command": self.command, "undo": self.undo})
 
     def block_writes(self) -> None:
-        self._run(self.command, 4 * self.source.patience, SHUTDOWN_FENCE_SECONDS)
+        self._run(self.command, 4 * self.source.retry_timeout, SHUTDOWN_FENCE_SECONDS)
 
     def unblock_writes(self) -> None:
         if self.state_file.get("fence") is not None and self.undo:
@@ -307,7 +307,7 @@ class CommandFence:
         """Run a user-supplied command, unless the source's endpoint now belongs to a different cluster."""
         # Run the command even if the source is unreachable. The user's --fence-command may have cut off the source, and
         # then only the --unfence-command can make the source reachable again.
-        with suppress(SourceLost):
+        with suppress(ClusterUnavailable):
             self.source.identity.check_still_same()
         environment = {**os.environ, "PYETCD_SOURCE": ",".join(self.source.endpoints)}
         run_command(command, environment, seconds, self.shutdown, grace)

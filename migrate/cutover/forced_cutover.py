@@ -13,7 +13,7 @@ from typing import Any
 
 import grpc
 from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient
-from pyetcd.remote_cluster.errors import SourceLost, UnverifiedCluster, WrongCluster
+from pyetcd.remote_cluster.errors import ClusterUnavailable, UnverifiedCluster, WrongCluster
 
 from ..errors import MigrateError
 from ..journal import StateFile
@@ -93,15 +93,15 @@ def source_condition(source: ClusterClient, state_file: StateFile) -> Preconditi
 def _endpoint_problem(source: ClusterClient, state_file: StateFile, endpoint: str) -> str:
     """Return the reason why the source cannot accept writes at ``endpoint``, or "" if no problem is found."""
     try:
-        if not source.only(endpoint).status().leader and state_file.get("is_etcd", True):
+        if not source.for_endpoint(endpoint).status().leader and state_file.get("is_etcd", True):
             return f"{endpoint} has no quorum"
-    except SourceLost:
+    except ClusterUnavailable:
         return f"{endpoint} does not respond"
     except grpc.RpcError:  # The server is running, but it might be a different cluster that rejects the credentials.
         pass
     try:
         source.identity.check_still_same(endpoint)
-    except (UnverifiedCluster, SourceLost, grpc.RpcError):
+    except (UnverifiedCluster, ClusterUnavailable, grpc.RpcError):
         return ""
     except WrongCluster:
         return f"{endpoint} now belongs to a different cluster"
@@ -161,7 +161,7 @@ def force_cutover(replication: Replication) -> dict[str, Any]:
     - The previous cutover or rollback has not finished, or the process is shutting down.
     - Replication from the source does not stop in time.
     """
-    replication.source.patience = LOST_SOURCE_SECONDS
+    replication.source.retry_timeout = LOST_SOURCE_SECONDS
     try:
         with replication.lock.operation():
             if not (condition := state_condition(replication.state_file.state, has_copy=True)).met:
@@ -175,6 +175,6 @@ def force_cutover(replication: Replication) -> dict[str, Any]:
                     replication.lock.run_final_step(replication.replicator.start)
                 raise
     finally:
-        replication.source.patience = RETRY_SECONDS
+        replication.source.retry_timeout = RETRY_SECONDS
     replication.log.info("mirror: forced cutover finished; this member is now the primary", revision=report["revision"])
     return report

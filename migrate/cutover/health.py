@@ -59,7 +59,7 @@ class HealthMonitor:
         self.lock_conflict = lock_held_message(found) if found else ""
         endpoint, asked_at = self.source.endpoint, time.time()
         try:
-            status = self.source.only(endpoint).status()
+            status = self.source.for_endpoint(endpoint).status()
             self.source_problems = find_problems(status)
             if status.leader and self.source.identity.is_verified(endpoint):
                 self._track_sync(asked_at, status.header.revision)

@@ -8,7 +8,7 @@ from threading import Event, Lock, RLock
 
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
-from pyetcd.remote_cluster.supervised_thread import until_done
+from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
 
 from ..background_task_names import FINISH_OPERATION
 from ..errors import MigrateError
@@ -41,7 +41,7 @@ class OperationLock:
         """
         with self._in_progress, self.mutex:
             self.raise_if_shutting_down()
-            if why := self._errors.why(FINISH_OPERATION):
+            if why := self._errors.stall_reason(FINISH_OPERATION):
                 raise MigrateError(
                     f"the previous cutover or rollback has not finished: {why}. The unfinished step is retried "
                     "automatically; try again later"
@@ -59,7 +59,7 @@ class OperationLock:
     def shorten_timeout(self, cluster: ClusterClient) -> None:
         """Shorten the request timeout of the client ``cluster`` if the process is shutting down."""
         if self.shutdown.is_set():
-            cluster.patience = min(cluster.patience, SHUTDOWN_TIMEOUT_SECONDS)
+            cluster.retry_timeout = min(cluster.retry_timeout, SHUTDOWN_TIMEOUT_SECONDS)
 
     def shut_down(self, cluster: ClusterClient, seconds: float) -> bool:
         """Prepare for shutdown: abort the running cutover or rollback, if any, and reject new ones.
@@ -88,4 +88,4 @@ class OperationLock:
             with self.mutex:
                 action()
 
-        until_done(FINISH_OPERATION, alone, self._errors)
+        run_or_retry_later(FINISH_OPERATION, alone, self._errors)

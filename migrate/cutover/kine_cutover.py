@@ -107,6 +107,6 @@ def _catch_up(replication: Replication, deadline: float) -> int:
         replication.lock.raise_if_shutting_down()
         if time.monotonic() > deadline:
             late = f"the mirror did not reach revision {wanted} in time"
-            raise timeout_error(late, replication.replicator.errors.why(MIRROR), "retry, or raise --max-pause")
+            raise timeout_error(late, replication.replicator.errors.stall_reason(MIRROR), "retry, or raise --max-pause")
         time.sleep(POLL_SECONDS)
     return wanted

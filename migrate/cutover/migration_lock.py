@@ -23,8 +23,8 @@ from typing import Any
 import grpc
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, details
-from pyetcd.remote_cluster.errors import SourceLost, Unanswered
+from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, error_message
+from pyetcd.remote_cluster.errors import ClusterUnavailable, WriteOutcomeUnknown
 
 from ..errors import MigrateError
 from ..journal import StateFile
@@ -69,7 +69,7 @@ class MigrationLock:
 
         Raises:
             MigrateError: If another migration holds the lock. The message names that migration.
-            SourceLost: If the source does not respond.
+            ClusterUnavailable: If the source does not respond.
             grpc.RpcError: If the source rejects the request.
         """
         self.source.identity.check_still_same()
@@ -77,11 +77,11 @@ class MigrationLock:
         request = rpc.TxnRequest(compare=[self._unchanged(0)])
         request.success.add().request_put.CopyFrom(rpc.PutRequest(key=self.key, value=value))
         try:
-            response = self.source.once(TXN, request, rpc.TxnResponse.FromString)
+            response = self.source.call_once(TXN, request, rpc.TxnResponse.FromString)
         except grpc.RpcError as error:
             if error.code() in RETRYABLE_CODES:
                 self._in_doubt_until = time.monotonic() + IN_DOUBT_SECONDS
-                raise SourceLost(f"the source did not respond: {details(error)}") from None
+                raise ClusterUnavailable(f"the source did not respond: {error_message(error)}") from None
             raise
         if not response.succeeded:
             found = self._read_from(self.source)
@@ -126,7 +126,7 @@ class MigrationLock:
     def release(self) -> None:
         """Delete the migration lock if this migration holds it.
 
-        Raises Unanswered if an earlier request to acquire the lock got no response and may still be applied.
+        Raises WriteOutcomeUnknown if an earlier request to acquire the lock got no response and may still be applied.
         """
         if self.state_file.get("claim") is None:
             return
@@ -137,7 +137,7 @@ class MigrationLock:
             request.failure.add().request_range.key = self.key  # other implementations also support this form
             self.source.call(TXN, request, rpc.TxnResponse.FromString)
         elif time.monotonic() < self._in_doubt_until:
-            raise Unanswered(
+            raise WriteOutcomeUnknown(
                 "cannot tell yet whether this migration holds the migration lock, because the request to acquire "
                 "the lock got no response. The source may still apply that request in the next few seconds"
             )

@@ -180,6 +180,6 @@ def _stall_conditions(errors: ErrorTracker) -> list[Precondition]:
     task would prolong the time for which a cutover or rollback blocks client writes.
     """
     stalled = [
-        Precondition(False, f"stalled: {each['name']}: {each['why']}", transient=True) for each in errors.standing()
+        Precondition(False, f"stalled: {each['name']}: {each['why']}", transient=True) for each in errors.stalls()
     ]
     return stalled or [Precondition(True, "no part of the migration is stalled")]

@@ -9,7 +9,7 @@ migration process unblocks the source itself.
 
 from __future__ import annotations
 
-from pyetcd.remote_cluster.client import Access, ClusterClient
+from pyetcd.remote_cluster.client import AccessSettings, ClusterClient
 from pyetcd.remote_cluster.recent_errors import ErrorTracker, Log, describe_error
 
 from ..journal import StateFile
@@ -33,8 +33,10 @@ def leftover_fence_message(state_file: StateFile) -> str:
 def unfence_source(state_file: StateFile, log: Log) -> str:
     """Unblock writes to the source. Return "" on success, or the reason for the failure."""
     closed = state_file.get("closed") or {}
-    source = ClusterClient(closed.get("endpoints") or state_file.get("source"), Access(**closed.get("access", {})))
-    source.patience = UNFENCE_TIMEOUT_SECONDS
+    source = ClusterClient(
+        closed.get("endpoints") or state_file.get("source"), AccessSettings(**closed.get("access", {}))
+    )
+    source.retry_timeout = UNFENCE_TIMEOUT_SECONDS
     try:
         _unfence(state_file, source, log)
     except Exception as error:  # after any error, the command continues with its own task

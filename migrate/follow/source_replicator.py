@@ -11,7 +11,7 @@ import shutil
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.remote_cluster.errors import Diverged, SourceCompacted
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
-from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread
 
 from ..background_task_names import MIRROR
 from ..copy.full_resync import FullResync
@@ -48,7 +48,7 @@ class SourceReplicator:
         self.errors = errors
         self.lag: LagTracker | None = None
         self.diverged = False
-        self._work: Supervised | None = None
+        self._work: SupervisedThread | None = None
         self._session: ReplicationSession | None = None
 
     def start(self) -> None:
@@ -61,7 +61,7 @@ class SourceReplicator:
             return
         self.lag = LagTracker(self.member.revision)
         self.errors.log.info("mirror follows", source=",".join(self.source.endpoints), revision=self.member.revision)
-        self._work = Supervised(MIRROR, self._replicate, self.errors, on_failure=self._handle_failure)
+        self._work = SupervisedThread(MIRROR, self._replicate, self.errors, on_failure=self._handle_failure)
         self._work.start()
 
     def request_stop(self) -> None:
@@ -98,7 +98,7 @@ class SourceReplicator:
     def _start_resync(self, problem: SourceCompacted | Diverged) -> None:
         assert self._work is not None
         self.diverged = isinstance(problem, Diverged)
-        self.source.identity.doubt()
+        self.source.identity.mark_unverified()
         self.source.identity.check_still_same()  # verify the source again before its data replaces the mirror's
         self._work.stop()
         self.resync.begin(problem)

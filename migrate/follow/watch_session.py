@@ -21,9 +21,9 @@ import grpc
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import WATCH, ClusterClient, details
-from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, SourceLost
-from pyetcd.remote_cluster.transactions import Transaction, Transactions
+from pyetcd.remote_cluster.client import WATCH, ClusterClient, error_message
+from pyetcd.remote_cluster.errors import ClusterUnavailable, Diverged, SourceCompacted
+from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler
 
 from ..mirror_interface import Replica
 from .lag import LagTracker
@@ -55,7 +55,7 @@ class ReplicationSession:
         self.leases = leases
         self.lag = lag
         self.endpoint = source.endpoint
-        self.transactions = Transactions(replica.revision, gapless)
+        self.transactions = TransactionAssembler(replica.revision, gapless)
         self._inbox: queue.Queue[Any] = queue.Queue(MAX_PENDING)
         self._outbox: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._last_response_at = time.monotonic()
@@ -70,13 +70,13 @@ class ReplicationSession:
         ``on_watch_healthy`` is a callback that signals a working watch. It runs after each batch of transactions, and
         periodically while the source is idle. The mirror may still be behind when the callback runs.
 
-        Raises SourceLost if the watch fails, SourceCompacted if the source has compacted revisions that the mirror
-        needs, or Diverged if the mirror's data differs from the source's data.
+        Raises ClusterUnavailable if the watch fails, SourceCompacted if the source has compacted revisions that the
+        mirror needs, or Diverged if the mirror's data differs from the source's data.
         """
         try:
             self._call = self.source.stream(WATCH, self._requests())
         except grpc.RpcError as error:
-            raise SourceLost(f"{self.endpoint}: {details(error)}") from None
+            raise ClusterUnavailable(f"{self.endpoint}: {error_message(error)}") from None
         self._last_response_at = time.monotonic()  # verifying the source's identity may have taken a long time
         reader = threading.Thread(target=self._read, name="watch", daemon=True)
         reader.start()
@@ -98,7 +98,7 @@ class ReplicationSession:
     # -- requests to the source -------------------------------------------------------------------------------------
 
     def _requests(self) -> Iterator[bytes]:
-        end, start = self.source.end_of_keys, self.transactions.last
+        end, start = self.source.end_of_keys, self.transactions.last_revision
         create = rpc.WatchCreateRequest(
             key=b"\0", range_end=end, start_revision=start, progress_notify=True, fragment=True
         )
@@ -124,17 +124,17 @@ class ReplicationSession:
 
         This is the fallback for servers that ignore watch progress requests, such as etcd's gRPC proxy.
         """
-        with suppress(grpc.RpcError, SourceLost):  # a source that stays silent ends the session
-            revision = self.source.only(self.endpoint, POLL_TIMEOUT_SECONDS).revision()
+        with suppress(grpc.RpcError, ClusterUnavailable):  # a source that stays silent ends the session
+            revision = self.source.for_endpoint(self.endpoint, POLL_TIMEOUT_SECONDS).revision()
             self.lag.record_progress_response(revision)
             self._knows_revision = True
-            if revision <= self.transactions.last:  # otherwise the watch must show that it is alive
+            if revision <= self.transactions.last_revision:  # otherwise the watch must show that it is alive
                 self._last_response_at = time.monotonic()
 
     # -- responses from the source ----------------------------------------------------------------------------------
 
     def _read(self) -> None:
-        failure: Any = SourceLost(f"{self.endpoint} closed the watch stream")
+        failure: Any = ClusterUnavailable(f"{self.endpoint} closed the watch stream")
         try:
             for body in self._call:
                 self._last_response_at = time.monotonic()
@@ -142,8 +142,8 @@ class ReplicationSession:
                     break
                 self._handle_response(rpc.WatchResponse.FromString(body))
         except grpc.RpcError as error:
-            self.source.met(self.endpoint, error)
-            failure = SourceLost(f"{self.endpoint}: {details(error)}")
+            self.source.record_failure(self.endpoint, error)
+            failure = ClusterUnavailable(f"{self.endpoint}: {error_message(error)}")
         except Exception as error:  # the applying thread raises every error
             failure = error
         self._inbox.put(failure)
@@ -155,17 +155,19 @@ class ReplicationSession:
         if response.compact_revision:
             raise SourceCompacted(
                 f"the source has compacted up to revision {response.compact_revision}, but the mirror has only "
-                f"reached revision {self.transactions.last}"
+                f"reached revision {self.transactions.last_revision}"
             )
         if response.canceled:
             self.source.discard_tokens()
-            raise SourceLost(f"{self.endpoint} canceled the watch: {response.cancel_reason or 'no reason given'}")
+            raise ClusterUnavailable(
+                f"{self.endpoint} canceled the watch: {response.cancel_reason or 'no reason given'}"
+            )
         for event in response.events if self.source.is_kine else ():
             if event.type == kvpb.Event.PUT:
                 self.lag.written_at = time.monotonic()
             else:  # kine can report the lease of a deleted key
                 event.kv.lease = 0
-        for transaction in self.transactions.take(response):
+        for transaction in self.transactions.feed(response):
             self._inbox.put(transaction)
         if response.watch_id == PROGRESS_WATCH_ID:
             self.lag.record_progress_response(response.header.revision)
@@ -185,13 +187,13 @@ class ReplicationSession:
         except queue.Empty:
             self.lag.record_applied(self.replica.revision)
             if time.monotonic() - self._last_response_at > SILENCE_SECONDS:
-                raise SourceLost(f"{self.endpoint} has not responded for {SILENCE_SECONDS:.0f} s") from None
+                raise ClusterUnavailable(f"{self.endpoint} has not responded for {SILENCE_SECONDS:.0f} s") from None
             return self._knows_revision
         batch, failure = self._batch(first)
         if batch:
             different = self.replica.apply_changes(self._encode(batch))
             self.lag.record_applied(batch[-1].revision, len(batch))
-            self.source.identity.saw(batch[-1].events[-1])
+            self.source.identity.record_event(batch[-1].events[-1])
             if different and self.transactions.gapless:  # other implementations assign versions differently
                 keys = ", ".join(different[:5])
                 raise Diverged(f"at revision {batch[-1].revision}, these keys (in hex) differ from the source: {keys}")

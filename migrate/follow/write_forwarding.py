@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 import grpc
-from pyetcd.remote_cluster.client import ClusterClient, details, is_retryable
+from pyetcd.remote_cluster.client import ClusterClient, error_message, is_retryable
 from pyetcd.remote_cluster.leases import KEEP_ALIVE
 from pyetcd.remote_cluster.recent_errors import describe_error
 
@@ -41,14 +41,14 @@ class WriteForwarder:
 
     def _forward(self, path: str, message: bytes, on_response: OnResponse) -> Callable[[], None]:
         endpoint = self.source.endpoint
-        future = self.source.begin(path, message)
+        future = self.source.forward(path, message)
         future.add_done_callback(lambda done: self._done(endpoint, done, on_response))
         return lambda: _cancel(future)
 
     def _verify_and_forward(self, path: str, message: bytes, on_response: OnResponse) -> None:
         """Verify that the current endpoint still belongs to the source cluster, and then forward the request there."""
         try:
-            self.source.identity.admit(self.source.endpoint, path)
+            self.source.identity.check_request(self.source.endpoint, path)
             self._forward(path, message, on_response)
         except grpc.RpcError as error:
             self._report_error(self.source.endpoint, error, on_response)
@@ -94,10 +94,10 @@ class WriteForwarder:
             on_response(responses[0], 0, "")
 
     def _report_error(self, endpoint: str, error: grpc.RpcError, on_response: OnResponse) -> None:
-        self.source.met(endpoint, error)
+        self.source.record_failure(endpoint, error)
         if is_retryable(error):
             self.source.next_endpoint(endpoint)
-        on_response(b"", error.code().value[0], details(error))
+        on_response(b"", error.code().value[0], error_message(error))
 
 
 def _cancel(future: Any) -> None:

@@ -8,10 +8,10 @@ from email.utils import parsedate_to_datetime
 from typing import Any
 
 from pyetcd.grpc_client.https import GetResponse
-from pyetcd.remote_cluster.connection_settings import Access
+from pyetcd.remote_cluster.connection_settings import AccessSettings
 
 
-def clock_offset(url: str, access: Access) -> float | None:
+def clock_offset(url: str, access: AccessSettings) -> float | None:
     """Return how many seconds a member's clock is ahead of this machine's clock, or None if that is unknown.
 
     The result is accurate to within half a second.
@@ -24,13 +24,13 @@ def clock_offset(url: str, access: Access) -> float | None:
     return parsedate_to_datetime(response.date).timestamp() + 0.5 - (before + after) / 2
 
 
-def fetch_argv(url: str, access: Access) -> list[str]:
+def fetch_argv(url: str, access: AccessSettings) -> list[str]:
     """Return a member's command line, or an empty list if the member does not report it."""
     found = _debug_vars(url, access).get("cmdline")
     return [str(each) for each in found] if isinstance(found, list) else []
 
 
-def raft_members(url: str, access: Access) -> frozenset[int]:
+def raft_members(url: str, access: AccessSettings) -> frozenset[int]:
     """Return the IDs of the members that the leader at ``url`` replicates to, including its own ID.
 
     The result is empty if the leader does not report them.
@@ -40,7 +40,7 @@ def raft_members(url: str, access: Access) -> frozenset[int]:
     return frozenset(int(id, 16) for id in progress) if isinstance(progress, dict) else frozenset()
 
 
-def _debug_vars(url: str, access: Access) -> dict[str, Any]:
+def _debug_vars(url: str, access: AccessSettings) -> dict[str, Any]:
     """Return the variables from a member's /debug/vars, or an empty dictionary if they are unavailable."""
     response = _get(url, "/debug/vars", access)
     try:
@@ -50,5 +50,5 @@ def _debug_vars(url: str, access: Access) -> dict[str, Any]:
     return found if isinstance(found, dict) else {}
 
 
-def _get(url: str, path: str, access: Access) -> GetResponse | None:
-    return access.get(access.parse_endpoints([url])[0], path)
+def _get(url: str, path: str, access: AccessSettings) -> GetResponse | None:
+    return access.http_get(access.parse_endpoints([url])[0], path)

@@ -9,8 +9,8 @@ from typing import TypeVar
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import AUTH_ADVICE, Access, ClusterClient, details, normalize_endpoint
-from pyetcd.remote_cluster.errors import Diverged, SourceLost, WrongCluster
+from pyetcd.remote_cluster.client import AUTH_ADVICE, AccessSettings, ClusterClient, error_message, normalize_endpoint
+from pyetcd.remote_cluster.errors import ClusterUnavailable, Diverged, WrongCluster
 
 from ..compare.hashes import HASH_KV
 from ..errors import MigrateError
@@ -35,7 +35,7 @@ class MembershipClient:
     responds. The object never queries or changes another cluster after that.
     """
 
-    def __init__(self, endpoints: list[str], access: Access, cluster_id: int = 0) -> None:
+    def __init__(self, endpoints: list[str], access: AccessSettings, cluster_id: int = 0) -> None:
         self.access = access
         self.cluster_id = cluster_id
         self.client = ClusterClient(endpoints, access)
@@ -54,7 +54,7 @@ class MembershipClient:
         """Return the member list from a linearizable read, with the status of each member.
 
         Raises:
-            SourceLost: If no endpoint returns the member list in time.
+            ClusterUnavailable: If no endpoint returns the member list in time.
             WrongCluster: If the response has a cluster ID other than ``cluster_id``.
             MigrateError: If the cluster requires authentication and no user was specified.
         """
@@ -74,7 +74,7 @@ class MembershipClient:
         try:
             return self.client.call(CLUSTER + "MemberList", request, rpc.MemberListResponse.FromString)
         except grpc.RpcError as error:
-            if NO_CREDENTIALS in details(error):
+            if NO_CREDENTIALS in error_message(error):
                 raise MigrateError(f"authentication is enabled; {AUTH_ADVICE}") from None
             raise
 
@@ -156,7 +156,7 @@ class MembershipClient:
         """
         leader = view.by_id(view.leader)
         if leader is None:
-            raise SourceLost("the cluster has no leader")
+            raise ClusterUnavailable("the cluster has no leader")
         self._call_once(leader, path, request, bytes, CHANGE_SECONDS)
 
     def _call_once(
@@ -167,7 +167,9 @@ class MembershipClient:
         After an error, the next request authenticates again, because the auth token may be the cause.
         """
         try:
-            return self.client.only(normalize_endpoint(member.client_urls[0])).once(path, request, decode, seconds)
+            return self.client.for_endpoint(normalize_endpoint(member.client_urls[0])).call_once(
+                path, request, decode, seconds
+            )
         except grpc.RpcError:
             self.client.discard_tokens()
             raise
@@ -204,7 +206,7 @@ class MembershipClient:
 
 def _status_at(client: ClusterClient, url: str) -> rpc.StatusResponse | None:
     try:
-        return client.only(normalize_endpoint(url), STATUS_TIMEOUT_SECONDS).status()
+        return client.for_endpoint(normalize_endpoint(url), STATUS_TIMEOUT_SECONDS).status()
     except (grpc.RpcError, MigrateError):
         return None
 

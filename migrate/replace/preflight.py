@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import grpc
 from pyetcd.remote_cluster.alarms import active_alarms
 from pyetcd.remote_cluster.auth import has_root_role, is_auth_enabled
-from pyetcd.remote_cluster.client import AUTH_ADVICE, details
+from pyetcd.remote_cluster.client import AUTH_ADVICE, error_message
 from pyetcd.remote_cluster.versions import parse_version
 
 from ..errors import MigrateError
@@ -160,7 +160,7 @@ def _check_auth(membership: MembershipClient) -> Iterator[Finding]:
     try:
         has_root = has_root_role(membership.client)
     except (grpc.RpcError, MigrateError) as error:
-        yield Finding("auth", BLOCKER, details(error) if isinstance(error, grpc.RpcError) else str(error))
+        yield Finding("auth", BLOCKER, error_message(error) if isinstance(error, grpc.RpcError) else str(error))
         return
     if has_root:
         yield Finding(

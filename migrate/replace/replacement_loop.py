@@ -75,7 +75,7 @@ class Replacement:
             except EXPECTED_ERRORS as problem:  # etcd often rejects requests temporarily during membership changes
                 self._record_wait(describe_error(problem))
             except Exception as problem:  # also retried, after the next poll
-                self.errors.stands_still(COMPONENT, problem)
+                self.errors.mark_stalled(COMPONENT, problem)
             self._stopped.wait(0 if self.record.is_finished else POLL_SECONDS)
         self.has_ended = True
         return self.record.is_finished
@@ -209,6 +209,6 @@ class Replacement:
             "step": self.step,
             "learner": self.learner_progress(),
             "waits_for": self.wait_reason,
-            "stands_still": self.errors.standing(),
+            "stands_still": self.errors.stalls(),
         }
         return {name: value for name, value in result.items() if value}

@@ -18,13 +18,13 @@ import grpc
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import ClusterClient, details
+from pyetcd.remote_cluster.client import ClusterClient, error_message
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.compaction import compact
-from pyetcd.remote_cluster.endpoint_check import AnyCluster
-from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, Unanswered, WrongCluster
+from pyetcd.remote_cluster.endpoint_check import NoIdentityCheck
+from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, WriteOutcomeUnknown, WrongCluster
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, Log
-from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread
 
 from ..background_task_names import IDENTIFIERS, SAVE_STATE
 from ..compare.diff import format_key
@@ -96,7 +96,7 @@ class Export:
         self.external_keys = 0  # number of keys in the target that other clients wrote
         self._writer = LockstepWriter(target, self.leases)
         self._session: ReplicationSession | None = None
-        self._work = Supervised("the export", self._replicate, self.errors, on_failure=self._handle_failure)
+        self._work = SupervisedThread("the export", self._replicate, self.errors, on_failure=self._handle_failure)
         self._repair: Callable[[], object] | None = None  # runs before replication resumes
         self._saved_at = 0.0
         self._knows_leases = not prefix  # only a reconciliation finds the leases that the keys of a prefix use
@@ -111,9 +111,9 @@ class Export:
             self._verify_clusters()
             self._find_position()
         except grpc.RpcError as error:
-            raise MigrateError(details(error)) from None
+            raise MigrateError(error_message(error)) from None
         self.leases.start()
-        compactions = Supervised("compactions", self._compact, self.errors, every=COMPACTION_SECONDS)
+        compactions = SupervisedThread("compactions", self._compact, self.errors, interval=COMPACTION_SECONDS)
         compactions.start()
         self._work.run()
         compactions.stop()
@@ -151,10 +151,10 @@ class Export:
         elif self._repair is None:
             self._repair = self._find_position
         for cluster in (self.source, self.target):
-            cluster.identity.doubt()  # the error may have come from a different cluster
+            cluster.identity.mark_unverified()  # the error may have come from a different cluster
             cluster.next_endpoint(cluster.endpoint)
         self.leases.clear_cache()
-        may_arrive = isinstance(problem, Unanswered) or not isinstance(problem, EXPECTED_ERRORS)
+        may_arrive = isinstance(problem, WriteOutcomeUnknown) or not isinstance(problem, EXPECTED_ERRORS)
         return IN_DOUBT_SECONDS if may_arrive else RETRY_INTERVAL_SECONDS
 
     def stop(self) -> None:
@@ -168,14 +168,14 @@ class Export:
             "source": self.source.endpoints,
             "target": self.target.endpoints,
         }
-        lockstep = self.lockstep and not self._work.stands_still
+        lockstep = self.lockstep and not self._work.stall_reason
         result |= {"revision": self.position, "lockstep": lockstep, "transactions": self.lag.transactions}
         if self.prefix:
             result["prefix"] = format_key(self.prefix)
         result |= {"lag_revisions": self.lag.revisions, "lag_seconds": round(self.lag.seconds, 3)}
         if self.external_keys:
             result["foreign_keys"] = self.external_keys
-        if stalled := self.errors.standing():
+        if stalled := self.errors.stalls():
             result["stands_still"] = stalled
         if self.errors.last:
             result |= {"last_error": self.errors.last, "last_error_at": self.errors.last_at}
@@ -196,7 +196,7 @@ class Export:
         if not (self.position or self.state_file.get("target")):
             # A new export has no recorded target to check. Later, ``_find_position`` checks that the target may be
             # overwritten, and records the target.
-            source.settle()
+            source.adopt_or_verify()
             return
         try:
             source.check_endpoints(strict=self.overwrite)
@@ -209,10 +209,10 @@ class Export:
                 "the last run",
                 problem=str(problem),
             )
-            self.position, self.lockstep, self.target.identity = 0, False, AnyCluster()
+            self.position, self.lockstep, self.target.identity = 0, False, NoIdentityCheck()
             self.state_file.save(target=None)
-            source.forget()
-            source.settle()
+            source.reset()
+            source.adopt_or_verify()
 
     def _target_identity(self) -> ClusterIdentity:
         return ClusterIdentity(self.target, self.state_file, "target", self._has_history_of_source, lambda: REMEDY)
@@ -220,7 +220,9 @@ class Export:
     def _has_history_of_source(self, cluster: ClusterClient) -> bool | None:
         if not self.lockstep or self.position <= 1:
             return None
-        return equal_hashes(cluster, self.source.only(self.source.endpoint, self.source.patience), self.position)
+        return equal_hashes(
+            cluster, self.source.for_endpoint(self.source.endpoint, self.source.retry_timeout), self.position
+        )
 
     # -- starting position -------------------------------------------------------------------------------------------
 
@@ -236,12 +238,12 @@ class Export:
         # In lockstep, both clusters have the same revision numbers, so the target's revision confirms the position.
         if self.lockstep and target_revision == self.position:
             return
-        fresh = isinstance(self.target.identity, AnyCluster)
+        fresh = isinstance(self.target.identity, NoIdentityCheck)
         # If the hashes show that the target is an exact copy of the source, the target's revision is the position.
         if (self.lockstep or fresh) and not self.prefix and self._is_copy_at(target_revision):
             if fresh:
-                self._target_identity().settle()
-            self.target.identity.owns(target_revision)
+                self._target_identity().adopt_or_verify()
+            self.target.identity.mark_own_up_to(target_revision)
             self.position, self.lockstep = target_revision, True
             self._save_position()
             return
@@ -253,7 +255,7 @@ class Export:
             )
             raise MigrateError(f"{problem}; pass --overwrite to replace those keys")
         if fresh:
-            self._target_identity().settle()
+            self._target_identity().adopt_or_verify()
         # An export that had already left lockstep keeps its saved position. An export of a prefix compares all keys at
         # every start, because only that comparison finds the leases that the exported keys use.
         if self.lockstep or not self.position or not self._knows_leases:
@@ -269,7 +271,7 @@ class Export:
 
     def _reconcile(self) -> None:
         self.lockstep = False
-        self.target.identity.doubt()  # verify the target again, because reconciling deletes keys
+        self.target.identity.mark_unverified()  # verify the target again, because reconciling deletes keys
         self.external_keys = 0
         self.position = reconcile(
             self.target, self.source_reader, self.leases, self._should_keep, prefix_range(self.prefix)
@@ -287,7 +289,7 @@ class Export:
         - A client other than the export wrote the key.
         - ``--overwrite`` is not set.
         """
-        foreign = only_in_target and not self.overwrite and self.target.identity.is_foreign(kv)
+        foreign = only_in_target and not self.overwrite and self.target.identity.is_external(kv)
         self.external_keys += foreign
         return foreign
 
@@ -357,5 +359,5 @@ class Export:
         """
         self._saved_at = time.monotonic()
         values = {"position": self.position, "lockstep": self.lockstep, "prefix_hex": self.prefix.hex() or None}
-        values |= {**self.source.identity.record(), **self.target.identity.record()}
+        values |= {**self.source.identity.as_dict(), **self.target.identity.as_dict()}
         self.errors.attempt(SAVE_STATE, lambda: self.state_file.save(**values))

@@ -13,10 +13,10 @@ from typing import Any
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import ClusterClient, details
+from pyetcd.remote_cluster.client import ClusterClient, error_message
 from pyetcd.remote_cluster.leases import GRANT, KEEP_ALIVE, REVOKE, describe_leases, lease_ids
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
-from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread
 
 from ..background_task_names import REVERSE_LEASES
 from ..mirror_interface import ReplicationSource
@@ -64,7 +64,7 @@ class LeaseReplicator:
         self._ttl: dict[int, int] = {}  # granted TTLs, including those of leases that have ended here
         self._lock = threading.Lock()
         work = REVERSE_LEASES, self._sync_once, errors
-        self._work = Supervised(*work, every=ROUND_SECONDS, on_failure=self._handle_failure)
+        self._work = SupervisedThread(*work, interval=ROUND_SECONDS, on_failure=self._handle_failure)
 
     def start(self) -> None:
         self._work.start()
@@ -73,7 +73,7 @@ class LeaseReplicator:
         self._work.stop()
 
     def ensure_granted(self, ids: Iterable[int]) -> None:
-        """Grant these leases in the old cluster if they are missing. Raises grpc.RpcError or SourceLost."""
+        """Grant these leases in the old cluster if they are missing. Raises grpc.RpcError or ClusterUnavailable."""
         with self._lock:
             needed = set(ids)
             if self._used is not None:
@@ -89,7 +89,7 @@ class LeaseReplicator:
     def ensure_all_granted(self) -> None:
         """Make sure that the old cluster has every lease that this member has, including leases without keys.
 
-        Raises grpc.RpcError or SourceLost.
+        Raises grpc.RpcError or ClusterUnavailable.
         """
         self.clear_cache()
         self.ensure_granted(self.original.leases())
@@ -128,7 +128,7 @@ class LeaseReplicator:
         try:
             self.destination.call(GRANT, request, rpc.LeaseGrantResponse.FromString)
         except grpc.RpcError as error:
-            if "already exists" not in details(error):
+            if "already exists" not in error_message(error):
                 raise
         assert self.known is not None
         self.known.add(lease)
@@ -144,9 +144,9 @@ class LeaseReplicator:
             self.known = None
             revokes = [rpc.LeaseRevokeRequest(ID=lease) for lease in empty]
             try:
-                self.destination.many(REVOKE, revokes, rpc.LeaseRevokeResponse.FromString)
+                self.destination.call_many(REVOKE, revokes, rpc.LeaseRevokeResponse.FromString)
             except grpc.RpcError as error:
-                if "not found" not in details(error):
+                if "not found" not in error_message(error):
                     raise
             if self._used is not None:
                 self._used.difference_update(empty)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.client import RANGE, ClusterClient
-from pyetcd.remote_cluster.leases import granted_seconds
+from pyetcd.remote_cluster.leases import granted_ttls
 
 from ..compare.diff import format_key
 from ..errors import MigrateError
@@ -26,7 +26,7 @@ class RemoteSource:
         return without_header(self.source.call(RANGE, request, bytes, timeout=30.0))
 
     def leases(self) -> dict[int, int]:
-        return granted_seconds(self.source)
+        return granted_ttls(self.source)
 
 
 def prefix_range(prefix: bytes) -> tuple[bytes, bytes]:

@@ -35,7 +35,7 @@ def reconcile(
         The revision at which ``original`` was read.
 
     Raises:
-        SourceLost: If a cluster does not respond.
+        ClusterUnavailable: If a cluster does not respond.
         grpc.RpcError: If a remote cluster rejects a request, for example because the revision has been compacted.
         Compacted: If ``original`` is a local pyetcd member and compacts the revision that is being read.
     """

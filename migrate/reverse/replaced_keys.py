@@ -36,7 +36,7 @@ class ReplacedKeys:
 
         Raises OSError if the backup file cannot be written.
         """
-        if self._old_cluster.identity.is_foreign(kv):
+        if self._old_cluster.identity.is_external(kv):
             self._append(kv)
             self._saved_in_advance[kv.key] = kv.mod_revision
 

@@ -23,9 +23,9 @@ from typing import Any
 from pyetcd.errors import Compacted
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.compaction import compact
-from pyetcd.remote_cluster.errors import Unanswered
+from pyetcd.remote_cluster.errors import WriteOutcomeUnknown
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker
-from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread
 
 from ..background_task_names import REVERSE_REPLICATION, SAVE_STATE
 from ..compare.hashes import compare_hashes, same_history
@@ -72,8 +72,8 @@ class ReverseReplicator:
         )
         self._writer = LockstepWriter(old_cluster, self.leases)
         self._replaced = ReplacedKeys(old_cluster, state_file.state_dir, errors)
-        old_cluster.identity.on_foreign_overwrite(self._replaced.save_after_overwrite)
-        self._work = Supervised(REVERSE_REPLICATION, self._step, errors, on_failure=self._handle_failure)
+        old_cluster.identity.on_external_overwrite(self._replaced.save_after_overwrite)
+        self._work = SupervisedThread(REVERSE_REPLICATION, self._step, errors, on_failure=self._handle_failure)
         self._has_begun = False
         self._saved_at = 0.0
         self._trend = 0.0, 0  # the time of the last lag measurement, and the lag in revisions
@@ -102,7 +102,7 @@ class ReverseReplicator:
     @property
     def stall_reason(self) -> str:
         """The reason why reverse replication is stalled, or "" if it is not stalled."""
-        return self._work.stands_still
+        return self._work.stall_reason
 
     # -- replication loop --------------------------------------------------------------------------------------------
 
@@ -120,10 +120,10 @@ class ReverseReplicator:
         """
         self._has_begun = False
         # the error may have come from a different cluster, whose revision is irrelevant
-        self.old_cluster.identity.doubt()
+        self.old_cluster.identity.mark_unverified()
         self.leases.clear_cache()
         self.old_cluster.next_endpoint(self.old_cluster.endpoint)
-        may_arrive = isinstance(problem, Unanswered) or not isinstance(problem, EXPECTED_ERRORS)
+        may_arrive = isinstance(problem, WriteOutcomeUnknown) or not isinstance(problem, EXPECTED_ERRORS)
         return IN_DOUBT_SECONDS if may_arrive else RETRY_INTERVAL_SECONDS
 
     def _find_position(self) -> None:
@@ -141,7 +141,7 @@ class ReverseReplicator:
             )
         if not self.lockstep:
             return
-        self.old_cluster.identity.owns(self.position)
+        self.old_cluster.identity.mark_own_up_to(self.position)
         old_revision = self.old_cluster.revision()
         if old_revision == self.position:
             return
@@ -151,7 +151,7 @@ class ReverseReplicator:
             self.position < old_revision <= self.member.revision
             and compare_hashes(self.old_cluster, self.member, old_revision)["equal"]
         ):
-            self.old_cluster.identity.owns(old_revision)
+            self.old_cluster.identity.mark_own_up_to(old_revision)
             self.position = old_revision
         else:
             self._repair_external_writes(old_revision - self.position)
@@ -178,7 +178,7 @@ class ReverseReplicator:
         Compacting keeps the hashes comparable, and keeps the old cluster from growing without limit. If the revision
         numbers of the two clusters have diverged, the method does nothing.
 
-        Raises grpc.RpcError or SourceLost if the request to the old cluster fails.
+        Raises grpc.RpcError or ClusterUnavailable if the request to the old cluster fails.
         """
         wanted = self.member.compact_revision
         if self.lockstep and self._compacted < wanted <= self.position:
@@ -264,7 +264,7 @@ class ReverseReplicator:
         self._leave_lockstep(0)
         self.needs_reconcile = True
         self._save_position()
-        self.old_cluster.identity.doubt()  # verify the cluster again, because reconciling deletes keys
+        self.old_cluster.identity.mark_unverified()  # verify the cluster again, because reconciling deletes keys
         self.position = reconcile(self.old_cluster, self.member, self.leases, self._save_external_key)
         self.needs_reconcile = False
         self._save_position()
@@ -286,7 +286,7 @@ class ReverseReplicator:
         """
         self._saved_at = time.monotonic()
         values = {"reverse_at": self.position, "lockstep": self.lockstep, "foreign_writes": self.external_writes}
-        values |= {"unmended": self.needs_reconcile, **self.old_cluster.identity.record()}
+        values |= {"unmended": self.needs_reconcile, **self.old_cluster.identity.as_dict()}
         if any(self.state_file.get(name) != value for name, value in values.items()):
             self.errors.attempt(SAVE_STATE, lambda: self.state_file.save(**values))
 

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Sequence
 import grpc
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, details
-from pyetcd.remote_cluster.errors import Unanswered, UnexpectedWrite
+from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, error_message
+from pyetcd.remote_cluster.errors import UnexpectedWrite, WriteOutcomeUnknown
 
 from .leases import LeaseReplicator
 
@@ -32,25 +32,25 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
     Raises:
         UnexpectedWrite: If that condition is false, for example because another client has modified the key. The failed
             transaction wrote nothing.
-        Unanswered: If a transaction got no response, so its outcome is unknown. Wait IN_DOUBT_SECONDS before a retry.
-            Until then, etcd could still apply the unanswered transaction and overwrite a later write.
+        WriteOutcomeUnknown: If a transaction got no response, so its outcome is unknown. Wait IN_DOUBT_SECONDS before a
+            retry. Until then, etcd could still apply the unanswered transaction and overwrite a later write.
     """
     revision = 0
     for part in split_operations(operations):
         request = rpc.TxnRequest(compare=identity_guards(cluster), success=part)
         try:
-            response = cluster.once(TXN, request, rpc.TxnResponse.FromString, timeout=RESPONSE_TIMEOUT_SECONDS)
+            response = cluster.call_once(TXN, request, rpc.TxnResponse.FromString, timeout=RESPONSE_TIMEOUT_SECONDS)
         except grpc.RpcError as error:
             if error.code() in RETRYABLE_CODES:
-                raise Unanswered(details(error)) from None
+                raise WriteOutcomeUnknown(error_message(error)) from None
             raise
         if not response.succeeded:
-            cluster.identity.refused()
+            cluster.identity.record_guard_failure()
             raise UnexpectedWrite(
                 f"the data at {cluster.endpoint} changed unexpectedly; another client is writing to that cluster"
             )
         revision = response.header.revision
-        cluster.identity.wrote(part, revision)
+        cluster.identity.record_write(part, revision)
     return revision
 
 
@@ -59,7 +59,7 @@ def identity_guards(cluster: ClusterClient) -> list[rpc.Compare]:
 
     The list is empty if the client ``cluster`` does not check which cluster it is connected to.
     """
-    condition = cluster.identity.condition()
+    condition = cluster.identity.txn_guard()
     return [condition] if condition is not None else []
 
 
@@ -71,9 +71,9 @@ def write_merged(
     Each item of ``changes`` is a pair of a revision and that revision's changes. After writing a batch, yield the
     revision of the batch's last item.
 
-    Raises Unanswered if a write gets no response. Raises UnexpectedWrite if a write may have reached the wrong cluster.
-    Each write checks the mod revision of one known key, so UnexpectedWrite also occurs if another client has modified
-    that key.
+    Raises WriteOutcomeUnknown if a write gets no response. Raises UnexpectedWrite if a write may have reached the wrong
+    cluster. Each write checks the mod revision of one known key, so UnexpectedWrite also occurs if another client has
+    modified that key.
     """
     for revision, each in merge_transactions(changes):
         operations, needed = as_operations(each)

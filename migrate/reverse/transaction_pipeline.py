@@ -26,8 +26,8 @@ from typing import NamedTuple
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, details
-from pyetcd.remote_cluster.errors import Unanswered
+from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, error_message
+from pyetcd.remote_cluster.errors import WriteOutcomeUnknown
 
 from .leases import LeaseReplicator
 from .target_writer import MAX_BYTES, MAX_OPS, RESPONSE_TIMEOUT_SECONDS, Changes, as_operations, identity_guards, write
@@ -70,10 +70,11 @@ class LockstepWriter:
         an error, it yields every transaction that is known to be written.
 
         Raises:
-            Unanswered: If a write got no response, so its outcome is unknown.
+            WriteOutcomeUnknown: If a write got no response, so its outcome is unknown.
             UnexpectedWrite: If a write may have reached the wrong cluster. Each write checks the mod revision of one
                 known key, so this error also occurs if another client has modified that key.
-            SourceLost: If the destination is unreachable. Despite its name, this error applies to any remote cluster.
+            ClusterUnavailable: If the destination is unreachable. Despite its name, this error applies to any remote
+                cluster.
             grpc.RpcError: If the destination rejects a request.
         """
         waiting = deque(make_pending_txn(revision, each) for revision, each in changes)
@@ -191,20 +192,20 @@ def operation_key(operation: rpc.RequestOp) -> bytes:
 def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[PendingTxn, Guards]]) -> Iterator[int]:
     """Send all transactions in ``window`` concurrently, and yield the revision of each applied transaction.
 
-    Errors are raised after all requests have finished. Raises Unanswered if the outcome of any request is unknown.
-    Otherwise, raises the first grpc.RpcError.
+    Errors are raised after all requests have finished. Raises WriteOutcomeUnknown if the outcome of any request is
+    unknown. Otherwise, raises the first grpc.RpcError.
     """
     requests = [rpc.TxnRequest(success=txn.operations, compare=guards) for txn, guards in window]
-    responses = cluster.together(TXN, requests, rpc.TxnResponse.FromString, RESPONSE_TIMEOUT_SECONDS)
+    responses = cluster.call_pipelined(TXN, requests, rpc.TxnResponse.FromString, RESPONSE_TIMEOUT_SECONDS)
     errors = [response for response in responses if isinstance(response, grpc.RpcError)]
     for (txn, _), response in zip(window, responses, strict=True):
         if isinstance(response, grpc.RpcError) or not response.succeeded:
             break
-        cluster.identity.wrote(txn.operations, response.header.revision)
+        cluster.identity.record_write(txn.operations, response.header.revision)
         yield response.header.revision
     # Unanswered takes priority, because the caller must wait for such a write to finish before it retries.
     for error in errors:
         if error.code() in RETRYABLE_CODES:
-            raise Unanswered(details(error)) from None
+            raise WriteOutcomeUnknown(error_message(error)) from None
     if errors:
         raise errors[0]

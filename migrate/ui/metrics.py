@@ -84,7 +84,7 @@ def _migration_metrics(migration: Migration) -> Iterator[Metric]:
 def _counters(migration: Migration, status: dict[str, Any]) -> Iterator[Metric]:
     counted = {
         "transactions": ("Number of transactions replicated since startup.", status.get("transactions")),
-        "copied_bytes": ("Number of bytes copied since startup.", migration.progress.carried),
+        "copied_bytes": ("Number of bytes copied since startup.", migration.progress.cumulative),
         "errors": ("Number of non-fatal migration errors since startup.", migration.errors.count),
     }
     for name, (text, value) in counted.items():

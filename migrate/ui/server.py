@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
-from pyetcd.remote_cluster.supervised_thread import Supervised
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 from pyetcd.webui.address import PageError, create_access_check, page_url
 from pyetcd.webui.page import Page
 from pyetcd.webui.server import JSON, PageHandler, PageServer
@@ -78,7 +78,7 @@ class WebServer:
             raise MigrateError(str(error)) from None
         self._access = create_access_check(self._server.host, token)
         self.feed = StatusFeed(model.build_view, errors)
-        self._work = Supervised(WEB_UI, self._server.handle_request, errors)
+        self._work = SupervisedThread(WEB_UI, self._server.handle_request, errors)
         self._work.start()
         self.url = page_url(self._server.host, self._server.port, token)
         errors.log.info("mirror: serving the web UI; the URL contains the access token", url=self.url)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
-from pyetcd.remote_cluster.supervised_thread import Supervised
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from ..background_task_names import WEB_UI_DATA
 
@@ -35,7 +35,7 @@ class StatusFeed:
         self._view: dict[str, Any] = {}
         self._stopped = False
         work = WEB_UI_DATA, self._update, errors
-        self._work = Supervised(*work, every=SECONDS, on_failure=self._publish_error)
+        self._work = SupervisedThread(*work, interval=SECONDS, on_failure=self._publish_error)
         self._work.start()
 
     def next(self, seen: int) -> tuple[int, dict[str, Any]] | None:
@@ -56,7 +56,7 @@ class StatusFeed:
         """Publish one final update, and then stop."""
         self._work.stop()
         self._work.has_ended(STOP_SECONDS)
-        self._work.turn()
+        self._work.run_once()
         with self._updated:
             self._stopped = True
             self._updated.notify_all()

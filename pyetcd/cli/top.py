@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.remote_cluster.connection_flags import access_flags, access_from_args, split_endpoints
+from pyetcd.remote_cluster.connection_flags import access_from_args, add_connection_flags, split_endpoints
 
 if TYPE_CHECKING:
     from pyetcd.backup.live_write_counters import WriteCounter, WriteStats
@@ -34,7 +34,7 @@ def main(arguments: Sequence[str]) -> int:
     from pyetcd.backup.metrics_server import serve_metrics
     from pyetcd.remote_cluster.client import ClusterClient
     from pyetcd.remote_cluster.endpoint_selection import connect
-    from pyetcd.remote_cluster.errors import SourceError
+    from pyetcd.remote_cluster.errors import ClusterError
     from pyetcd.remote_cluster.recent_errors import describe_error
 
     try:
@@ -44,7 +44,7 @@ def main(arguments: Sequence[str]) -> int:
             counter = WriteCounter(source)
             metrics.register(WriteMetrics(counter))
             _show(counter, args)
-    except (SourceError, BackupError, grpc.RpcError) as error:
+    except (ClusterError, BackupError, grpc.RpcError) as error:
         print(f"Error: {describe_error(error)}", file=sys.stderr)
         return FAILED
     return FAILED if counter.problem else 0
@@ -112,7 +112,7 @@ def build_parser() -> CommandParser:
         metavar="[HOST]:PORT",
         help="Also serve the write statistics as Prometheus metrics at this address (default: off).",
     )
-    access_flags(parser, "", "the cluster")
+    add_connection_flags(parser, "", "the cluster")
     return parser
 
 

@@ -11,6 +11,6 @@ ALARMS = ("CORRUPT", "NOSPACE")
 
 
 def active_alarms(source: ClusterClient) -> list[str]:
-    """Return the names of the active alarms. Raises grpc.RpcError or SourceError."""
+    """Return the names of the active alarms. Raises grpc.RpcError or ClusterError."""
     errors = source.status().errors
     return [alarm for alarm in ALARMS if any(alarm in error for error in errors)]

@@ -19,7 +19,7 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import AUTHENTICATE, ClusterClient, details, is_unimplemented
+from .client import AUTHENTICATE, ClusterClient, error_message, is_unimplemented
 from .metrics import samples
 from .versions import parse_version
 
@@ -52,7 +52,7 @@ class AuthPoller:
         """Return the cluster's authentication status, or None if the status is unknown.
 
         If ``fresh`` is false, the result may be a cached status that is up to POLL_SECONDS old. Raises grpc.RpcError or
-        SourceError.
+        ClusterError.
         """
         if self._source.is_kine:
             return None
@@ -115,28 +115,28 @@ def has_root_role(source: ClusterClient) -> bool:
     try:
         source.call(HASH_KV, rpc.HashKVRequest(revision=1 << 62), bytes)
     except grpc.RpcError as error:
-        if any(text in details(error) for text in LOGIN_REQUIRED):
+        if any(text in error_message(error) for text in LOGIN_REQUIRED):
             return False
-        if "future revision" not in details(error):
+        if "future revision" not in error_message(error):
             raise
     return True
 
 
-def _read(source: ClusterClient, known: AuthStatus | None) -> tuple[AuthStatus | None, int]:
+def _read(source: ClusterClient, previous: AuthStatus | None) -> tuple[AuthStatus | None, int]:
     """Read the cluster's authentication status, and return ``(status, number of Raft log entries added)``.
 
     Reading the status from the metrics adds no entry. If this function has to fall back to the AuthStatus RPC, a
     successful call adds one entry to the cluster's Raft log.
 
-    The argument ``known`` is the status from the previous read, or None.
+    The argument ``previous`` is the status from the previous read, or None.
     """
-    if status := _from_metrics(source, known):
+    if status := _from_metrics(source, previous):
         return status, 0
     status = _from_rpc(source)
     return status, int(status is not None)
 
 
-def _from_metrics(source: ClusterClient, known: AuthStatus | None) -> AuthStatus | None:
+def _from_metrics(source: ClusterClient, previous: AuthStatus | None) -> AuthStatus | None:
     anonymous = source.without_login()
     enabled = _requires_login(anonymous)
     revision = int(sum(each.value for each in samples(anonymous.http_get("/metrics"), REVISION_METRIC)))
@@ -144,7 +144,7 @@ def _from_metrics(source: ClusterClient, known: AuthStatus | None) -> AuthStatus
         return None
     # A client certificate may have served as the login. Enabling authentication needs a user, which raises the
     # revision above 1, and disabling it raises the revision again.
-    return enabled or (revision > 1 and (known == (True, revision) or bool(_accepts_logins(anonymous)))), revision
+    return enabled or (revision > 1 and (previous == (True, revision) or bool(_accepts_logins(anonymous)))), revision
 
 
 def _requires_login(anonymous: ClusterClient) -> bool:
@@ -153,7 +153,7 @@ def _requires_login(anonymous: ClusterClient) -> bool:
     try:
         anonymous.revision()
     except grpc.RpcError as error:
-        if not any(text in details(error) for text in LOGIN_REQUIRED):
+        if not any(text in error_message(error) for text in LOGIN_REQUIRED):
             raise
         return True
     return False
@@ -169,13 +169,13 @@ def _accepts_logins(anonymous: ClusterClient) -> bool | None:
     try:
         anonymous.call(AUTHENTICATE, rpc.AuthenticateRequest(), bytes)
     except grpc.RpcError as error:
-        return None if is_unimplemented(error) else "authentication is not enabled" not in details(error)
+        return None if is_unimplemented(error) else "authentication is not enabled" not in error_message(error)
     return True
 
 
 def _from_rpc(source: ClusterClient) -> AuthStatus | None:
     try:
-        if not _all_members_know_auth_status(source):
+        if not _supports_auth_status(source):
             return None
         response = source.call(AUTH + "AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse.FromString)
     except grpc.RpcError as error:
@@ -185,7 +185,7 @@ def _from_rpc(source: ClusterClient) -> AuthStatus | None:
     return response.enabled, response.authRevision
 
 
-def _all_members_know_auth_status(source: ClusterClient) -> bool:
+def _supports_auth_status(source: ClusterClient) -> bool:
     """Return whether all members support the AuthStatus RPC, which requires etcd 3.5 or later."""
     # Members differ by at most one minor version, so only a 3.5 member leaves the answer open.
     version = parse_version(source.status().version)
@@ -196,7 +196,7 @@ def _all_members_know_auth_status(source: ClusterClient) -> bool:
     try:
         source.call(DOWNGRADE, rpc.DowngradeRequest(action=rpc.DowngradeRequest.VALIDATE, version="3.4"), bytes)
     except grpc.RpcError as error:
-        if any(text in details(error) for text in LOGIN_REQUIRED):
+        if any(text in error_message(error) for text in LOGIN_REQUIRED):
             raise
         return False
     return True

@@ -11,10 +11,10 @@ import grpc
 from pyetcd.grpc_client.batched_stream import BatchedStream
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import RANGE, WATCH, ClusterClient, details, is_compacted
-from .errors import SourceError, SourceLost, TimelineChanged, WrongCluster
+from .client import RANGE, WATCH, ClusterClient, error_message, is_compacted
+from .errors import ClusterError, ClusterUnavailable, TimelineChanged, WrongCluster
 from .recent_errors import ErrorTracker
-from .supervised_thread import Supervised
+from .supervised_thread import SupervisedThread
 
 EVERYTHING = b"\0"
 
@@ -22,12 +22,12 @@ EVERYTHING = b"\0"
 class WatchCompacted(Exception):
     """The source has compacted revisions that the watch has not received.
 
-    ``compacted`` is the oldest revision that the source still has.
+    ``compact_revision`` is the oldest revision that the source still has.
     """
 
-    def __init__(self, compacted: int) -> None:
-        super().__init__(f"the source cluster has compacted its history up to revision {compacted}")
-        self.compacted = compacted
+    def __init__(self, compact_revision: int) -> None:
+        super().__init__(f"the source cluster has compacted its history up to revision {compact_revision}")
+        self.compact_revision = compact_revision
 
 
 class ChangeSink(Protocol):
@@ -71,36 +71,36 @@ class ChangeStream:
 
     Args:
         source: The client for the source cluster.
-        cluster: The cluster ID that the watch responses must have.
+        cluster_id: The cluster ID that the watch responses must have.
         buffer: The buffer that receives the changes.
         clock: A function that returns the current time.
         errors: The tracker to which the thread reports its errors.
         guard: An object that checks, before each new watch, that the source was not restored from a backup.
 
     Attributes:
-        ending: The exception that ended the thread, or None. WatchCompacted means that the source has compacted
+        fatal_error: The exception that ended the thread, or None. WatchCompacted means that the source has compacted
             revisions that were not read yet. TimelineChanged means that the source was restored from a backup.
     """
 
     def __init__(
         self,
         source: ClusterClient,
-        cluster: int,
+        cluster_id: int,
         buffer: ChangeSink,
         clock: Callable[[], int],
         errors: ErrorTracker,
         guard: RestoreGuard,
     ) -> None:
         self.source = source
-        self.cluster = cluster
+        self.cluster_id = cluster_id
         self.buffer = buffer
         self.clock = clock
         self.guard = guard
-        self.ending: WatchCompacted | TimelineChanged | None = None
+        self.fatal_error: WatchCompacted | TimelineChanged | None = None
         self._call: BatchedStream | None = None
         self._is_known_complete = True
         self._partial_events: list[Any] = []
-        self._work = Supervised("watching the source cluster", self._run_watch, errors)
+        self._work = SupervisedThread("watching the source cluster", self._run_watch, errors)
         self._work.start()
 
     def stop(self) -> None:
@@ -119,9 +119,9 @@ class ChangeStream:
             endpoint = self.source.endpoint  # The check may have switched to an endpoint that responds.
             self._watch(endpoint)
         except (WatchCompacted, TimelineChanged) as ending:
-            self.ending = ending
+            self.fatal_error = ending
             self._work.stop()
-        except (grpc.RpcError, SourceLost) as problem:
+        except (grpc.RpcError, ClusterUnavailable) as problem:
             if not self._work.stopped.is_set():
                 self.source.next_endpoint(endpoint)
                 raise _with_endpoint(problem, endpoint) from None
@@ -138,7 +138,7 @@ class ChangeStream:
         create = rpc.WatchCreateRequest(
             key=EVERYTHING, range_end=EVERYTHING, start_revision=max(self.buffer.last, 1), fragment=True
         )
-        self._call = self.source.bulk(WATCH, rpc.WatchRequest(create_request=create))
+        self._call = self.source.batched_stream(WATCH, rpc.WatchRequest(create_request=create))
         if self._work.stopped.is_set():  # ``stop`` ran before there was a watch to cancel
             return
         for bodies in self._call:
@@ -178,18 +178,19 @@ class ChangeStream:
         return [event for event in events if event.kv.mod_revision < end]
 
     def _check_not_compacted(self, endpoint: str) -> None:
-        """Raise SourceLost if the member at ``endpoint`` has compacted the newest revision that this stream received.
+        """Raise ClusterUnavailable if the member at ``endpoint`` has compacted the stream's newest revision.
 
         The check is needed because a compaction can make a lagging watch lose events without any error.
         """
         # Events can be lost if the member compacts exactly at the next revision that the watch needs.
-        # After SourceLost, the stream opens a new watch at ``self.buffer.last``, and that watch fails as compacted.
+        # After ClusterUnavailable, the stream opens a new watch at ``self.buffer.last``, and that watch fails as
+        # compacted.
         request = rpc.RangeRequest(key=b"\0", revision=self.buffer.last, count_only=True, serializable=True)
         try:
             self.source.call(RANGE, request, rpc.RangeResponse.FromString, endpoint=endpoint)
-        except grpc.RpcError as refusal:
-            if is_compacted(refusal):
-                raise SourceLost("the revision history was compacted before the watch caught up") from None
+        except grpc.RpcError as error:
+            if is_compacted(error):
+                raise ClusterUnavailable("the revision history was compacted before the watch caught up") from None
             raise
 
     def _buffer_revisions(self, timestamp: int, events: Sequence[Any]) -> None:
@@ -215,18 +216,18 @@ class ChangeStream:
             self.buffer.add(timestamp, last, rpc.WatchResponse(events=fresh).SerializeToString())
 
     def _handle_notification(self, endpoint: str, response: rpc.WatchResponse) -> None:
-        if response.header.cluster_id != self.cluster:
+        if response.header.cluster_id != self.cluster_id:
             raise WrongCluster(
                 f"{endpoint} now belongs to cluster {response.header.cluster_id:x} instead of cluster "
-                f"{self.cluster:x}. Check the URLs of the members"
+                f"{self.cluster_id:x}. Check the URLs of the members"
             )
         if response.compact_revision:
             raise WatchCompacted(response.compact_revision)
         if response.canceled:
-            raise SourceError(f"{endpoint} canceled the watch: {response.cancel_reason or 'no reason was reported'}")
+            raise ClusterError(f"{endpoint} canceled the watch: {response.cancel_reason or 'no reason was reported'}")
         self._work.mark_recovered()
 
 
-def _with_endpoint(problem: Exception, endpoint: str) -> SourceLost:
-    text = details(problem) if isinstance(problem, grpc.RpcError) else str(problem)
-    return SourceLost(text if endpoint in text else f"{endpoint}: {text}")
+def _with_endpoint(problem: Exception, endpoint: str) -> ClusterUnavailable:
+    text = error_message(problem) if isinstance(problem, grpc.RpcError) else str(problem)
+    return ClusterUnavailable(text if endpoint in text else f"{endpoint}: {text}")

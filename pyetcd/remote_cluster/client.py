@@ -16,10 +16,10 @@ from pyetcd.grpc_client.https import GetResponse
 from pyetcd.pb import rpc_pb2 as rpc
 
 from . import kine
-from .connection_settings import Access as Access  # Callers import it together with the client.
+from .connection_settings import AccessSettings as AccessSettings  # Callers import it together with the client.
 from .connection_settings import read_endpoints
-from .endpoint_check import AnyCluster, IdentityCheck
-from .errors import SourceLost, WrongCluster
+from .endpoint_check import IdentityCheck, NoIdentityCheck
+from .errors import ClusterUnavailable, WrongCluster
 
 T = TypeVar("T")
 TIMEOUT = 7.0  # seconds for one unary call
@@ -63,33 +63,36 @@ class ClusterClient:
             the member's local data.
     """
 
-    def __init__(self, endpoints: Sequence[str], access: Access | None = None) -> None:
-        """Create the client. Raises SourceError for an invalid endpoint or certificate, or OSError for a file error."""
-        self.access = self._given_access = access or Access()
+    def __init__(self, endpoints: Sequence[str], access: AccessSettings | None = None) -> None:
+        """Create the client.
+
+        Raises ClusterError for an invalid endpoint or certificate, or OSError for a file error.
+        """
+        self.access = self._given_access = access or AccessSettings()
         self._addresses = {each.target: each for each in self.access.parse_endpoints(endpoints)}
         self._channels = self.access.open_channels(self._addresses.values())
         self.endpoints = list(self._addresses)
-        self.patience = RETRY_SECONDS
-        self.identity: IdentityCheck = AnyCluster()
+        self.retry_timeout = RETRY_SECONDS
+        self.identity: IdentityCheck = NoIdentityCheck()
         self.has_comparable_history = True  # False if the mirror was copied key by key, so that hashes cannot match
         self.is_kine, self.has_quorum = False, True
         self._current = 0
         self._tokens: dict[str, str] = {}  # by user
-        self._answered = threading.Event()
-        self._explains_silence = True
+        self._responded = threading.Event()
+        self._explains_no_response = True
         self._lock = threading.Lock()
 
     def close(self) -> None:
         self._channels.close()
 
-    def only(self, endpoint: str, patience: float = IDENTITY_TIMEOUT_SECONDS) -> ClusterClient:
+    def for_endpoint(self, endpoint: str, retry_timeout: float = IDENTITY_TIMEOUT_SECONDS) -> ClusterClient:
         """Return a client that uses only ``endpoint`` and does not verify the cluster's identity.
 
-        The new client retries a failed request for at most ``patience`` seconds.
+        The new client retries a failed request for at most ``retry_timeout`` seconds.
         """
         one = copy(self)
-        one.endpoints, one._current, one._explains_silence = [endpoint], 0, False
-        one.identity, one.patience = AnyCluster(), min(self.patience, patience)
+        one.endpoints, one._current, one._explains_no_response = [endpoint], 0, False
+        one.identity, one.retry_timeout = NoIdentityCheck(), min(self.retry_timeout, retry_timeout)
         return one
 
     def without_login(self) -> ClusterClient:
@@ -99,15 +102,15 @@ class ClusterClient:
         return anonymous
 
     @property
-    def has_answered(self) -> bool:
+    def has_responded(self) -> bool:
         """Whether any endpoint has ever responded to a unary request."""
-        return self._answered.is_set()
+        return self._responded.is_set()
 
     def diagnose(self, endpoints: Sequence[str]) -> list[str]:
         """Return for each endpoint the likely reason why it does not respond. This can take a few seconds."""
         return self.access.diagnose([self._addresses[each] for each in endpoints])
 
-    def explain_silence(self, endpoints: Sequence[str]) -> str:
+    def explain_no_response(self, endpoints: Sequence[str]) -> str:
         """Return an error message with the likely reason why each of these endpoints does not respond."""
         causes = zip(endpoints, self.diagnose(endpoints), strict=True)
         return "; ".join(f"cannot connect to {endpoint}: {cause}" for endpoint, cause in causes)
@@ -153,7 +156,7 @@ class ClusterClient:
                 try:
                     body = self._send(endpoint, AUTHENTICATE, request, ANONYMOUS, TIMEOUT)
                 except grpc.RpcError as error:
-                    if "authentication is not enabled" in details(error):
+                    if "authentication is not enabled" in error_message(error):
                         return ANONYMOUS
                     raise
                 self._tokens[self.access.user] = rpc.AuthenticateResponse.FromString(body).token
@@ -174,22 +177,22 @@ class ClusterClient:
     # -- requests ---------------------------------------------------------------------------------------------------
 
     def call(
-        self, path: str, request: Any, answer: Callable[[bytes], T], *, endpoint: str = "", timeout: float = TIMEOUT
+        self, path: str, request: Any, decode: Callable[[bytes], T], *, endpoint: str = "", timeout: float = TIMEOUT
     ) -> T:
         """Send a unary RPC, and return the decoded response.
 
-        After a temporary failure, the request is retried for up to ``self.patience`` seconds.
+        After a temporary failure, the request is retried for up to ``self.retry_timeout`` seconds.
 
         Args:
             path: The path of the gRPC method.
             request: The request message.
-            answer: A function that decodes the serialized response.
+            decode: A function that decodes the serialized response.
             endpoint: The endpoint to use. By default, the client can use any of its endpoints.
             timeout: The timeout of each attempt, in seconds.
 
         Raises:
             grpc.RpcError: If the cluster returns an error that a retry cannot fix.
-            SourceLost: If no attempt succeeds in time.
+            ClusterUnavailable: If no attempt succeeds in time.
             WrongCluster: If the endpoint belongs to a different cluster, or if its identity cannot be verified.
         """
         began = time.monotonic()
@@ -197,22 +200,22 @@ class ClusterClient:
             target = endpoint or self.endpoint
             try:
                 metadata = self._checked_metadata(target, path)
-                return answer(self._send(target, path, request, metadata, min(timeout, self.patience)))
-            except SourceLost as error:
+                return decode(self._send(target, path, request, metadata, min(timeout, self.retry_timeout)))
+            except ClusterUnavailable as error:
                 problem = str(error)
             except grpc.RpcError as error:
                 self._raise_unless_retryable(error)
-                problem = f"{target}: {details(error)}"
-            if time.monotonic() > began + self.patience:  # ``patience`` can be lowered during the request
-                is_silent = self._explains_silence and not self.has_answered
+                problem = f"{target}: {error_message(error)}"
+            if time.monotonic() > began + self.retry_timeout:  # ``retry_timeout`` can be lowered during the request
+                is_silent = self._explains_no_response and not self.has_responded
                 tried = [endpoint] if endpoint else self.endpoints
-                raise SourceLost(self.explain_silence(tried) if is_silent else problem)
+                raise ClusterUnavailable(self.explain_no_response(tried) if is_silent else problem)
             self.next_endpoint(target)
             time.sleep(0.1)
 
     def _raise_unless_retryable(self, error: grpc.RpcError) -> None:
         """Raise the error unless a retry might succeed."""
-        if self._is_stale(error):
+        if self._is_stale_token(error):
             self.discard_tokens()
         elif not is_retryable(error):
             raise error
@@ -223,16 +226,16 @@ class ClusterClient:
         Raises WrongCluster if the endpoint belongs to a different cluster or its identity cannot be verified.
         """
         try:
-            self.identity.admit(endpoint, path)
+            self.identity.check_request(endpoint, path)
         except WrongCluster:
             self.next_endpoint(endpoint)  # the other endpoints may belong to the right cluster
             raise
         return self.metadata(endpoint)
 
-    def once(self, path: str, request: Any, answer: Callable[[bytes], T], timeout: float = TIMEOUT) -> T:
+    def call_once(self, path: str, request: Any, decode: Callable[[bytes], T], timeout: float = TIMEOUT) -> T:
         """Send a request that must not be retried. Raises grpc.RpcError or WrongCluster."""
         target = self.endpoint
-        return answer(self._send(target, path, request, self._checked_metadata(target, path), timeout))
+        return decode(self._send(target, path, request, self._checked_metadata(target, path), timeout))
 
     def _send(self, endpoint: str, path: str, request: Any, metadata: Metadata, timeout: float) -> bytes:
         if path == RANGE and self.is_kine:
@@ -244,22 +247,22 @@ class ClusterClient:
         try:
             body: bytes = method(request.SerializeToString(), metadata=metadata, timeout=timeout)
         except grpc.RpcError as error:
-            self.met(endpoint, error)
+            self.record_failure(endpoint, error)
             raise
-        self._answered.set()
+        self._responded.set()
         return kine.clean_range(body) if path == RANGE and self.is_kine else body
 
-    def met(self, endpoint: str, error: grpc.RpcError) -> None:
+    def record_failure(self, endpoint: str, error: grpc.RpcError) -> None:
         """Record that a request to ``endpoint`` failed with ``error``.
 
         If the error suggests a lost connection, this method reloads the TLS files, because the certificates might have
         been replaced. It also marks the endpoint as unverified, because the address might now belong to a different
         cluster.
         """
-        if details(error).startswith("etcdserver: "):
-            self._answered.set()
+        if error_message(error).startswith("etcdserver: "):
+            self._responded.set()
         if error.code() in RETRYABLE_CODES:
-            self.identity.doubt(endpoint)
+            self.identity.mark_unverified(endpoint)
             self._channels.reload(endpoint)
 
     def unauthenticated_header(self) -> rpc.ResponseHeader | None:
@@ -276,10 +279,10 @@ class ClusterClient:
             call.cancel()
         return header if header.cluster_id else None
 
-    def many(self, path: str, requests: Sequence[Any], answer: Callable[[bytes], T]) -> list[T]:
+    def call_many(self, path: str, requests: Sequence[Any], decode: Callable[[bytes], T]) -> list[T]:
         """Send each of ``requests`` to the unary RPC ``path`` at the current endpoint, and return the responses.
 
-        Up to 100 requests are in flight at a time. The function ``answer`` decodes each response. Raises the same
+        Up to 100 requests are in flight at a time. The function ``decode`` decodes each response. Raises the same
         errors as ``call``, but does not retry.
         """
         responses: list[T] = []
@@ -288,11 +291,11 @@ class ClusterClient:
         for start in range(0, len(requests), 100):
             batch = requests[start : start + 100]
             in_flight = [method.future(r.SerializeToString(), metadata=metadata, timeout=TIMEOUT) for r in batch]
-            responses += [answer(future.result()) for future in in_flight]
+            responses += [decode(future.result()) for future in in_flight]
         return responses
 
-    def together(
-        self, path: str, requests: Sequence[Any], answer: Callable[[bytes], T], timeout: float
+    def call_pipelined(
+        self, path: str, requests: Sequence[Any], decode: Callable[[bytes], T], timeout: float
     ) -> list[T | grpc.RpcError]:
         """Send all ``requests`` in order over one connection, without waiting for a response in between.
 
@@ -301,10 +304,10 @@ class ClusterClient:
         target = self.endpoint
         method, metadata = self._channels[target].unary_unary(path), self._checked_metadata(target, path)
         in_flight = [method.future(r.SerializeToString(), metadata=metadata, timeout=timeout) for r in requests]
-        responses = [future.exception() or answer(future.result()) for future in in_flight]
+        responses = [future.exception() or decode(future.result()) for future in in_flight]
         for each in responses:
             if isinstance(each, grpc.RpcError):
-                self.met(target, each)
+                self.record_failure(target, each)
         return responses
 
     def stream(self, path: str, requests: Iterator[bytes], timeout: float | None = None) -> Any:
@@ -316,25 +319,25 @@ class ClusterClient:
         metadata = [*self._checked_metadata(target, path), ("hasleader", "true")]
         return self._channels[target].stream_stream(path)(requests, metadata=metadata, timeout=timeout)
 
-    def bulk(self, path: str, request: Any) -> BatchedStream:
+    def batched_stream(self, path: str, request: Any) -> BatchedStream:
         """Open a stream with a single request and many small responses, which are read in batches.
 
-        Raises grpc.RpcError, SourceError or OSError.
+        Raises grpc.RpcError, ClusterError or OSError.
         """
         address = self._addresses[self.endpoint]
         metadata = [*self._checked_metadata(address.target, path), ("hasleader", "true")]
-        context = self.access.context() if address.secure else None
+        context = self.access.tls_context() if address.secure else None
         return BatchedStream(address, path, request.SerializeToString(), metadata, context)
 
-    def download(self, path: str, request: Any, endpoint: str) -> Any:
+    def server_stream(self, path: str, request: Any, endpoint: str) -> Any:
         """Call the server-streaming RPC ``path`` at ``endpoint``, and return an iterator of serialized responses."""
         method = self._channels[endpoint].unary_stream(path)
         return method(request.SerializeToString(), metadata=self._checked_metadata(endpoint, path))
 
-    def _is_stale(self, error: grpc.RpcError) -> bool:
-        return bool(self.access.user) and any(text in details(error) for text in STALE_TOKEN_ERRORS)
+    def _is_stale_token(self, error: grpc.RpcError) -> bool:
+        return bool(self.access.user) and any(text in error_message(error) for text in STALE_TOKEN_ERRORS)
 
-    def begin(self, path: str, message: bytes) -> Any:
+    def forward(self, path: str, message: bytes) -> Any:
         """Start forwarding a client's serialized request to the current endpoint, without a timeout.
 
         Return a future that resolves to the serialized response.
@@ -350,7 +353,7 @@ class ClusterClient:
 
     def http_response(self, path: str, endpoint: str = "") -> GetResponse | None:
         """Send an HTTP GET request without a login, and return the response or None if there is no response."""
-        return self.access.get(self._addresses[endpoint or self.endpoint], path)
+        return self.access.http_get(self._addresses[endpoint or self.endpoint], path)
 
     def http_get(self, path: str, endpoint: str = "") -> bytes | None:
         """Return the body of the response to a GET request, or None if the request fails or its status is not 200."""
@@ -371,12 +374,12 @@ class ClusterClient:
 def normalize_endpoint(endpoint: str) -> str:
     """Return an endpoint in the form that ClusterClient uses: host:port or unix:/path.
 
-    Raises SourceError if ``endpoint`` is not a valid address or URL.
+    Raises ClusterError if ``endpoint`` is not a valid address or URL.
     """
     return read_endpoints([endpoint])[0].target
 
 
-def details(error: grpc.RpcError) -> str:
+def error_message(error: grpc.RpcError) -> str:
     """Return the server's error message, with its explanation from ERROR_HINTS if there is one."""
     message = str(error.details() or error.code().name)
     return f"{message} ({ERROR_HINTS[message]})" if message in ERROR_HINTS else message
@@ -384,14 +387,14 @@ def details(error: grpc.RpcError) -> str:
 
 def is_retryable(error: grpc.RpcError) -> bool:
     """Return whether the request might succeed later or at another endpoint."""
-    return error.code() in RETRYABLE_CODES or LEARNER_ERROR in details(error)
+    return error.code() in RETRYABLE_CODES or LEARNER_ERROR in error_message(error)
 
 
 def is_compacted(error: grpc.RpcError) -> bool:
-    return "has been compacted" in details(error)
+    return "has been compacted" in error_message(error)
 
 
 def is_unimplemented(error: grpc.RpcError) -> bool:
     """Return whether the cluster does not implement the RPC. kine reports this with the code UNKNOWN."""
-    is_unsupported = error.code() is grpc.StatusCode.UNKNOWN and details(error).endswith(" is not supported")
+    is_unsupported = error.code() is grpc.StatusCode.UNKNOWN and error_message(error).endswith(" is not supported")
     return is_unsupported or error.code() is grpc.StatusCode.UNIMPLEMENTED

@@ -11,41 +11,41 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import ClusterClient, details, is_compacted
+from .client import ClusterClient, error_message, is_compacted
 
 MAX_CHANGES = 16
-LastChanges = dict[bytes, int]
+ModRevisions = dict[bytes, int]
 """The mod revision of each key, with the most recent change last."""
 
 
-class KnownChanges:
+class ClusterFingerprint:
     """A fingerprint that identifies a cluster by a few facts such as "the key /a was modified at revision 12".
 
     Attributes:
-        standing: Maps each key to its current mod revision, as far as this process knows.
+        current: Maps each key to its current mod revision, as far as this process knows.
         past: Maps each key to a mod revision that may be outdated. Such a revision still identifies the cluster,
             because the change remains in the cluster's history.
     """
 
-    def __init__(self, standing: LastChanges) -> None:
-        self.standing = standing
-        self.past: LastChanges = {}
+    def __init__(self, current: ModRevisions) -> None:
+        self.current = current
+        self.past: ModRevisions = {}
 
     def __bool__(self) -> bool:
-        return bool(self.standing or self.past)
+        return bool(self.current or self.past)
 
     def newest(self) -> tuple[bytes, int]:
         """Return the (key, mod revision) of the most recently modified key, or (b"", 0) if there is no such key.
 
         Only keys whose current mod revision is known are considered.
         """
-        return max(self.standing.items(), key=itemgetter(1), default=(b"", 0))
+        return max(self.current.items(), key=itemgetter(1), default=(b"", 0))
 
     def latest_first(self) -> list[tuple[bytes, int]]:
-        return [*reversed(self.standing.items()), *reversed(self.past.items())]
+        return [*reversed(self.current.items()), *reversed(self.past.items())]
 
-    def all(self) -> LastChanges:
-        return {**self.past, **self.standing}
+    def all(self) -> ModRevisions:
+        return {**self.past, **self.current}
 
     def add(self, key: bytes, revision: int, lease: int) -> None:
         """Record that ``key`` was modified at ``revision``. For a deletion, pass 0 as the revision.
@@ -54,30 +54,30 @@ class KnownChanges:
         """
         self.retire(key)
         # A key with a lease disappears when the lease expires, so use such a key only if there is no other key.
-        if revision and not (lease and self.standing):
-            self.standing[key] = revision
-        if len(self.standing) > MAX_CHANGES:  # keep the oldest keys, which have been stable the longest
-            del self.standing[list(self.standing)[MAX_CHANGES // 2]]
+        if revision and not (lease and self.current):
+            self.current[key] = revision
+        if len(self.current) > MAX_CHANGES:  # keep the oldest keys, which have been stable the longest
+            del self.current[list(self.current)[MAX_CHANGES // 2]]
 
     def retire(self, key: bytes) -> None:
         """Treat the recorded mod revision of ``key`` as history, and no longer as the key's current mod revision."""
-        if key in self.standing:
+        if key in self.current:
             self.past.pop(key, None)
-            self.past[key] = self.standing.pop(key)
+            self.past[key] = self.current.pop(key)
             if len(self.past) > MAX_CHANGES:
                 del self.past[next(iter(self.past))]
 
-    def replace(self, standing: LastChanges) -> None:
-        """Replace the current mod revisions with ``standing``, which the caller has just read from the cluster.
+    def replace(self, current: ModRevisions) -> None:
+        """Replace the current mod revisions with ``current``, which the caller has just read from the cluster.
 
         The mod revisions that are no longer current are kept as history in ``self.past``.
         """
-        for key in [key for key, revision in self.standing.items() if standing.get(key) != revision]:
+        for key in [key for key, revision in self.current.items() if current.get(key) != revision]:
             self.retire(key)
-        self.standing = standing
+        self.current = current
 
 
-def last_changed(cluster: ClusterClient, key: bytes, revision: int = 0) -> int:
+def read_mod_revision(cluster: ClusterClient, key: bytes, revision: int = 0) -> int:
     """Return a key's mod revision as of ``revision``, or 0 if the key did not exist."""
     found = cluster.range(rpc.RangeRequest(key=key, revision=revision, keys_only=True)).kvs
     return found[0].mod_revision if found else 0
@@ -85,13 +85,13 @@ def last_changed(cluster: ClusterClient, key: bytes, revision: int = 0) -> int:
 
 def has_change(cluster: ClusterClient, key: bytes, revision: int) -> bool | None:
     """Return whether ``revision`` modified ``key`` in the cluster, or None if that revision is compacted."""
-    now = last_changed(cluster, key)
+    now = read_mod_revision(cluster, key)
     if 0 < now <= revision:
         return now == revision
     try:
-        return last_changed(cluster, key, revision) == revision
+        return read_mod_revision(cluster, key, revision) == revision
     except grpc.RpcError as error:
-        if "future revision" in details(error):
+        if "future revision" in error_message(error):
             return False
         if is_compacted(error):
             return None

@@ -10,9 +10,9 @@ that the cluster and the copy have the same history, by comparing their hashes.
 
 ClusterIdentity has three checks:
 
-- ``prove`` is the full check. It runs before the first request to an endpoint, and again whenever the connection may
+- ``verify`` is the full check. It runs before the first request to an endpoint, and again whenever the connection may
   have been replaced.
-- ``condition`` returns a comparison to add to each transaction, so that the check and the write are atomic.
+- ``txn_guard`` returns a comparison to add to each transaction, so that the check and the write are atomic.
 - ``check_still_same`` runs before other writes, because gRPC can silently reconnect to a different cluster. This check
   is cheap, because it usually looks up only one key of the fingerprint.
 """
@@ -31,10 +31,10 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .client import TXN, ClusterClient
-from .cluster_fingerprint import MAX_CHANGES, KnownChanges, LastChanges, has_change, last_changed
+from .cluster_fingerprint import MAX_CHANGES, ClusterFingerprint, ModRevisions, has_change, read_mod_revision
 from .endpoint_check import EXPIRING_RPCS, READS
-from .errors import SourceError, SourceLost, UnverifiedCluster, WrongCluster
-from .unexpected_writes import ForeignWrites
+from .errors import ClusterError, ClusterUnavailable, UnverifiedCluster, WrongCluster
+from .unexpected_writes import ExternalWrites
 
 CHECK_VALID_SECONDS = 0.2
 """How long a check stays valid for requests whose effect expires automatically. Lease grants can be very frequent."""
@@ -43,7 +43,7 @@ SharesHistory = Callable[[ClusterClient], bool | None]
 """A read-only check of whether a cluster has the expected history. It returns None if no comparison is possible."""
 
 
-class Journal(Protocol):
+class IdentityStore(Protocol):
     """The interface of a state file that stores named values on disk."""
 
     def get(self, name: str, default: Any = None) -> Any:
@@ -60,52 +60,54 @@ class ClusterIdentity:
     """Verifies that an endpoint still belongs to the expected cluster.
 
     Args:
-        source: The client whose endpoints are verified.
-        journal: The file in which the expected cluster's identity is saved across restarts.
+        client: The client whose endpoints are verified.
+        state_file: The file in which the expected cluster's identity is saved across restarts.
         name: The name of the identity's entry in that file.
         advice: A function that returns text to append to error messages. The text tells the user what to do next.
-        work: What error messages call the running operation, such as "this migration".
+        operation: What error messages call the running operation, such as "this migration".
     """
 
     def __init__(
         self,
-        source: ClusterClient,
-        journal: Journal,
+        client: ClusterClient,
+        state_file: IdentityStore,
         name: str,
         shares_history: SharesHistory,
         advice: Callable[[], str],
-        work: str = "this migration",
+        operation: str = "this migration",
     ) -> None:
-        self.source = source
-        self.journal = journal
+        self.client = client
+        self.state_file = state_file
         self.name = name
         self.shares_history = shares_history
         self.advice = advice
-        self.work = work
+        self.operation = operation
         self._lock = Lock()
         self._verify_lock = RLock()
         self._verified: set[str] = set()
         self._last_check = "", 0.0  # the last endpoint that was checked, and the time of the check
-        self._on_foreign_overwrite: Callable[[bytes, int], None] = lambda _key, _revision: None
-        self._read(journal.get(name, {}))
-        source.identity = self
+        self._on_external_overwrite: Callable[[bytes, int], None] = lambda _key, _revision: None
+        self._read(state_file.get(name, {}))
+        client.identity = self
 
     def _read(self, record: dict[str, Any]) -> None:
         self.cluster_id = int(record["id"], 16) if record else None
         self.revision = int(record.get("revision", 0))  # the cluster has reached at least this revision
-        self.foreign = ForeignWrites(record.get("written", 0), map(bytes.fromhex, record.get("strays", ())))
-        self.known = KnownChanges({bytes.fromhex(key): revision for key, revision in record.get("changes", ())})
+        self.external_writes = ExternalWrites(record.get("written", 0), map(bytes.fromhex, record.get("strays", ())))
+        self.fingerprint = ClusterFingerprint(
+            {bytes.fromhex(key): revision for key, revision in record.get("changes", ())}
+        )
 
     # -- called by the client for each request -----------------------------------------------------------------------
 
     def is_verified(self, endpoint: str) -> bool:
         return endpoint in self._verified
 
-    def admit(self, endpoint: str, path: str) -> None:
+    def check_request(self, endpoint: str, path: str) -> None:
         if endpoint not in self._verified:
             with self._verify_lock:
                 if endpoint not in self._verified:
-                    self.prove(endpoint)
+                    self.verify(endpoint)
         elif path not in READS and path != TXN and not (path in EXPIRING_RPCS and self._was_recently_checked(endpoint)):
             self.check_still_same(endpoint)
 
@@ -113,14 +115,14 @@ class ClusterIdentity:
         checked, since = self._last_check
         return checked == endpoint and time.monotonic() - since < CHECK_VALID_SECONDS
 
-    def doubt(self, endpoint: str = "") -> None:
+    def mark_unverified(self, endpoint: str = "") -> None:
         self._last_check = "", 0.0
         if endpoint:
             self._verified.discard(endpoint)
         else:
             self._verified.clear()
 
-    def condition(self) -> rpc.Compare:
+    def txn_guard(self) -> rpc.Compare:
         """Return a comparison that makes a transaction fail if the transaction reaches the wrong cluster.
 
         The comparison checks that one key still has its last known mod revision. Another cluster is very unlikely to
@@ -128,57 +130,61 @@ class ClusterIdentity:
         """
         # Use the newest change, because a cluster that was restored from a backup also has the older changes.
         with self._lock:
-            key, revision = self.known.newest()
+            key, revision = self.fingerprint.newest()
         change = rpc.Compare(result=rpc.Compare.EQUAL, target=rpc.Compare.MOD, key=key, mod_revision=revision)
         if not key:  # the cluster is empty
             change.key = change.range_end = b"\0"
         return change
 
-    def refused(self) -> None:
-        """Mark all endpoints as unverified, and stop using the key that ``condition()`` currently compares.
+    def record_guard_failure(self) -> None:
+        """Mark all endpoints as unverified, and stop using the key that ``txn_guard()`` currently compares.
 
-        Call this method when the comparison from ``condition()`` was false in a transaction.
+        Call this method when the comparison from ``txn_guard()`` was false in a transaction.
         """
         # Another client may have modified the key and may keep doing so. Use a different key from now on.
         with self._lock:
-            self.known.retire(self.known.newest()[0])
+            self.fingerprint.retire(self.fingerprint.newest()[0])
         # The endpoint may instead belong to a different cluster now. Verify all endpoints again.
-        self.doubt()
+        self.mark_unverified()
 
-    def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
-        overwritten = self.foreign.wrote(self.source.only(self.source.endpoint), operations, revision)
+    def record_write(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
+        overwritten = self.external_writes.record_write(
+            self.client.for_endpoint(self.client.endpoint), operations, revision
+        )
         with self._lock:
             for operation in operations:
                 put = operation.request_put
-                self.known.add(put.key or operation.request_delete_range.key, revision if put.key else 0, put.lease)
+                self.fingerprint.add(
+                    put.key or operation.request_delete_range.key, revision if put.key else 0, put.lease
+                )
             self.revision = revision
-        self._last_check = self.source.endpoint, time.monotonic()
+        self._last_check = self.client.endpoint, time.monotonic()
         for key in sorted(overwritten):
-            self._on_foreign_overwrite(key, revision)
+            self._on_external_overwrite(key, revision)
 
-    def on_foreign_overwrite(self, callback: Callable[[bytes, int], None]) -> None:
-        self._on_foreign_overwrite = callback
+    def on_external_overwrite(self, callback: Callable[[bytes, int], None]) -> None:
+        self._on_external_overwrite = callback
 
-    def is_foreign(self, kv: Any) -> bool:
-        return kv in self.foreign
+    def is_external(self, kv: Any) -> bool:
+        return kv in self.external_writes
 
-    def owns(self, revision: int) -> None:
-        self.foreign = ForeignWrites(revision)
+    def mark_own_up_to(self, revision: int) -> None:
+        self.external_writes = ExternalWrites(revision)
 
-    def saw(self, event: Any) -> None:
+    def record_event(self, event: Any) -> None:
         with self._lock:
             deleted = event.type == DELETE
-            self.known.add(event.kv.key, 0 if deleted else event.kv.mod_revision, event.kv.lease)
+            self.fingerprint.add(event.kv.key, 0 if deleted else event.kv.mod_revision, event.kv.lease)
             self.revision = max(self.revision, event.kv.mod_revision)
 
-    def learn(self, changes: LastChanges) -> None:
+    def record_changes(self, changes: ModRevisions) -> None:
         with self._lock:
             for key, revision in changes.items():
-                self.known.add(key, revision, 0)
+                self.fingerprint.add(key, revision, 0)
 
     # -- startup -----------------------------------------------------------------------------------------------------
 
-    def settle(self) -> None:
+    def adopt_or_verify(self) -> None:
         """Check that all responding endpoints belong to the expected cluster.
 
         If there is no expected cluster yet, the cluster at the endpoint in use becomes the expected cluster.
@@ -186,7 +192,8 @@ class ClusterIdentity:
         Raises:
             WrongCluster: If an endpoint belongs to a different cluster. When the expected cluster is first chosen, an
                 endpoint that cannot be verified also causes this error.
-            SourceLost, grpc.RpcError: If there is no expected cluster yet, and the endpoint in use cannot be queried.
+            ClusterUnavailable, grpc.RpcError: If there is no expected cluster yet, and the endpoint in use cannot be
+            queried.
         """
         if self.cluster_id is not None:
             self.check_endpoints()
@@ -197,15 +204,15 @@ class ClusterIdentity:
             except UnverifiedCluster:  # the cluster was empty a moment ago and now has a key
                 self._adopt_first()
         except WrongCluster:
-            self.forget()
+            self.reset()
             raise
-        except SourceLost:
-            self.source.next_endpoint(self.source.endpoint)  # so that a retry asks another endpoint
+        except ClusterUnavailable:
+            self.client.next_endpoint(self.client.endpoint)  # so that a retry asks another endpoint
             raise
 
     def _adopt_first(self) -> None:
         self.refresh()
-        self.owns(self.revision)
+        self.mark_own_up_to(self.revision)
         self.check_endpoints(strict=True)
 
     def check_endpoints(self, *, strict: bool = False) -> None:
@@ -215,47 +222,49 @@ class ClusterIdentity:
         WrongCluster if the identity of a responding endpoint cannot be verified.
         """
         # Without a quorum, a member that lags behind the chosen member would look like a different cluster.
-        endpoints = self.source.endpoints if self.source.has_quorum else [self.source.endpoint]
+        endpoints = self.client.endpoints if self.client.has_quorum else [self.client.endpoint]
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda endpoint: self._check_endpoint(endpoint, strict), endpoints))
 
     def _check_endpoint(self, endpoint: str, strict: bool) -> None:
         try:
-            self.prove(endpoint)
+            self.verify(endpoint)
         except UnverifiedCluster:
             if strict:
                 raise
-        except (grpc.RpcError, SourceLost):
+        except (grpc.RpcError, ClusterUnavailable):
             return
 
     # -- verification ------------------------------------------------------------------------------------------------
 
     def check_still_same(self, endpoint: str = "") -> None:
-        endpoint_in_use = endpoint or self.source.endpoint
+        endpoint_in_use = endpoint or self.client.endpoint
         try:
-            if endpoint_in_use not in self._verified or not self._is_as_known(self.source.only(endpoint_in_use)):
+            if endpoint_in_use not in self._verified or not self._matches_fingerprint(
+                self.client.for_endpoint(endpoint_in_use)
+            ):
                 with self._verify_lock:
-                    self.prove(endpoint_in_use)
-        except SourceError:
-            self.source.next_endpoint(endpoint_in_use)
+                    self.verify(endpoint_in_use)
+        except ClusterError:
+            self.client.next_endpoint(endpoint_in_use)
             raise
         self._last_check = endpoint_in_use, time.monotonic()
 
-    def _is_as_known(self, cluster: ClusterClient) -> bool:
+    def _matches_fingerprint(self, cluster: ClusterClient) -> bool:
         for key, revision in self._latest_first():
             found = has_change(cluster, key, revision)
             if found is not None:
                 return found
         return False
 
-    def prove(self, endpoint: str) -> None:
+    def verify(self, endpoint: str) -> None:
         """Check that ``endpoint`` belongs to the expected cluster, by comparing the cluster ID, revision and history.
 
         Raises WrongCluster if the endpoint belongs to a different cluster. Raises UnverifiedCluster if there is too
         little history to decide.
         """
-        self.doubt(endpoint)
-        cluster, before = self.source.only(endpoint), self.revision
+        self.mark_unverified(endpoint)
+        cluster, before = self.client.for_endpoint(endpoint), self.revision
         header = self._header(cluster, endpoint)
         if header.revision < before:
             raise self._wrong_cluster(
@@ -265,18 +274,18 @@ class ClusterIdentity:
                 f"revision {before}",
             )
         recognized = self._has_known_change(cluster, endpoint, header) or self._is_empty(cluster)
-        shares = self._shares(endpoint)
+        shares = self._compare_history(endpoint)
         if shares is False:
             raise self._wrong_cluster(
                 endpoint, header, "the endpoint's revision history does not match the history of the expected cluster"
             )
         if not (recognized or shares):
             raise UnverifiedCluster(
-                f"cannot verify that {endpoint} belongs to the cluster that {self.work} uses. {self.advice()}"
+                f"cannot verify that {endpoint} belongs to the cluster that {self.operation} uses. {self.advice()}"
             )
-        self.remember(cluster)
+        self.update_fingerprint(cluster)
         with suppress(OSError):  # the previously saved record also identifies this cluster
-            self.journal.save(**self.record())
+            self.state_file.save(**self.as_dict())
         self._verified.add(endpoint)
 
     def _header(self, cluster: ClusterClient, endpoint: str) -> rpc.ResponseHeader:
@@ -293,13 +302,13 @@ class ClusterIdentity:
             raise self._wrong_cluster(endpoint, header, "the cluster IDs differ")
         return header
 
-    def _has_known_change(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
+    def _has_known_change(self, cluster: ClusterClient, endpoint: str, header: rpc.ResponseHeader) -> bool:
         """Return whether the history of ``cluster`` contains a key change that was seen in the expected cluster.
 
         Args:
             cluster: The client for the endpoint to check.
             endpoint: The endpoint's address, for the error message.
-            there: The endpoint's response header, for the error message.
+            header: The endpoint's response header, for the error message.
 
         Returns:
             True if the history contains at least one such change. False if no change could be checked, for example
@@ -315,7 +324,7 @@ class ClusterIdentity:
                 text = key.decode("utf-8", "backslashreplace")
                 raise self._wrong_cluster(
                     endpoint,
-                    there,
+                    header,
                     f"the revision histories differ. The key {text} changed at revision {revision} in the expected "
                     "cluster, but not at this endpoint",
                 )
@@ -328,47 +337,50 @@ class ClusterIdentity:
         The identity check accepts such a cluster, because the cluster has no data that a write could damage.
         """
         everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True)
-        return not (self.known or cluster.range(everything).kvs)
+        return not (self.fingerprint or cluster.range(everything).kvs)
 
-    def _shares(self, endpoint: str) -> bool | None:
+    def _compare_history(self, endpoint: str) -> bool | None:
         try:
-            return self.shares_history(self.source.only(endpoint, self.source.patience))
-        except SourceLost:  # hashing may time out, and the next request detects a lost connection anyway
+            return self.shares_history(self.client.for_endpoint(endpoint, self.client.retry_timeout))
+        except ClusterUnavailable:  # hashing may time out, and the next request detects a lost connection anyway
             return None
 
     def _latest_first(self) -> list[tuple[bytes, int]]:
         with self._lock:
-            return self.known.latest_first()
+            return self.fingerprint.latest_first()
 
-    def _wrong_cluster(self, endpoint: str, there: rpc.ResponseHeader, found: str) -> WrongCluster:
+    def _wrong_cluster(self, endpoint: str, header: rpc.ResponseHeader, reason: str) -> WrongCluster:
         return WrongCluster(
-            f"{endpoint} does not belong to the cluster that {self.work} uses, because {found}. The endpoint reports "
-            f"cluster ID {there.cluster_id:x}, and the expected ID is {self.cluster_id or 0:x}. The cluster at "
+            f"{endpoint} does not belong to the cluster that {self.operation} uses, because {reason}. The endpoint "
+            "reports "
+            f"cluster ID {header.cluster_id:x}, and the expected ID is {self.cluster_id or 0:x}. The cluster at "
             f"{endpoint} was not modified. {self.advice()}"
         )
 
     # -- the saved identity ------------------------------------------------------------------------------------------
 
-    def remember(self, cluster: ClusterClient) -> None:
+    def update_fingerprint(self, cluster: ClusterClient) -> None:
         """Update the fingerprint by which the cluster is recognized.
 
         The fingerprint is a small set of keys with their mod revisions. An unrelated cluster is very unlikely to have
         modified the same keys at the same revisions. This method reads the current mod revisions of the fingerprint's
         keys, and adds the cluster's first few keys.
 
-        Raises SourceLost if the client ``cluster`` is now connected to a different cluster.
+        Raises ClusterUnavailable if the client ``cluster`` is now connected to a different cluster.
         """
         page = cluster.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=MAX_CHANGES // 2, keys_only=True))
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
-        others = {key: last_changed(cluster, key) for key in list(self.known.standing) if key not in first}
+        others = {key: read_mod_revision(cluster, key) for key in list(self.fingerprint.current) if key not in first}
         if any(has_change(cluster, *each) is False for each in self._latest_first()[:1]):
-            raise SourceLost(
+            raise ClusterUnavailable(
                 f"{cluster.endpoint} now belongs to a different cluster than when its identity was last checked"
             )
         with self._lock:
-            standing = self.known.standing.items()
-            written = {key: revision for key, revision in standing if revision > page.header.revision}
-            self.known.replace({**first, **{key: revision for key, revision in others.items() if revision}, **written})
+            current = self.fingerprint.current.items()
+            written = {key: revision for key, revision in current if revision > page.header.revision}
+            self.fingerprint.replace(
+                {**first, **{key: revision for key, revision in others.items() if revision}, **written}
+            )
             self.cluster_id, self.revision = page.header.cluster_id, max(page.header.revision, *written.values(), 0)
 
     def refresh(self) -> None:
@@ -377,20 +389,23 @@ class ClusterIdentity:
         The caller must call this method periodically. Once a key is overwritten and its history is compacted, the saved
         revision can no longer identify the cluster.
         """
-        self.remember(self.source.only(self.source.endpoint))
-        self.journal.save(**self.record())
+        self.update_fingerprint(self.client.for_endpoint(self.client.endpoint))
+        self.state_file.save(**self.as_dict())
 
-    def record(self) -> dict[str, Any]:
+    def as_dict(self) -> dict[str, Any]:
         with self._lock:
             if self.cluster_id is None:
                 return {}
-            changes = [[key.hex(), revision] for key, revision in self.known.all().items()]
-            foreign = {"written": self.foreign.written, "strays": [key.hex() for key in list(self.foreign.keys)]}
+            changes = [[key.hex(), revision] for key, revision in self.fingerprint.all().items()]
+            foreign = {
+                "written": self.external_writes.last_own_revision,
+                "strays": [key.hex() for key in list(self.external_writes.keys)],
+            }
             known = {"id": f"{self.cluster_id:x}", "revision": self.revision, "changes": changes}
             return {self.name: {**known, **foreign}}
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discard the known identity, so that a different cluster can be used."""
-        self.doubt()
+        self.mark_unverified()
         self._read({})
-        self.journal.save(**{self.name: None})
+        self.state_file.save(**{self.name: None})

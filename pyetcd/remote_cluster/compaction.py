@@ -21,15 +21,15 @@ def compact(cluster: ClusterClient, revision: int) -> None:
             raise
 
 
-def compact_revision(source: ClusterClient, known: int) -> int:
-    """Return the cluster's compact revision. ``known`` must be a revision that has already been compacted."""
+def compact_revision(source: ClusterClient, compacted: int) -> int:
+    """Return the cluster's compact revision. ``compacted`` must be a revision that has already been compacted."""
     # The cluster cancels a watch that starts at a compacted revision, and the cancellation has the compact revision.
-    create = rpc.WatchCreateRequest(key=b"\0", start_revision=max(known, 1))
+    create = rpc.WatchCreateRequest(key=b"\0", start_revision=max(compacted, 1))
     request = rpc.WatchRequest(create_request=create).SerializeToString()
     call = source.stream(WATCH, iter([request]), timeout=WATCH_SECONDS)
     try:
         responses = map(rpc.WatchResponse.FromString, call)
-        return next((each.compact_revision for each in responses if each.compact_revision), known)
+        return next((each.compact_revision for each in responses if each.compact_revision), compacted)
     finally:
         call.cancel()
 

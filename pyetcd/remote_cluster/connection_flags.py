@@ -11,12 +11,12 @@ from pyetcd.command_line.passwords import CredentialsError, add_credential_flags
 from pyetcd.command_line.redact_args import without_url_passwords
 
 if TYPE_CHECKING:
-    from pyetcd.remote_cluster.connection_settings import Access
+    from pyetcd.remote_cluster.connection_settings import AccessSettings
 
 TLS_VARIABLES = {"cacert": "ETCDCTL_CACERT", "cert": "ETCDCTL_CERT", "key": "ETCDCTL_KEY"}
 
 
-def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> None:
+def add_connection_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> None:
     """Add the TLS and authentication options for a cluster.
 
     Args:
@@ -41,29 +41,31 @@ def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> 
     )
 
 
-def access_from_args(given: argparse.Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> Access:
-    """Return the credentials and TLS settings from the parsed command-line arguments ``given``.
+def access_from_args(
+    args: argparse.Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ
+) -> AccessSettings:
+    """Return the credentials and TLS settings from the parsed command-line arguments ``args``.
 
     ``prefix`` is the prefix of the option names, such as ``to-`` in ``--to-user``. Environment variables apply only if
     ``prefix`` is empty.
 
     Raises:
-        SourceError: If the password options conflict, the password file is invalid, or the password prompt fails.
+        ClusterError: If the password options conflict, the password file is invalid, or the password prompt fails.
         OSError: If the password file cannot be read.
     """
-    from pyetcd.remote_cluster.connection_settings import Access
-    from pyetcd.remote_cluster.errors import SourceError
+    from pyetcd.remote_cluster.connection_settings import AccessSettings
+    from pyetcd.remote_cluster.errors import ClusterError
 
     def option(name: str) -> str:
-        value: str = getattr(given, f"{prefix}{name}".replace("-", "_"))
+        value: str = getattr(args, f"{prefix}{name}".replace("-", "_"))
         return value if value or prefix or name not in TLS_VARIABLES else environ.get(TLS_VARIABLES[name], "")
 
     try:
-        user, password = read_credentials(given, prefix, environ)
+        user, password = read_credentials(args, prefix, environ)
     except CredentialsError as problem:
-        raise SourceError(str(problem)) from None
+        raise ClusterError(str(problem)) from None
     file = option("password-file")
-    return Access(
+    return AccessSettings(
         user=user,
         password=password,
         ca=option("cacert"),
@@ -88,13 +90,13 @@ def split_endpoints(text: str) -> list[str]:
     return [each for part in without_url_passwords(text).split(",") if (each := part.strip())]
 
 
-def with_credentials(words: Sequence[str], access: Access) -> list[str]:
-    """Return a copy of the command line ``words`` with the user and password appended.
+def with_credentials(argv: Sequence[str], access: AccessSettings) -> list[str]:
+    """Return a copy of the command line ``argv`` with the user and password appended.
 
     A process that restarts with this command line does not prompt for the password again. If the password came from a
     file that still exists, nothing is appended, so that the process reads the current password from the file.
     """
     if not access.password or os.path.isfile(access.password_file):
-        return list(words)
+        return list(argv)
     login = [f"--user={access.user}", f"--password={access.password}", "--password-file="]
-    return [*(each for each in words if each not in login), *login]
+    return [*(each for each in argv if each not in login), *login]

@@ -17,13 +17,13 @@ from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
 from pyetcd.grpc_client.https import GetResponse, http_get, https_context
 from pyetcd.grpc_client.reloading_channels import ReloadingChannels
 
-from .errors import SourceError
+from .errors import ClusterError
 
 HTTP_SECONDS = 3.0
 
 
 @dataclass(frozen=True, slots=True)
-class Access:
+class AccessSettings:
     """The credentials for a cluster: user, password and TLS files. An unset field is "".
 
     ``server_name`` is the name to expect in the servers' certificates. ``password_file`` is the file from which
@@ -47,39 +47,39 @@ class Access:
                 return read_password(self.password_file)
         return self.password
 
-    def parse_endpoints(self, given: Sequence[str]) -> list[Endpoint]:
+    def parse_endpoints(self, endpoints: Sequence[str]) -> list[Endpoint]:
         """Parse endpoints, and apply the TLS settings to them.
 
-        Raises SourceError if ``given`` is empty or contains an invalid endpoint.
+        Raises ClusterError if ``endpoints`` is empty or contains an invalid endpoint.
         """
-        found = read_endpoints(given, bool(self.ca or self.certificate or self.server_name))
+        found = read_endpoints(endpoints, bool(self.ca or self.certificate or self.server_name))
         return [each._replace(server_name=self.server_name or each.server_name) for each in found]
 
     def open_channels(self, endpoints: Iterable[Endpoint]) -> ReloadingChannels:
         """Return the gRPC channels to ``endpoints``.
 
-        Raises SourceError if a required certificate or key is unusable, and OSError if its file cannot be read.
+        Raises ClusterError if a required certificate or key is unusable, and OSError if its file cannot be read.
         """
         try:
             return ReloadingChannels(endpoints, self.ca, self.certificate, self.key)
         except BadCertificate as problem:
-            raise SourceError(str(problem)) from None
+            raise ClusterError(str(problem)) from None
 
-    def context(self) -> ssl.SSLContext:
+    def tls_context(self) -> ssl.SSLContext:
         """Return a TLS context with the current contents of the TLS files.
 
-        Raises SourceError if a certificate or key is unusable, and OSError if its file cannot be read.
+        Raises ClusterError if a certificate or key is unusable, and OSError if its file cannot be read.
         """
         try:
             return https_context(self.ca, self.certificate, self.key)
         except BadCertificate as problem:
-            raise SourceError(str(problem)) from None
+            raise ClusterError(str(problem)) from None
 
-    def get(self, endpoint: Endpoint, path: str) -> GetResponse | None:
+    def http_get(self, endpoint: Endpoint, path: str) -> GetResponse | None:
         """Send an unauthenticated HTTP GET request. Return the response, or None if the request fails."""
         try:
-            return http_get(endpoint, path, self.context() if endpoint.secure else None, HTTP_SECONDS)
-        except (OSError, HTTPException, UnicodeError, SourceError):
+            return http_get(endpoint, path, self.tls_context() if endpoint.secure else None, HTTP_SECONDS)
+        except (OSError, HTTPException, UnicodeError, ClusterError):
             return None
 
     def diagnose(self, endpoints: Sequence[Endpoint]) -> list[str]:
@@ -89,18 +89,18 @@ class Access:
 
     def _diagnose(self, endpoint: Endpoint) -> str:
         try:
-            context = self.context() if endpoint.secure else None
-        except (SourceError, OSError) as problem:
+            context = self.tls_context() if endpoint.secure else None
+        except (ClusterError, OSError) as problem:
             return str(problem)
         return diagnose(endpoint, context, self.option_prefix)
 
 
-def read_endpoints(given: Sequence[str], certificates: bool = False) -> list[Endpoint]:
-    """Parse a list of endpoint addresses or URLs. Raises SourceError if the list is empty or an endpoint is invalid.
+def read_endpoints(endpoints: Sequence[str], default_tls: bool = False) -> list[Endpoint]:
+    """Parse a list of endpoint addresses or URLs. Raises ClusterError if the list is empty or an endpoint is invalid.
 
-    An endpoint without a scheme uses TLS if ``certificates`` is true or if another endpoint in the list uses TLS.
+    An endpoint without a scheme uses TLS if ``default_tls`` is true or if another endpoint in the list uses TLS.
     """
     try:
-        return parse_endpoints(given, certificates)
+        return parse_endpoints(endpoints, default_tls)
     except ValueError as problem:
-        raise SourceError(without_url_passwords(str(problem))) from None
+        raise ClusterError(without_url_passwords(str(problem))) from None

@@ -24,60 +24,60 @@ class IdentityCheck(Protocol):
     """The interface for verifying that an endpoint belongs to the intended cluster. See cluster_identity.py."""
 
     def is_verified(self, endpoint: str) -> bool:
-        """Return whether ``endpoint`` has already been verified, in which case ``admit()`` returns quickly."""
+        """Return whether ``endpoint`` has already been verified, in which case ``check_request()`` returns quickly."""
 
-    def admit(self, endpoint: str, path: str) -> None:
+    def check_request(self, endpoint: str, path: str) -> None:
         """Check that the RPC ``path`` may be sent to ``endpoint``.
 
         Raises WrongCluster if the endpoint belongs to a different cluster or its identity cannot be verified. Raises
-        grpc.RpcError or SourceLost if the cluster cannot be queried.
+        grpc.RpcError or ClusterUnavailable if the cluster cannot be queried.
         """
 
     def check_still_same(self, endpoint: str = "") -> None:
         """Check that ``endpoint`` (by default, the endpoint in use) still belongs to the cluster verified earlier.
 
         Raises WrongCluster if the endpoint belongs to a different cluster or its identity cannot be verified. Raises
-        grpc.RpcError or SourceLost if the cluster cannot be queried.
+        grpc.RpcError or ClusterUnavailable if the cluster cannot be queried.
         """
 
-    def doubt(self, endpoint: str = "") -> None:
+    def mark_unverified(self, endpoint: str = "") -> None:
         """Mark this endpoint, or all endpoints, as unverified, because a different cluster may now use the address."""
 
-    def condition(self) -> rpc.Compare | None:
+    def txn_guard(self) -> rpc.Compare | None:
         """Return a comparison that makes a transaction fail in the wrong cluster, or None if any cluster will do."""
 
-    def refused(self) -> None:
-        """Record that the comparison from ``condition()`` was false, so the cluster must be verified again."""
+    def record_guard_failure(self) -> None:
+        """Record that the comparison from ``txn_guard()`` was false, so the cluster must be verified again."""
 
-    def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
+    def record_write(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
         """Record a transaction that this process has committed."""
 
-    def on_foreign_overwrite(self, callback: Callable[[bytes, int], None]) -> None:
+    def on_external_overwrite(self, callback: Callable[[bytes, int], None]) -> None:
         """Register a function to call when this process overwrites or deletes a key that another client wrote.
 
         The function receives the key, and the revision at which this process changed the key.
         """
 
-    def is_foreign(self, kv: Any) -> bool:
+    def is_external(self, kv: Any) -> bool:
         """Return whether the KeyValue ``kv`` was written to the cluster by a client other than this process."""
 
-    def owns(self, revision: int) -> None:
+    def mark_own_up_to(self, revision: int) -> None:
         """Treat all of the cluster's changes up to ``revision`` as written by this process and not by other clients."""
 
-    def saw(self, event: Any) -> None:
+    def record_event(self, event: Any) -> None:
         """Remember the key and mod revision of a watch event (mvccpb.Event), to recognize the cluster later."""
 
-    def learn(self, changes: dict[bytes, int]) -> None:
+    def record_changes(self, changes: dict[bytes, int]) -> None:
         """Remember some keys and their mod revisions, to recognize the cluster later.
 
         ``changes`` maps keys to mod revisions. The caller takes these values from a copy of the cluster's data.
         """
 
-    def record(self) -> dict[str, Any]:
+    def as_dict(self) -> dict[str, Any]:
         """Return the cluster's identity as a JSON-compatible dictionary, for the caller to save across restarts."""
 
 
-class AnyCluster:
+class NoIdentityCheck:
     """An identity check that accepts any cluster.
 
     A ClusterClient uses this check by default, until a ClusterIdentity is attached to the client.
@@ -86,29 +86,29 @@ class AnyCluster:
     def is_verified(self, endpoint: str) -> bool:
         return True
 
-    def admit(self, endpoint: str, path: str) -> None: ...
+    def check_request(self, endpoint: str, path: str) -> None: ...
 
     def check_still_same(self, endpoint: str = "") -> None: ...
 
-    def doubt(self, endpoint: str = "") -> None: ...
+    def mark_unverified(self, endpoint: str = "") -> None: ...
 
-    def condition(self) -> rpc.Compare | None:
+    def txn_guard(self) -> rpc.Compare | None:
         return None
 
-    def refused(self) -> None: ...
+    def record_guard_failure(self) -> None: ...
 
-    def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None: ...
+    def record_write(self, operations: Sequence[rpc.RequestOp], revision: int) -> None: ...
 
-    def on_foreign_overwrite(self, callback: Callable[[bytes, int], None]) -> None: ...
+    def on_external_overwrite(self, callback: Callable[[bytes, int], None]) -> None: ...
 
-    def is_foreign(self, kv: Any) -> bool:
+    def is_external(self, kv: Any) -> bool:
         return True
 
-    def owns(self, revision: int) -> None: ...
+    def mark_own_up_to(self, revision: int) -> None: ...
 
-    def saw(self, event: Any) -> None: ...
+    def record_event(self, event: Any) -> None: ...
 
-    def learn(self, changes: dict[bytes, int]) -> None: ...
+    def record_changes(self, changes: dict[bytes, int]) -> None: ...
 
-    def record(self) -> dict[str, Any]:
+    def as_dict(self) -> dict[str, Any]:
         return {}

@@ -11,14 +11,14 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import STATUS, ClusterClient, details, is_retryable
-from .errors import SourceLost
+from .client import STATUS, ClusterClient, error_message, is_retryable
+from .errors import ClusterUnavailable
 from .kine import is_kine
 
 PROBE_SECONDS = 5.0  # the timeout of one status request
 ELECTION_SECONDS = 5.0  # A cluster that has no leader for this long is considered to have lost its quorum.
 PAUSE_SECONDS = 0.2
-Probe: TypeAlias = rpc.StatusResponse | grpc.RpcError
+ProbeResult: TypeAlias = rpc.StatusResponse | grpc.RpcError
 """The status of an endpoint, or the error of the status request."""
 
 
@@ -29,7 +29,8 @@ def connect(source: ClusterClient, seconds: float = 15.0, *, without_quorum: boo
     applied index instead.
 
     Raises:
-        SourceLost: If no endpoint is usable after ``seconds`` seconds of retries. The message gives the likely cause.
+        ClusterUnavailable: If no endpoint is usable after ``seconds`` seconds of retries. The message gives the likely
+            cause.
         grpc.RpcError: If the cluster rejects the login.
     """
     began = time.monotonic()
@@ -39,11 +40,13 @@ def connect(source: ClusterClient, seconds: float = 15.0, *, without_quorum: boo
         if choose_endpoint(source, probes, without_quorum=without_quorum and waited >= min(seconds, ELECTION_SECONDS)):
             return
         if waited >= seconds:
-            raise SourceLost("; ".join(f"cannot use {each}: {why}" for each, why in explain(source, probes).items()))
+            raise ClusterUnavailable(
+                "; ".join(f"cannot use {each}: {why}" for each, why in explain_unusable(source, probes).items())
+            )
         time.sleep(PAUSE_SECONDS)
 
 
-def probe_endpoints(source: ClusterClient) -> dict[str, Probe]:
+def probe_endpoints(source: ClusterClient) -> dict[str, ProbeResult]:
     """Send a Status request to all endpoints concurrently, and return the response or error of each endpoint.
 
     If an endpoint rejects the request and a user is configured, log in and repeat the request. Raises grpc.RpcError if
@@ -53,11 +56,11 @@ def probe_endpoints(source: ClusterClient) -> dict[str, Probe]:
     with ThreadPoolExecutor(len(source.endpoints)) as pool:
         found = pool.map(partial(_probe, source.without_login()), source.endpoints)
         probes = dict(zip(source.endpoints, found, strict=True))
-    refused = [name for name, each in probes.items() if _is_refusal(each)]
-    if source.access.user and refused:
-        start = refused.index(source.endpoint) if source.endpoint in refused else 0
-        error = _log_in(source, refused[start:] + refused[:start])
-        probes.update({each: _probe(source, each) if error is None else error for each in refused})
+    rejected = [name for name, each in probes.items() if _is_rejection(each)]
+    if source.access.user and rejected:
+        start = rejected.index(source.endpoint) if source.endpoint in rejected else 0
+        error = _log_in(source, rejected[start:] + rejected[:start])
+        probes.update({each: _probe(source, each) if error is None else error for each in rejected})
     return probes
 
 
@@ -83,20 +86,22 @@ def _log_in(source: ClusterClient, endpoints: list[str]) -> grpc.RpcError | None
     return problem
 
 
-def _probe(source: ClusterClient, endpoint: str) -> Probe:
+def _probe(source: ClusterClient, endpoint: str) -> ProbeResult:
     try:
-        return source.only(endpoint).once(STATUS, rpc.StatusRequest(), rpc.StatusResponse.FromString, PROBE_SECONDS)
+        return source.for_endpoint(endpoint).call_once(
+            STATUS, rpc.StatusRequest(), rpc.StatusResponse.FromString, PROBE_SECONDS
+        )
     except grpc.RpcError as error:
         return error
 
 
-def choose_endpoint(source: ClusterClient, probes: dict[str, Probe], *, without_quorum: bool = False) -> bool:
+def choose_endpoint(source: ClusterClient, probes: dict[str, ProbeResult], *, without_quorum: bool = False) -> bool:
     """Switch ``source`` to the best of the probed endpoints. Return False if none of them can be used."""
     statuses = {name: each for name, each in probes.items() if isinstance(each, rpc.StatusResponse)}
     voters = {name: each for name, each in statuses.items() if not each.isLearner}
     usable = [name for name, each in voters.items() if each.leader or is_kine(each)]
     # A server that denies the status request may still serve the command's requests, or reject them with a reason.
-    usable += [name for name, each in probes.items() if _is_refusal(each)]
+    usable += [name for name, each in probes.items() if _is_rejection(each)]
     if usable:
         chosen = source.endpoint if source.endpoint in voters and source.endpoint in usable else usable[0]
     elif voters and without_quorum:
@@ -109,29 +114,29 @@ def choose_endpoint(source: ClusterClient, probes: dict[str, Probe], *, without_
     return True
 
 
-def explain(source: ClusterClient, probes: dict[str, Probe]) -> dict[str, str]:
+def explain_unusable(source: ClusterClient, probes: dict[str, ProbeResult]) -> dict[str, str]:
     """Return a dict that maps each probed endpoint to the reason why the endpoint cannot be used."""
-    silent = [name for name, each in probes.items() if _is_silent(each)]
+    silent = [name for name, each in probes.items() if _is_unresponsive(each)]
     causes = dict(zip(silent, source.diagnose(silent), strict=True))
     return {name: causes.get(name) or _explain_response(each) for name, each in probes.items()}
 
 
-def _is_silent(probe: Probe) -> bool:
+def _is_unresponsive(probe: ProbeResult) -> bool:
     """Return True if the probed endpoint did not respond, or is an ordinary web server instead of a gRPC server."""
-    if isinstance(probe, rpc.StatusResponse) or details(probe).startswith("etcdserver: "):
+    if isinstance(probe, rpc.StatusResponse) or error_message(probe).startswith("etcdserver: "):
         return False
     # grpcio reports the response of a web server as a gRPC error with the following text.
-    return is_retryable(probe) or "http2 header with status" in details(probe)
+    return is_retryable(probe) or "http2 header with status" in error_message(probe)
 
 
-def _is_refusal(probe: Probe) -> bool:
+def _is_rejection(probe: ProbeResult) -> bool:
     """Return whether a gRPC server has rejected the status request, for example because it requires a login."""
-    return not (isinstance(probe, rpc.StatusResponse) or is_retryable(probe) or _is_silent(probe))
+    return not (isinstance(probe, rpc.StatusResponse) or is_retryable(probe) or _is_unresponsive(probe))
 
 
-def _explain_response(probe: Probe) -> str:
+def _explain_response(probe: ProbeResult) -> str:
     if not isinstance(probe, rpc.StatusResponse):
-        return details(probe)
+        return error_message(probe)
     if probe.isLearner:
         return "the member is a learner. Pass the client URL of a voting member"
     return "the member has no leader, so the cluster has probably lost its quorum. Start the members that are down"

@@ -3,26 +3,26 @@
 from __future__ import annotations
 
 
-class SourceError(Exception):
+class ClusterError(Exception):
     """An operation on a remote cluster failed or was undone. The message tells the user why, and what to do next."""
 
 
-class SourceLost(SourceError):
+class ClusterUnavailable(ClusterError):
     """No endpoint of the cluster responds at the moment. The operation can be retried."""
 
 
-class Unanswered(SourceLost):
+class WriteOutcomeUnknown(ClusterUnavailable):
     """A write got no response, so it may have been applied or may still be applied.
 
     Before you retry the write, make sure that the cluster can no longer apply the first attempt.
     """
 
 
-class SourceCompacted(SourceError):
+class SourceCompacted(ClusterError):
     """The cluster has compacted revisions that were not read yet, so its data must be copied again."""
 
 
-class Diverged(SourceError):
+class Diverged(ClusterError):
     """The replicated data differs from the source cluster, so the data must be copied again."""
 
 
@@ -30,7 +30,7 @@ class TimelineChanged(Exception):
     """The source was restored from an older backup, so it now reuses revision numbers for different changes."""
 
 
-class WrongCluster(SourceError):
+class WrongCluster(ClusterError):
     """An endpoint belongs to a different cluster than expected. Nothing is read from it or written to it."""
 
 
@@ -38,7 +38,7 @@ class UnverifiedCluster(WrongCluster):
     """The cluster at an endpoint cannot be identified, so that cluster is treated as the wrong cluster."""
 
 
-class UnexpectedWrite(SourceError):
+class UnexpectedWrite(ClusterError):
     """A transaction was not applied, because a key did not have the mod revision that this process last saw.
 
     Either another client modified the cluster, or the transaction reached a different cluster.

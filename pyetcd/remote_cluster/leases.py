@@ -35,10 +35,10 @@ def describe_leases(
     if source.is_kine:  # kine has no leases. It stores the TTL of each key in place of a lease ID.
         return [rpc.LeaseTimeToLiveResponse(ID=each, TTL=each, grantedTTL=each) for each in ids if each > 0]
     requests = [rpc.LeaseTimeToLiveRequest(ID=each, keys=keys) for each in ids]
-    responses = source.many(TIME_TO_LIVE, requests, rpc.LeaseTimeToLiveResponse.FromString)
+    responses = source.call_many(TIME_TO_LIVE, requests, rpc.LeaseTimeToLiveResponse.FromString)
     return [each for each in responses if each.grantedTTL > 0]
 
 
-def granted_seconds(source: ClusterClient) -> dict[int, int]:
+def granted_ttls(source: ClusterClient) -> dict[int, int]:
     """Return the granted TTL of every lease, by ID."""
     return {each.ID: each.grantedTTL for each in describe_leases(source, lease_ids(source))}

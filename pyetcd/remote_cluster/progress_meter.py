@@ -15,14 +15,14 @@ class Progress:
 
     def __init__(self, max_rate: float = 0.0) -> None:
         self.max_rate = max_rate
-        self.carried = 0  # total across all steps
+        self.cumulative = 0  # total across all steps
         self._lock = Lock()
-        self.begin("")
+        self.begin_phase("")
 
-    def begin(self, what: str) -> None:
+    def begin_phase(self, phase: str) -> None:
         """Reset the progress to zero for a new phase of the operation."""
         with self._lock:
-            self.what = what
+            self.phase = phase
             self.done = self.total = 0
             self.started = time.monotonic()
 
@@ -36,7 +36,7 @@ class Progress:
         """
         with self._lock:
             self.done += count
-            self.carried += count
+            self.cumulative += count
             self.total = max(self.total, self.done - count + left_before)
             ahead = self.done / self.max_rate - (time.monotonic() - self.started) if self.max_rate else 0.0
         if ahead > 0:
@@ -50,7 +50,7 @@ class Progress:
         with self._lock:
             elapsed = time.monotonic() - self.started
             rate = self.done / elapsed if elapsed > 0 else 0.0
-            result: dict[str, Any] = {"what": self.what, "done": self.done, "total": self.total, "rate": round(rate)}
+            result: dict[str, Any] = {"what": self.phase, "done": self.done, "total": self.total, "rate": round(rate)}
             result["seconds"] = round(elapsed, 1)
             if rate and self.total:
                 result["eta_seconds"] = round((self.total - self.done) / rate, 1)

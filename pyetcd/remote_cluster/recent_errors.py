@@ -12,12 +12,12 @@ import grpc
 
 from pyetcd.errors import EtcdError
 
-from .client import details
-from .errors import SourceError
+from .client import error_message
+from .errors import ClusterError
 
 MAX_RECENT = 20
 LOG_INTERVAL_SECONDS = 60.0  # minimum interval between log lines for the same error
-EXPECTED_ERRORS = (grpc.RpcError, SourceError, EtcdError, OSError, sqlite3.Error)
+EXPECTED_ERRORS = (grpc.RpcError, ClusterError, EtcdError, OSError, sqlite3.Error)
 """Expected errors of clusters, members and disks, including TimeoutError. Other errors are logged with a traceback."""
 
 
@@ -36,7 +36,7 @@ class ErrorTracker:
 
     Args:
         log: The logger for the errors.
-        work: The name of the running operation, such as "mirror". Each log message starts with this name.
+        operation: The name of the running operation, such as "mirror". Each log message starts with this name.
         identifiers: Maps the display name of a component to a stable name for machine-readable output. If a component
             is not listed, its display name is used.
 
@@ -44,19 +44,19 @@ class ErrorTracker:
         count: The number of errors since the process started.
     """
 
-    def __init__(self, log: Log, work: str = "mirror", identifiers: Mapping[str, str] | None = None) -> None:
+    def __init__(self, log: Log, operation: str = "mirror", identifiers: Mapping[str, str] | None = None) -> None:
         self.count = 0
         self.log = log
-        self._work = work
+        self._operation = operation
         self._identifiers = identifiers or {}
         self._lock = Lock()
         self._recent: dict[str, dict[str, Any]] = {}  # by message, with the most recent last
         self._stalled: dict[str, dict[str, Any]] = {}  # by component, with the longest stall first
 
-    def record(self, what: str, problem: object) -> None:
+    def record(self, context: str, problem: object) -> None:
         text = describe_error(problem)
-        if self._remember(f"{what}: {text}"):
-            self.log.warn(f"{self._work}: {what}", problem=text)
+        if self._remember(f"{context}: {text}"):
+            self.log.warn(f"{self._operation}: {context}", problem=text)
 
     def _remember(self, text: str) -> bool:
         """Record an error. Return True if the caller should log it, or False if the same text was logged recently."""
@@ -95,47 +95,52 @@ class ErrorTracker:
 
     # -- stalled components -------------------------------------------------------------------------------------------
 
-    def stands_still(self, what: str, problem: Exception) -> None:
-        """Mark the component named ``what`` as stalled by the error ``problem``, until ``mark_recovered`` is called.
+    def mark_stalled(self, component: str, problem: Exception) -> None:
+        """Mark ``component`` as stalled by the error ``problem``, until ``mark_recovered`` is called.
 
         If the component is already stalled, the stall keeps its original start time.
         """
         why = describe_error(problem)
-        stall = {"what": self._identifiers.get(what, what), "name": what, "since": time.time()}
+        stall = {"what": self._identifiers.get(component, component), "name": component, "since": time.time()}
         with self._lock:
-            self._stalled.setdefault(what, stall)["why"] = why
-        if not self._remember(f"{what}: {why}"):
+            self._stalled.setdefault(component, stall)["why"] = why
+        if not self._remember(f"{component}: {why}"):
             return
         if isinstance(problem, EXPECTED_ERRORS):
-            self.log.warn(f"{self._work}: stalled, retrying: {what}", problem=why)
+            self.log.warn(f"{self._operation}: stalled, retrying: {component}", problem=why)
         else:
-            self.log.error(f"{self._work}: stalled, retrying: {what}", error=problem)
+            self.log.error(f"{self._operation}: stalled, retrying: {component}", error=problem)
 
-    def attempt(self, what: str, action: Callable[[], object]) -> None:
+    def attempt(self, component: str, action: Callable[[], object]) -> None:
         """Run ``action`` once, and record any exception instead of raising it. The caller is responsible for retrying.
 
-        A failure marks the component named ``what`` as stalled, and a success clears that mark.
+        A failure marks the component named ``component`` as stalled, and a success clears that mark.
         """
         try:
             action()
         except Exception as problem:
-            self.stands_still(what, problem)
+            self.mark_stalled(component, problem)
         else:
-            self.mark_recovered(what)
+            self.mark_recovered(component)
 
-    def mark_recovered(self, what: str) -> None:
-        """Mark the component ``what`` as recovered, if it was stalled."""
-        if what in self._stalled:
+    def mark_recovered(self, component: str) -> None:
+        """Mark the component ``component`` as recovered, if it was stalled."""
+        if component in self._stalled:
             with self._lock:
-                stall = self._stalled.pop(what, None)
+                stall = self._stalled.pop(component, None)
             if stall is not None:
-                self.log.info(f"{self._work}: recovered: {what}", after_seconds=round(time.time() - stall["since"], 1))
+                self.log.info(
+                    f"{self._operation}: recovered: {component}", after_seconds=round(time.time() - stall["since"], 1)
+                )
 
-    def why(self, what: str) -> str:
-        """Return the reason for a component's stall, or "" if it is not stalled. ``what`` is the component's name."""
-        return str(self._stalled.get(what, {}).get("why", ""))
+    def stall_reason(self, component: str) -> str:
+        """Return the reason for a component's stall, or "" if it is not stalled.
 
-    def standing(self) -> list[dict[str, Any]]:
+        ``component`` is the component's name.
+        """
+        return str(self._stalled.get(component, {}).get("why", ""))
+
+    def stalls(self) -> list[dict[str, Any]]:
         """Return the stalled components, longest stall first.
 
         Each entry has the keys "what" (the component's identifier), "name" (its name for people), "why" (the reason)
@@ -148,5 +153,5 @@ class ErrorTracker:
 def describe_error(problem: object) -> str:
     """Return the message of an error. For a gRPC error, this is the server's message."""
     if isinstance(problem, grpc.RpcError):
-        return details(problem)
+        return error_message(problem)
     return str(problem) or type(problem).__name__

@@ -14,18 +14,18 @@ from pyetcd.durable_files import sync_directory
 from pyetcd.errors import naming
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import ClusterClient, details, is_retryable, is_unimplemented
-from .errors import SourceError, SourceLost
+from .client import ClusterClient, error_message, is_retryable, is_unimplemented
+from .errors import ClusterError, ClusterUnavailable
 from .progress_meter import Progress
 
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 
 
-class NoSnapshot(SourceError):
+class SnapshotUnsupported(ClusterError):
     """The cluster does not implement the Snapshot RPC."""
 
 
-def download(source: ClusterClient, target: Path, progress: Progress) -> None:
+def download_snapshot(source: ClusterClient, target: Path, progress: Progress) -> None:
     """Save a snapshot as ``target``. Raises the errors of ``stream_snapshot``."""
     stream_snapshot(source, partial(_save, target), progress)
 
@@ -37,9 +37,9 @@ def stream_snapshot(source: ClusterClient, save: Callable[[Iterator[bytes]], Non
     from the next endpoint. Each endpoint is tried once.
 
     Raises:
-        SourceLost: If every endpoint is unavailable.
-        NoSnapshot: If the server does not implement the Snapshot RPC.
-        SourceError: If the server rejects the request, or if the data does not match the snapshot's SHA-256 checksum.
+        ClusterUnavailable: If every endpoint is unavailable.
+        SnapshotUnsupported: If the server does not implement the Snapshot RPC.
+        ClusterError: If the server rejects the request, or if the data does not match the snapshot's SHA-256 checksum.
     """
     problem = ""
     for _ in source.endpoints:
@@ -47,17 +47,19 @@ def stream_snapshot(source: ClusterClient, save: Callable[[Iterator[bytes]], Non
         try:
             save(_chunks(source, endpoint, progress))
             return
-        except SourceLost as error:
+        except ClusterUnavailable as error:
             problem = str(error)
         except grpc.RpcError as error:
-            source.met(endpoint, error)
-            problem = f"{endpoint}: {details(error)}"
+            source.record_failure(endpoint, error)
+            problem = f"{endpoint}: {error_message(error)}"
             if is_unimplemented(error):
-                raise NoSnapshot(f"{endpoint} does not support the Snapshot RPC: {details(error)}") from None
+                raise SnapshotUnsupported(
+                    f"{endpoint} does not support the Snapshot RPC: {error_message(error)}"
+                ) from None
             if not is_retryable(error):
-                raise SourceError(f"{endpoint} rejected the snapshot request: {details(error)}") from None
+                raise ClusterError(f"{endpoint} rejected the snapshot request: {error_message(error)}") from None
         source.next_endpoint(endpoint)
-    raise SourceLost(f"cannot download a snapshot from any endpoint; last error: {problem}")
+    raise ClusterUnavailable(f"cannot download a snapshot from any endpoint; last error: {problem}")
 
 
 def _save(target: Path, chunks: Iterator[bytes]) -> None:
@@ -78,11 +80,11 @@ def _save(target: Path, chunks: Iterator[bytes]) -> None:
 
 def _chunks(source: ClusterClient, endpoint: str, progress: Progress) -> Iterator[bytes]:
     digest, last = hashlib.sha256(), b""
-    for body in source.download(SNAPSHOT, rpc.SnapshotRequest(), endpoint):
+    for body in source.server_stream(SNAPSHOT, rpc.SnapshotRequest(), endpoint):
         message = rpc.SnapshotResponse.FromString(body)
         digest.update(last)
         last = message.blob
         yield last
         progress.add(len(last), len(last) + message.remaining_bytes)
     if last != digest.digest():
-        raise SourceError(f"the snapshot from {endpoint} is corrupt (checksum mismatch); try again")
+        raise ClusterError(f"the snapshot from {endpoint} is corrupt (checksum mismatch); try again")

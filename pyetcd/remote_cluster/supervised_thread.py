@@ -20,7 +20,7 @@ def default_retry_delay(_: Exception) -> float:
     return RETRY_INTERVAL_SECONDS
 
 
-class Supervised:
+class SupervisedThread:
     """A background thread that runs a task repeatedly, even after errors, until ``stop`` is called.
 
     When the task fails, the thread marks itself as stalled in an ErrorTracker. The next successful run clears that
@@ -29,8 +29,8 @@ class Supervised:
     Args:
         name: The name of the thread in error reports.
         step: The function that runs the task once.
-        troubles: The ErrorTracker to which the thread reports errors.
-        every: The seconds to wait after a successful run.
+        errors: The ErrorTracker to which the thread reports errors.
+        interval: The seconds to wait after a successful run.
         on_failure: A function that takes the exception of a failed run, and returns the seconds to wait.
     """
 
@@ -38,16 +38,16 @@ class Supervised:
         self,
         name: str,
         step: Callable[[], object],
-        troubles: ErrorTracker,
+        errors: ErrorTracker,
         *,
-        every: float = 0.0,
+        interval: float = 0.0,
         on_failure: Callable[[Exception], float] = default_retry_delay,
     ) -> None:
         self.name = name
         self.stopped = threading.Event()
         self._step = step
-        self._errors = troubles
-        self._every = every
+        self._errors = errors
+        self._interval = interval
         self._on_failure = on_failure
         self._thread = threading.Thread(target=self.run, name=name, daemon=True)
 
@@ -68,35 +68,35 @@ class Supervised:
         self._errors.mark_recovered(self.name)
 
     @property
-    def stands_still(self) -> str:
+    def stall_reason(self) -> str:
         """A message that says why this component is stalled. The message is empty if the component is not stalled."""
-        return self._errors.why(self.name)
+        return self._errors.stall_reason(self.name)
 
     def run(self) -> None:
         """Run the task repeatedly on the current thread until ``stop`` is called."""
         while not self.stopped.is_set():
-            self.stopped.wait(self.turn())
+            self.stopped.wait(self.run_once())
         self.mark_recovered()  # a stopped component is not stalled
 
-    def turn(self) -> float:
+    def run_once(self) -> float:
         """Run the task once, and return the seconds to wait before the next run."""
         try:
             self._step()
         except Exception as problem:
-            self._errors.stands_still(self.name, problem)
-            return self._pause_after(problem)
+            self._errors.mark_stalled(self.name, problem)
+            return self._retry_delay(problem)
         self.mark_recovered()
-        return self._every
+        return self._interval
 
-    def _pause_after(self, problem: Exception) -> float:
+    def _retry_delay(self, problem: Exception) -> float:
         try:
             return self._on_failure(problem)
         except Exception as another:
-            self._errors.stands_still(self.name, another)
+            self._errors.mark_stalled(self.name, another)
             return RETRY_INTERVAL_SECONDS
 
 
-def until_done(name: str, action: Callable[[], object], troubles: ErrorTracker) -> bool:
+def run_or_retry_later(name: str, action: Callable[[], object], errors: ErrorTracker) -> bool:
     """Run ``action`` now, and return whether that first attempt succeeded.
 
     If the first attempt fails, a background thread retries ``action`` until it succeeds.
@@ -106,8 +106,8 @@ def until_done(name: str, action: Callable[[], object], troubles: ErrorTracker) 
         action()
         attempt.stop()
 
-    attempt = Supervised(name, step, troubles)
-    attempt.turn()
+    attempt = SupervisedThread(name, step, errors)
+    attempt.run_once()
     if not attempt.stopped.is_set():
         attempt.start()
     return attempt.stopped.is_set()

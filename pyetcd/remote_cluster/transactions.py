@@ -17,20 +17,21 @@ class Transaction(NamedTuple):
     events: list[Any]
 
 
-class Transactions:
+class TransactionAssembler:
     """Groups watch events into complete transactions.
 
     Attributes:
-        last: The revision of the last complete transaction. Events at or below this revision are ignored as duplicates.
+        last_revision: The revision of the last complete transaction. Events at or below this revision are ignored as
+            duplicates.
         gapless: Whether the cluster's revisions must be consecutive. If true, a missing revision is an error.
     """
 
-    def __init__(self, last: int, gapless: bool) -> None:
-        self.last = last
+    def __init__(self, last_revision: int, gapless: bool) -> None:
+        self.last_revision = last_revision
         self.gapless = gapless
         self._fragments: list[Any] = []
 
-    def take(self, response: rpc.WatchResponse) -> Iterator[Transaction]:
+    def feed(self, response: rpc.WatchResponse) -> Iterator[Transaction]:
         """Process a watch response, and yield the new transactions that are now complete.
 
         If this object requires consecutive revisions (``self.gapless``), a skipped revision raises Diverged.
@@ -41,15 +42,16 @@ class Transactions:
             return
         self._fragments = []
         for transaction in _by_revision(events):
-            if transaction.revision > self.last:
+            if transaction.revision > self.last_revision:
                 self._check(transaction.revision)
-                self.last = transaction.revision
+                self.last_revision = transaction.revision
                 yield transaction
 
     def _check(self, revision: int) -> None:
-        if self.gapless and revision != self.last + 1:
+        if self.gapless and revision != self.last_revision + 1:
             raise Diverged(
-                f"the watch on the source skipped from revision {self.last} to {revision}, so changes are missing"
+                f"the watch on the source skipped from revision {self.last_revision} to {revision}, so changes are "
+                "missing"
             )
 
 

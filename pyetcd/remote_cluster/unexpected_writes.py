@@ -24,31 +24,31 @@ MAX_KEYS = 1000
 """The maximum number of tracked keys. Above this limit, every key is treated as written by another client."""
 
 
-class ForeignWrites:
+class ExternalWrites:
     """Tracks the keys that other clients write to a cluster while this process replicates data to that cluster.
 
     Attributes:
-        written: The revision of the last transaction that this process committed in the cluster.
+        last_own_revision: The revision of the last transaction that this process committed in the cluster.
         keys: The keys that other clients have written. A key is removed when this process overwrites or deletes it.
     """
 
-    def __init__(self, written: int = 0, keys: Iterable[bytes] = ()) -> None:
-        self.written = written
+    def __init__(self, last_own_revision: int = 0, keys: Iterable[bytes] = ()) -> None:
+        self.last_own_revision = last_own_revision
         self.keys = set(keys)
 
     def __contains__(self, kv: Any) -> bool:
-        return kv.mod_revision > self.written or kv.key in self.keys or len(self.keys) > MAX_KEYS
+        return kv.mod_revision > self.last_own_revision or kv.key in self.keys or len(self.keys) > MAX_KEYS
 
-    def wrote(self, cluster: ClusterClient, operations: Iterable[rpc.RequestOp], revision: int) -> set[bytes]:
+    def record_write(self, cluster: ClusterClient, operations: Iterable[rpc.RequestOp], revision: int) -> set[bytes]:
         """Record that this process has committed a transaction with ``operations`` at ``revision``.
 
         Return the keys of other clients that the transaction overwrote or deleted.
         """
-        if revision > self.written + 1:
-            self.keys |= written_between(cluster, self.written + 1, revision)
+        if revision > self.last_own_revision + 1:
+            self.keys |= written_between(cluster, self.last_own_revision + 1, revision)
         overwritten = self.keys & {each.request_put.key or each.request_delete_range.key for each in operations}
         self.keys -= overwritten
-        self.written = max(self.written, revision)
+        self.last_own_revision = max(self.last_own_revision, revision)
         return overwritten
 
 

@@ -61,7 +61,7 @@ class Source:
         self.compacted = compacted
         self.calls = iter(calls)
 
-    def bulk(self, _path: str, _request: Any) -> Call:
+    def batched_stream(self, _path: str, _request: Any) -> Call:
         return next(self.calls)
 
     def call(self, _path: str, request: Any, _answer: Callable[[bytes], Any], endpoint: str) -> None:
@@ -113,8 +113,8 @@ def test_backup_discards_a_watch_response_that_a_concurrent_compaction_may_have_
 ) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))
     watching = watch(Source(3, behind, Call(answer(compacted=3))))
-    wait_for(lambda: watching.ending)
-    assert isinstance(watching.ending, WatchCompacted) and watching.buffer.last == 2
+    wait_for(lambda: watching.fatal_error)
+    assert isinstance(watching.fatal_error, WatchCompacted) and watching.buffer.last == 2
 
 
 def test_backup_keeps_the_past_events_from_its_watch_if_no_compaction_affected_them(

@@ -23,7 +23,7 @@ def test_backup_does_not_use_a_slow_poll_response_to_timestamp_a_revision(
     source, draft = Mock(), ChangeBuffer(1, 5, RevisionTimestamp(0, 5))
     source.range.return_value = rpc.RangeResponse(header=rpc.ResponseHeader(revision=revision))
     source.status.return_value = rpc.StatusResponse()
-    source.call.return_value, source.many.return_value = rpc.LeaseLeasesResponse(), []
+    source.call.return_value, source.call_many.return_value = rpc.LeaseLeasesResponse(), []
     SourcePoller(source, draft, iter((1000, answered)).__next__, Mock()).poll()
     draft.add(answered, revision, b"")
     assert draft.safe_until == safe

@@ -86,7 +86,7 @@ def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monke
     def begin_of_the_archive(present: int, steady: int) -> int:
         monkeypatch.setattr(archive_maintenance, "now", lambda: present * SECOND + NOON)
         monkeypatch.setattr(archive_maintenance, "monotonic_now", lambda: steady * SECOND)
-        work.turn()
+        work.run_once()
         return (Archive(storage).catalog.restorable_ranges()[0].since - NOON) // SECOND
 
     assert begin_of_the_archive(30, 0) == 0

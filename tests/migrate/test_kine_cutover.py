@@ -25,7 +25,7 @@ def test_cutover_that_times_out_is_undone_and_reports_the_cause(stall, advice):
     replication.state_file.state = State.FOLLOWING
     replication.replicator.errors = ErrorTracker(Mock())
     if stall:
-        replication.replicator.errors.stands_still(MIRROR, stall)
+        replication.replicator.errors.mark_stalled(MIRROR, stall)
     with pytest.raises(MigrateError, match=f"did not reach revision 9 in time.* {advice}"):
         cut_over_from_kine(replication, SimpleNamespace(max_pause=0.0), fence=Mock())
     replication.undo_cutover.assert_called_once_with()

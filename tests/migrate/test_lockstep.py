@@ -17,8 +17,8 @@ from pyetcd.migrate.reverse.transaction_pipeline import MAX_IN_FLIGHT, LockstepW
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.endpoint_check import AnyCluster
-from pyetcd.remote_cluster.errors import Unanswered
+from pyetcd.remote_cluster.endpoint_check import NoIdentityCheck
+from pyetcd.remote_cluster.errors import WriteOutcomeUnknown
 
 KEYS = (b"a", b"b", b"c", b"d")
 operation = st.tuples(st.sampled_from(KEYS), st.booleans())
@@ -28,7 +28,7 @@ History = list[tuple[int, Changes]]
 class Cluster:
     """A fake cluster that applies pipelined transactions in random order. ``held`` maps keys to mod revisions."""
 
-    identity = AnyCluster()
+    identity = NoIdentityCheck()
 
     def __init__(self, order: random.Random) -> None:
         self.held: dict[bytes, int] = {}
@@ -36,14 +36,14 @@ class Cluster:
         self.order = order
         self.calls = 0
 
-    def together(self, _: str, requests: Sequence[Any], answer: Callable[[bytes], Any], __: float) -> list[Any]:
+    def call_pipelined(self, _: str, requests: Sequence[Any], decode: Callable[[bytes], Any], __: float) -> list[Any]:
         answers: dict[int, Any] = {}
         for n in self.order.sample(range(len(requests)), len(requests)):
-            answers[n] = answer(self.txn(requests[n]))
+            answers[n] = decode(self.txn(requests[n]))
         return [answers[n] for n in range(len(requests))]
 
-    def once(self, _: str, request: Any, answer: Callable[[bytes], Any], timeout: float) -> Any:
-        return answer(self.txn(request))
+    def call_once(self, _: str, request: Any, decode: Callable[[bytes], Any], timeout: float) -> Any:
+        return decode(self.txn(request))
 
     def txn(self, request: rpc.TxnRequest) -> bytes:
         self.calls += 1
@@ -106,10 +106,10 @@ def test_pipelined_transactions_reproduce_the_history_even_if_they_arrive_out_of
     assert cluster.calls <= 2 * len(history) + 1
 
 
-class Recognised(AnyCluster):
+class Recognised(NoIdentityCheck):
     """An identity check whose guard requires a change that copies of the cluster do not have."""
 
-    def condition(self) -> rpc.Compare:
+    def txn_guard(self) -> rpc.Compare:
         equal, mod = rpc.Compare.EQUAL, rpc.Compare.MOD
         return rpc.Compare(result=equal, target=mod, key=b"recent", mod_revision=1)
 
@@ -122,7 +122,7 @@ def test_replicated_transactions_fail_if_they_reach_the_wrong_cluster(
     history, _ = history_of(transactions)
     waiting = [make_pending_txn(revision, changes) for revision, changes in history]
     while waiting:
-        window = next_window(waiting, MAX_IN_FLIGHT, [Recognised().condition()])
+        window = next_window(waiting, MAX_IN_FLIGHT, [Recognised().txn_guard()])
         for step, guards in window:
             copy = Cluster(random.Random(1))
             copy.txn(rpc.TxnRequest(compare=guards, success=step.operations))
@@ -134,7 +134,7 @@ def test_deletes_are_pipelined_even_if_each_delete_must_check_the_cluster_identi
     """The extra comparison checks that the transaction reached the intended cluster."""
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)] + [[(KEYS[n], True)] for n in range(4)])
     deletes = [make_pending_txn(revision, changes) for revision, changes in history[4:]]
-    assert len(next_window(deletes, MAX_IN_FLIGHT, [Recognised().condition()])) == 4
+    assert len(next_window(deletes, MAX_IN_FLIGHT, [Recognised().txn_guard()])) == 4
 
 
 def test_no_transaction_is_resent_if_the_target_receives_them_in_order() -> None:
@@ -166,15 +166,15 @@ def test_reverse_replication_fails_instead_of_retrying_if_a_transaction_response
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)])
 
     class Losing(Cluster):
-        def together(self, *given: Any) -> list[Any]:
-            answers = super().together(*given)
+        def call_pipelined(self, *given: Any) -> list[Any]:
+            answers = super().call_pipelined(*given)
             refused = rpc.TxnResponse(succeeded=False)
             return [answers[0], refused, refused, Lost()]
 
     way = way_to(Losing(random.Random(1)))
     way.window_size = 4
     told = []
-    with pytest.raises(Unanswered):
+    with pytest.raises(WriteOutcomeUnknown):
         for revision, _ in way.write_all(history):
             told.append(revision)
     assert told == [2]

@@ -145,6 +145,6 @@ def test_migration_lock_held_by_another_process_is_a_temporary_obstacle_to_cutov
     """The source deletes the previous process's lock before the deletion reaches the mirror."""
     health = SimpleNamespace(mirror_problems=[], source_problems=[], lock_conflict="another migration holds the lock")
     follower = SimpleNamespace(lag=SimpleNamespace(revisions=0, seconds=0.0))
-    replication: Any = SimpleNamespace(replicator=follower, health=health, errors=SimpleNamespace(standing=list))
+    replication: Any = SimpleNamespace(replicator=follower, health=health, errors=SimpleNamespace(stalls=list))
     verification: Any = SimpleNamespace(last=lambda: {"passed": True, "finished": time.time()})
     assert all_blockers_transient(cutover_preconditions(State.FOLLOWING, replication, verification, CutoverOptions()))

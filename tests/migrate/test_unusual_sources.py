@@ -13,7 +13,7 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.alarms import active_alarms
 from pyetcd.remote_cluster.client import ALARM, ClusterClient
-from pyetcd.remote_cluster.connection_settings import Access
+from pyetcd.remote_cluster.connection_settings import AccessSettings
 from tests.migrate.auth_client import add_user
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.source_clusters import GrpcProxy, three_member_cluster
@@ -31,7 +31,7 @@ def pyetcd(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def status(endpoint: str) -> rpc.StatusResponse:
-    with closing(ClusterClient([endpoint], Access())) as source:
+    with closing(ClusterClient([endpoint], AccessSettings())) as source:
         return source.status()
 
 

@@ -12,7 +12,7 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.auth import AuthPoller, auth_status, has_root_role, is_auth_enabled, read_auth_status
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.connection_settings import Access
+from pyetcd.remote_cluster.connection_settings import AccessSettings
 from tests.backup.programs import source_program
 from tests.migrate.auth_client import User, add_user, ask
 from tests.migrate.migration_process import upstream_server
@@ -20,7 +20,7 @@ from tests.migrate.source_clusters import SecuredSource, three_member_cluster
 from tests.migrate.workload import Client, until
 from tests.servers import Server, free_ports
 
-ROOT = Access(user="root", password="secret")
+ROOT = AccessSettings(user="root", password="secret")
 PROGRAMS = ["etcd", *(pytest.param(each, marks=pytest.mark.all) for each in ("etcd-3.5", "etcd-3.6", "pyetcd"))]
 
 
@@ -59,7 +59,7 @@ def test_polling_the_auth_status_detects_changes_without_adding_raft_entries(ser
         assert expected == (True, 4) and poller.status(fresh=True) == expected
         assert is_auth_enabled(source) and has_root_role(source) and source.unauthenticated_header()
         assert source.status().raftIndex == index
-    with closing(ClusterClient([server.endpoint], Access(user="ann", password="secret"))) as source:
+    with closing(ClusterClient([server.endpoint], AccessSettings(user="ann", password="secret"))) as source:
         assert not has_root_role(source)
 
 
@@ -83,7 +83,7 @@ def test_polling_auth_status_of_an_idle_cluster_adds_no_raft_entry_even_without_
 def test_client_that_authenticates_with_a_certificate_detects_that_auth_is_enabled(tmp_path: Path) -> None:
     secured = SecuredSource(tmp_path, "secret")
     own = secured.authority.issue("root", "root")
-    access = Access(ca=str(secured.files["cacert"]), certificate=own.cert, key=own.key)
+    access = AccessSettings(ca=str(secured.files["cacert"]), certificate=own.cert, key=own.key)
     try:
         with closing(ClusterClient([secured.endpoint], access)) as source:
             index = settled_index(source)
@@ -116,7 +116,7 @@ def test_changed_password_file_is_used_at_the_next_login(server: Server, tmp_pat
     server.start()
     enable_auth(server.endpoint)
     file = tmp_path / "password"
-    with closing(ClusterClient([server.endpoint], Access("root", "secret", password_file=str(file)))) as source:
+    with closing(ClusterClient([server.endpoint], AccessSettings("root", "secret", password_file=str(file)))) as source:
         assert source.revision() == 1  # The first password is used while the file is missing.
         change = rpc.AuthUserChangePasswordRequest(name="root", password="renewed")
         ask(User(server.endpoint, "root", "secret"), "UserChangePassword", change)

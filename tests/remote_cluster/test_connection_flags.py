@@ -5,25 +5,25 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from pyetcd.remote_cluster.connection_flags import access_flags, access_from_args, with_credentials
-from pyetcd.remote_cluster.connection_settings import Access
+from pyetcd.remote_cluster.connection_flags import access_from_args, add_connection_flags, with_credentials
+from pyetcd.remote_cluster.connection_settings import AccessSettings
 
 ENVIRONMENT = {"ETCDCTL_CACERT": "ca.crt", "ETCDCTL_CERT": "own.crt", "ETCDCTL_KEY": "own.key"}
 
 
-def access(*arguments: str, prefix: str = "") -> Access:
+def access(*arguments: str, prefix: str = "") -> AccessSettings:
     parser = argparse.ArgumentParser()
-    access_flags(parser, prefix, "the cluster")
+    add_connection_flags(parser, prefix, "the cluster")
     return access_from_args(parser.parse_args(arguments), prefix, ENVIRONMENT)
 
 
 def test_tls_file_paths_come_from_environment_variables_unless_a_flag_overrides_them() -> None:
-    assert access() == Access(ca="ca.crt", certificate="own.crt", key="own.key")
+    assert access() == AccessSettings(ca="ca.crt", certificate="own.crt", key="own.key")
     assert access("--cacert=other.crt").ca == "other.crt"
 
 
 def test_connection_environment_variables_do_not_apply_to_the_destination_cluster() -> None:
-    assert access("--to-tls-server-name=etcd", prefix="to-") == Access(server_name="etcd", option_prefix="to-")
+    assert access("--to-tls-server-name=etcd", prefix="to-") == AccessSettings(server_name="etcd", option_prefix="to-")
 
 
 def test_password_is_passed_to_a_restarted_process_only_if_the_password_file_is_gone(

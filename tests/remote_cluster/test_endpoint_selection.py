@@ -15,9 +15,9 @@ from pyetcd.grpc_client.response_parser import CallEnded
 from pyetcd.launch.certificates import Authority
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient, is_retryable
-from pyetcd.remote_cluster.connection_settings import Access
-from pyetcd.remote_cluster.endpoint_selection import Probe, choose_endpoint, connect
-from pyetcd.remote_cluster.errors import SourceLost
+from pyetcd.remote_cluster.connection_settings import AccessSettings
+from pyetcd.remote_cluster.endpoint_selection import ProbeResult, choose_endpoint, connect
+from pyetcd.remote_cluster.errors import ClusterUnavailable
 from tests.migrate.migration_process import upstream_server
 from tests.servers import free_ports
 
@@ -29,7 +29,7 @@ def status(*, leader: int = 1, applied: int = 1, learner: bool = False) -> rpc.S
     return rpc.StatusResponse(header=header, leader=leader, raftAppliedIndex=applied, isLearner=learner)
 
 
-def choose(*probes: Probe, without_quorum: bool = False) -> tuple[int, bool] | None:
+def choose(*probes: ProbeResult, without_quorum: bool = False) -> tuple[int, bool] | None:
     """Return the position of the chosen endpoint and whether it has a quorum, or None if no endpoint is chosen."""
     source = ClusterClient([f"127.0.0.1:{next(free_ports)}" for _ in probes])
     source.close()
@@ -60,7 +60,7 @@ class Ports(NamedTuple):
     plain: str
     secure: str
     peer: str
-    access: Access
+    access: AccessSettings
     authority: Authority
 
 
@@ -75,15 +75,15 @@ def ports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ports]:
         "--client-cert-auth",
     )
     server.start()
-    access = Access(ca=str(authority.file), certificate=own.cert, key=own.key, server_name="etcd.test")
+    access = AccessSettings(ca=str(authority.file), certificate=own.cert, key=own.key, server_name="etcd.test")
     yield Ports(server.endpoint, secure, f"127.0.0.1:{server.peer_port}", access, authority)
     server.kill()
 
 
-def failure(url: str, access: Access | None = None) -> str:
+def failure(url: str, access: AccessSettings | None = None) -> str:
     source = ClusterClient([url], access)
     try:
-        with pytest.raises(SourceLost) as raised:
+        with pytest.raises(ClusterUnavailable) as raised:
             connect(source, 0)
     finally:
         source.close()
@@ -122,8 +122,8 @@ def test_connection_error_says_which_tls_option_is_missing(ports: Ports, missing
 
 def test_request_error_explains_why_the_connection_failed_if_the_cluster_has_never_responded(ports: Ports) -> None:
     source = ClusterClient([ports.peer])
-    source.patience = 0.2
-    with pytest.raises(SourceLost, match="this is a peer port"):
+    source.retry_timeout = 0.2
+    with pytest.raises(ClusterUnavailable, match="this is a peer port"):
         source.revision()
     source.close()
 
@@ -139,8 +139,8 @@ def test_renewed_certificate_and_ca_are_used_after_a_failed_connection(ports: Po
     source = ClusterClient([ports.secure], replace(ports.access, ca=str(ca), certificate=expired.cert, key=expired.key))
     for renew in (lambda: ca.write_text("half"), lambda: ca.write_bytes(Path(ports.access.ca).read_bytes())):
         renew()
-        with pytest.raises(SourceLost):
-            source.only(ports.secure, 0.2).revision()
+        with pytest.raises(ClusterUnavailable):
+            source.for_endpoint(ports.secure, 0.2).revision()
     ports.authority.issue("renewed")
     assert source.revision() == 1
     source.close()

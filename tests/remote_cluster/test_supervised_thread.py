@@ -10,7 +10,7 @@ import pytest
 
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
-from pyetcd.remote_cluster.supervised_thread import Supervised, until_done
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread, run_or_retry_later
 from tests.migrate.workload import until
 
 
@@ -49,14 +49,14 @@ def test_supervised_thread_reports_an_exception_and_calls_its_function_again(
 
     def on_failure(problem: Exception) -> float:
         met.append(problem)
-        [standing] = troubles.standing()
-        assert standing["what"] == "work" and standing["why"] == work.stands_still != ""
+        [standing] = troubles.stalls()
+        assert standing["what"] == "work" and standing["why"] == work.stall_reason != ""
         return 0.0
 
-    work = Supervised("work", step, troubles, every=0.001, on_failure=on_failure)
+    work = SupervisedThread("work", step, troubles, interval=0.001, on_failure=on_failure)
     work.start()
     assert until(lambda: len(steps) > 3)
-    assert troubles.standing() == [] and not work.stands_still
+    assert troubles.stalls() == [] and not work.stall_reason
     assert met == [problem] * 3
     assert not work.has_ended()
     work.stop()
@@ -76,9 +76,9 @@ def test_error_in_failure_handler_does_not_stop_retries(troubles: ErrorTracker) 
     def on_failure(_: Exception) -> float:
         raise RuntimeError("this, too")
 
-    work = Supervised("work", step, troubles, on_failure=on_failure)
+    work = SupervisedThread("work", step, troubles, on_failure=on_failure)
     work.run()
-    assert len(tries) == 3 and troubles.standing() == []
+    assert len(tries) == 3 and troubles.stalls() == []
 
 
 def test_function_that_raises_an_error_is_retried_in_the_background_until_it_succeeds(troubles: ErrorTracker) -> None:
@@ -90,12 +90,12 @@ def test_function_that_raises_an_error_is_retried_in_the_background_until_it_suc
             raise OSError(errno.ENOSPC, "full")
         done.append(1)
 
-    assert not until_done("the note", action, troubles)
-    assert troubles.why("the note")
+    assert not run_or_retry_later("the note", action, troubles)
+    assert troubles.stall_reason("the note")
     full.clear()
-    assert until(lambda: not troubles.standing())
+    assert until(lambda: not troubles.stalls())
     assert done == [1]
-    assert until_done("the note", action, troubles) and done == [1, 1]
+    assert run_or_retry_later("the note", action, troubles) and done == [1, 1]
 
 
 def test_error_tracker_lists_each_repeated_error_once_with_its_count() -> None:

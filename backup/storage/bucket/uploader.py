@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
-from pyetcd.remote_cluster.supervised_thread import Supervised
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from ...errors import ArchiveInUse
 from ..spool import Spool
@@ -33,12 +33,12 @@ class Uploader:
         self._lost: ArchiveInUse | None = None
         self._deadline = 0.0
         self._work = [
-            Supervised("uploading change files", self._upload_changes, errors, on_failure=self._handle_failure),
-            Supervised(
+            SupervisedThread("uploading change files", self._upload_changes, errors, on_failure=self._handle_failure),
+            SupervisedThread(
                 "uploading snapshots",
                 spool.upload_snapshots,
                 errors,
-                every=INTERVAL_SECONDS,
+                interval=INTERVAL_SECONDS,
                 on_failure=self._handle_failure,
             ),
         ]

@@ -30,7 +30,7 @@ def main(argv: Sequence[str]) -> int:
         parser.selected_by(argv).error(problem)
     args.flags = flags
     from pyetcd.backup.errors import BackupError
-    from pyetcd.remote_cluster.errors import SourceError
+    from pyetcd.remote_cluster.errors import ClusterError
     from pyetcd.storage.bbolt.reader import BrokenFile
 
     for number in (signal.SIGTERM, signal.SIGHUP):  # `run` and `serve` install their own handlers later.
@@ -39,7 +39,7 @@ def main(argv: Sequence[str]) -> int:
     try:
         run: Callable[[argparse.Namespace], int] = args.run
         return run(args)
-    except (BackupError, SourceError, BrokenFile) as error:
+    except (BackupError, ClusterError, BrokenFile) as error:
         print(f"Error: {error}", file=sys.stderr)
         return FAILED
 

@@ -7,7 +7,7 @@ import shutil
 
 from pyetcd.cli.backup.partial_recovery_flags import add_recover
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.remote_cluster.connection_flags import access_flags
+from pyetcd.remote_cluster.connection_flags import add_connection_flags
 
 SPOOL_BYTES = 1 << 30
 DEFAULT_SERVE_URL = "http://127.0.0.1:2399"
@@ -79,7 +79,7 @@ def _add_run(group: CommandParser) -> None:
         "Snapshots that wait for upload have a separate limit of the same size. To choose the spool directory, use "
         "--spool.",
     )
-    access_flags(parser, "", "the cluster")
+    add_connection_flags(parser, "", "the cluster")
 
 
 def _add_list(group: CommandParser) -> None:

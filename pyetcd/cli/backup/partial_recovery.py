@@ -26,7 +26,7 @@ from pyetcd.backup.value_format import escape_unprintable, format_key
 from pyetcd.cli.backup.open_archive import open_storage
 from pyetcd.cli.backup.restore_point import ProgressLine, open_requested, to_server_state
 from pyetcd.pb.kv_pb2 import KeyValue
-from pyetcd.remote_cluster.client import ClusterClient, details
+from pyetcd.remote_cluster.client import ClusterClient, error_message
 from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
 from pyetcd.remote_cluster.endpoint_selection import connect
 from pyetcd.server.datadir.state_at_revision import PUT_BYTES
@@ -61,7 +61,7 @@ def recover(args: argparse.Namespace) -> int:
         BackupError: If the selected data cannot be read from the archive, or if nothing matches the selection. Also
             raised if the kubeconfig file is unusable, or if an error from the target cluster prevents the whole
             recovery.
-        SourceError: If the connection options are invalid, or if the target etcd cluster is unreachable.
+        ClusterError: If the connection options are invalid, or if the target etcd cluster is unreachable.
         OSError: If a file cannot be read.
     """
     return _recover_objects(args) if args.kubeconfig else _recover_keys(args)
@@ -82,7 +82,7 @@ def _recover_keys(args: argparse.Namespace) -> int:
             return _report(recovery.run(found.keys), found.revision, args)
         except grpc.RpcError as error:
             raise BackupError(
-                f"the cluster rejected a request: {details(error)}. Fix the cause, and run the command again to "
+                f"the cluster rejected a request: {error_message(error)}. Fix the cause, and run the command again to "
                 "continue the recovery"
             ) from None
 

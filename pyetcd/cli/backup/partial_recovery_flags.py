@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.remote_cluster.connection_flags import access_flags
+from pyetcd.remote_cluster.connection_flags import add_connection_flags
 
 KEY_OPTIONS = ("prefix", "to", "leased_keys")
 OBJECT_OPTIONS = (
@@ -92,7 +92,7 @@ def add_recover(group: CommandParser) -> CommandParser:
         default=None,
         help="Skip the objects that cannot be decrypted or decoded, and recover the remaining objects.",
     )
-    access_flags(parser, "", "the target cluster")
+    add_connection_flags(parser, "", "the target cluster")
     return parser
 
 

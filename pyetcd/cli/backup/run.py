@@ -25,10 +25,10 @@ from pyetcd.cli.backup.open_archive import read_encryption_key
 from pyetcd.cli.backup.status import BackupStatus
 from pyetcd.cli.shutdown_signals import SHUTDOWN_SIGNALS
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, details
+from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, error_message
 from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
 from pyetcd.remote_cluster.endpoint_selection import connect
-from pyetcd.remote_cluster.errors import SourceError, SourceLost
+from pyetcd.remote_cluster.errors import ClusterError, ClusterUnavailable
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.server.datadir.state_at_revision import describe_snapshot, key_rows
 
@@ -37,7 +37,7 @@ def run_backup(args: argparse.Namespace) -> int:
     """Back up the cluster until a shutdown signal arrives.
 
     Raises:
-        SourceError: If the connection options are invalid, or if the cluster rejects a request during startup.
+        ClusterError: If the connection options are invalid, or if the cluster rejects a request during startup.
         BackupError: If an option is invalid, if the archive does not match the cluster or the encryption key, or if
             another process holds or takes over the archive's lock.
         OSError: If a file cannot be read or written during startup or shutdown.
@@ -109,17 +109,17 @@ def _run_maintenance(
 def _cluster_id(source: ClusterClient, log: PlainLog) -> int:
     """Return the cluster ID, retrying until the cluster responds.
 
-    Raises SourceError if the cluster rejects the request.
+    Raises ClusterError if the cluster rejects the request.
     """
     while True:
         try:
             connect(source)
             return int(source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header.cluster_id)
-        except SourceLost as problem:
+        except ClusterUnavailable as problem:
             log.warn("cannot reach the cluster yet; retrying", problem=problem)
         except grpc.RpcError as error:
             advice = f": {AUTH_ADVICE}" if error.code() is grpc.StatusCode.PERMISSION_DENIED else ""
-            raise SourceError(f"{source.endpoint} rejected a read request: {details(error)}{advice}") from None
+            raise ClusterError(f"{source.endpoint} rejected a read request: {error_message(error)}{advice}") from None
 
 
 def _stop_on_signals(stopped: Event) -> None:

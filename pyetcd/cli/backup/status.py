@@ -99,7 +99,7 @@ class BackupStatus(Collector):
             (
                 "standstills",
                 "Number of the backup's background tasks that are currently stalled by an error.",
-                len(recorder.errors.standing()),
+                len(recorder.errors.stalls()),
             ),
         ):
             yield GaugeMetricFamily(f"pyetcd_backup_{name}", text, value)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.remote_cluster.connection_flags import access_flags
+from pyetcd.remote_cluster.connection_flags import add_connection_flags
 
 FENCES = ("auth", "nospace", "corrupt", "command", "none")
 UI_HELP = "Serve a web UI and Prometheus metrics at this address (default: off). HOST defaults to localhost."
@@ -290,8 +290,8 @@ def _add_export(group: CommandParser) -> None:
         help="Export even if the target already contains keys that differ from the source. Those keys are overwritten "
         "or deleted.",
     )
-    access_flags(parser, "", "the source")
-    access_flags(parser, "to-", "the target")
+    add_connection_flags(parser, "", "the source")
+    add_connection_flags(parser, "to-", "the target")
 
 
 def _source_flags(parser: argparse.ArgumentParser) -> None:
@@ -332,7 +332,7 @@ def _source_flags(parser: argparse.ArgumentParser) -> None:
         help="Migrate even if the source cluster stores v2 keys or has clients that use the v2 API. pyetcd does not "
         "support the v2 API, so the v2 keys are not copied.",
     )
-    access_flags(parser, "", "the source")
+    add_connection_flags(parser, "", "the source")
     add(
         "--max-rate",
         type=float,

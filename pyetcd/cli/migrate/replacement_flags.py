@@ -6,7 +6,7 @@ import argparse
 
 from pyetcd.cli.migrate.flags import UI_HELP
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.remote_cluster.connection_flags import access_flags, split_endpoints
+from pyetcd.remote_cluster.connection_flags import add_connection_flags, split_endpoints
 
 
 def build_replace_parser() -> CommandParser:
@@ -155,7 +155,7 @@ def _cluster_flags(parser: argparse.ArgumentParser) -> None:
         help="Client URLs of the cluster (default: the URLs that an earlier run saved in the data directory). The URL "
         "of one member is enough.",
     )
-    access_flags(parser, "", "the cluster")
+    add_connection_flags(parser, "", "the cluster")
 
 
 def _v2_flag(parser: argparse.ArgumentParser) -> None:

@@ -118,7 +118,7 @@ class FaultEnvironment:
             list(together.map(Server.start, self.members))
         self.proxies = [self.stack.enter_context(closing(Proxy(each))) for each in self.targets]
         self.source = self.stack.enter_context(closing(ClusterClient([each.endpoint for each in self.members])))
-        self.source.patience = PATIENCE
+        self.source.retry_timeout = PATIENCE
 
     def _start_bystanders(self, store: ObjectStore) -> None:
         self.other = EtcdProcess(UPSTREAM_ETCD, self.folder / "other", ["--unsafe-no-fsync"])

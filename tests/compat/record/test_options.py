@@ -14,7 +14,7 @@ from pyetcd.compat.record.tls import Certificates
 from pyetcd.compat.record.traffic_tap import FROM_CLIENT, Tap
 
 from pyetcd.launch.certificates import Authority, CertKeyPair
-from pyetcd.remote_cluster.connection_settings import Access
+from pyetcd.remote_cluster.connection_settings import AccessSettings
 from pyetcd.transport.tls.certificate_files import TLSError
 from pyetcd.transport.tls.settings import TLSInfo
 
@@ -68,7 +68,9 @@ def test_proxy_rejects_a_tls_client_for_which_it_has_no_matching_certificate(
     server, root, alice = authority.server(), authority.issue("root", "root"), authority.issue("alice", "alice")
     revoked = authority.issue("revoked", "alice")
     listener = TLSInfo(*server, trusted_ca_file=authority.file, crl_file=authority.revoke(revoked.serial))
-    certificates = Certificates(listener, [",".join(alice)], Access(certificate=root.cert, key=root.key), Warnings())
+    certificates = Certificates(
+        listener, [",".join(alice)], AccessSettings(certificate=root.cert, key=root.key), Warnings()
+    )
 
     def forwarded_with(client: CertKeyPair) -> str:
         der = ssl.PEM_cert_to_DER_cert(Path(client.cert).read_text())

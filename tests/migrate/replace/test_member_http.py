@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pyetcd.migrate.replace.member_http import clock_offset, fetch_argv
 
-from pyetcd.remote_cluster.client import Access
+from pyetcd.remote_cluster.client import AccessSettings
 from pyetcd.testing import Etcd
 from tests.clusters.cluster import eventually
 from tests.grpc_client.strict_ssl import strict
@@ -20,7 +20,7 @@ def test_https_requests_to_a_member_accept_a_certificate_without_an_authority_ke
     The request is retried because it can time out on a busy machine.
     """
     with Etcd(tls=True) as etcd:
-        access = Access(ca=str(etcd.tls_files[0]))
+        access = AccessSettings(ca=str(etcd.tls_files[0]))
         (offset,) = eventually(lambda: [each for each in [clock_offset(etcd.url, access)] if each is not None])
         assert abs(offset) < 60
         assert eventually(lambda: fetch_argv(etcd.url, access))
