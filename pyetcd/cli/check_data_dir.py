@@ -72,7 +72,7 @@ def _text(report: Report) -> str:
     lines = [f"{report.directory}: {report.kind}"]
     width = max(len(part.name) for part in report.parts)
     for part in report.parts:
-        lines.append(f"  {'ok    ' if part.holds else 'FAILED'}  {part.name:<{width}}  {part.detail}".rstrip())
+        lines.append(f"  {'ok    ' if part.passed else 'FAILED'}  {part.name:<{width}}  {part.detail}".rstrip())
         lines += [f"          ! {problem}" for problem in _problems(part)]
         lines += [f"          - {note}" for note in part.notes]
     lines.append("consistent" if report.consistent else "NOT consistent")
@@ -91,7 +91,7 @@ def _as_dict(report: Report) -> dict[str, object]:
         "parts": [
             {
                 "name": part.name,
-                "holds": part.holds,
+                "holds": part.passed,
                 "detail": part.detail,
                 "problems": _problems(part),
                 "notes": part.notes,

@@ -56,9 +56,9 @@ def _start(command: Sequence[str], settings: Settings) -> int:
     # These imports are local so that `--version` stays fast. Imports and loading the database create only long-lived
     # objects, so garbage collection is disabled until server/process/serve.py has frozen those objects.
     gc.disable()
-    from pyetcd.server.process.signals import end_at_once, end_process
+    from pyetcd.server.process.signals import exit_on_stop_signals, exit_process
 
-    end_at_once()
+    exit_on_stop_signals()
     if is_etcd_alias(command[0]):
         show_as_etcd(command[1:])
     from pyetcd.operations.config.load import load_config
@@ -71,4 +71,4 @@ def _start(command: Sequence[str], settings: Settings) -> int:
     lock_and_check(config, log)  # The directory stays locked until the process exits.
     from pyetcd.server.process.serve import serve
 
-    end_process(serve(config, log, failed=report_startup_failure))
+    exit_process(serve(config, log, failed=report_startup_failure))

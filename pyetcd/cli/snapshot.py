@@ -18,7 +18,7 @@ from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.urls import parse_url, parse_urls
 from pyetcd.server.datadir.offline_reader import CannotReadMember
-from pyetcd.server.datadir.restore import Restore, RestoreError, restore
+from pyetcd.server.datadir.restore import RestoreError, RestoreOptions, restore
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.bbolt.snapshot_file import SnapshotStatus, check_digest, has_digest, read_status
 
@@ -176,7 +176,7 @@ def _restore(args: argparse.Namespace) -> int:
         print("Error: --mark-compacted required if --bump-revision > 0", file=sys.stderr)
         return BAD_ARGUMENTS
     restore(
-        Restore(
+        RestoreOptions(
             snapshot=args.filename,
             data_dir=args.data_dir or f"{args.name}.etcd",
             wal_dir=args.wal_dir,

@@ -21,9 +21,9 @@ from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.classify import classify_directory, missing_wal_message
 from pyetcd.server.disk_storage import DiskStorage, Storage
 from pyetcd.server.joining.discovery import with_discovered_cluster
-from pyetcd.server.joining.dns_and_peer_lookups import Lookups
+from pyetcd.server.joining.dns_and_peer_lookups import ConcurrentResolver
 from pyetcd.server.memory_storage import MemoryStorage
-from pyetcd.server.peers.raft_engine_selection import first_engine, next_engine
+from pyetcd.server.peers.raft_engine_selection import bootstrap_engine, load_engine
 from pyetcd.server.startup_log import starting_fields
 from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.state.auth.records import REVISION_KEY
@@ -61,7 +61,7 @@ class LoadedState(NamedTuple):
     membership: Membership
     is_new: bool  # the member has never run before
     # The members at the time this member joined. The log lists them only later, and with outdated attributes.
-    running: Sequence[MemberInfo] = ()
+    members_at_join: Sequence[MemberInfo] = ()
 
 
 def open_member(config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
@@ -97,7 +97,7 @@ def _corrupt_data(error: Exception) -> StartError:
 
 
 def _open_directory(config: Config, log: Logger) -> DataDirectory:
-    if classify_directory(config.data_dir, config.wal_dir).is_plain:
+    if classify_directory(config.data_dir, config.wal_dir).has_no_etcd_data:
         return DataDirectory(config.data_dir, config.wal_dir)
     from pyetcd.server.datadir.etcd_directory import InUse, UnusableDirectory
     from pyetcd.server.datadir.import_etcd import open_directory  # a lazy import saves 4 ms of CPU and 0.4 MB
@@ -138,12 +138,12 @@ def _open_wal(
     check_unlocked(directory.wal)  # another data directory may use the same --wal-dir
     applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
     if applied == 0:
-        initialize(backend)  # these rows are not in the WAL, so a crash before the first flush can lose them
+        init_auth_revision(backend)  # these rows are not in the WAL, so a crash before the first flush can lose them
     if config.force_new_cluster and not is_new:
         from pyetcd.server.datadir.force_new_cluster import force_new_cluster
 
         force_new_cluster(directory.wal, backend, applied, files)
-    contents, engine, running = (
+    contents, engine, members_at_join = (
         _create(config, directory, backend, files, applied, log)
         if is_new
         else _reopen(config, directory, backend, files, applied, log)
@@ -163,7 +163,7 @@ def _open_wal(
         storage.wal.close()
         raise
     log.info("kvstore restored", current_rev=state.store.revision)
-    return state._replace(running=running)
+    return state._replace(members_at_join=members_at_join)
 
 
 def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState:
@@ -172,10 +172,10 @@ def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState
     Raises ConfigError if --initial-cluster is invalid, or if it lists several members and the native Raft extension is
     missing or out of date.
     """
-    own_id, cluster_id, members = first_members(config)
+    own_id, cluster_id, members = initial_members(config)
     storage = MemoryStorage(loop.soon)
-    initialize(storage.backend)
-    return load_state(config, own_id, cluster_id, storage, first_engine(config, own_id, members), is_new=True)
+    init_auth_revision(storage.backend)
+    return load_state(config, own_id, cluster_id, storage, bootstrap_engine(config, own_id, members), is_new=True)
 
 
 def _create(
@@ -184,26 +184,26 @@ def _create(
     """Create the WAL and the Raft engine of a new member."""
     if applied:
         raise StartError(readable(missing_wal_message(directory.wal, directory.state, applied)))
-    config, running = with_discovered_cluster(config, log), list[MemberInfo]()
+    config, members_at_join = with_discovered_cluster(config, log), list[MemberInfo]()
     if config.initial_cluster_state == "existing":
         from pyetcd.server.joining.existing_cluster import fetch_join_info
 
         join_info = fetch_join_info(config)
-        own_id, cluster_id, running = join_info
-        engine = next_engine(config, own_id, HardState(), (), 0, backend)
+        own_id, cluster_id, members_at_join = join_info
+        engine = load_engine(config, own_id, HardState(), (), 0, backend)
     else:
-        own_id, cluster_id, members = first_members(config)
+        own_id, cluster_id, members = initial_members(config)
         if len(members) > 1:
             from pyetcd.server.joining.existing_cluster import check_not_bootstrapped
 
             check_not_bootstrapped(config, own_id, members)
-        engine = first_engine(config, own_id, members)
+        engine = bootstrap_engine(config, own_id, members)
     record = metadata.Metadata(NodeID=own_id, ClusterID=cluster_id).SerializeToString()
     create_wal(directory.wal, record, files)
-    return read_wal(directory.wal), engine, running
+    return read_wal(directory.wal), engine, members_at_join
 
 
-def first_members(config: Config) -> tuple[int, int, list[MemberInfo]]:
+def initial_members(config: Config) -> tuple[int, int, list[MemberInfo]]:
     """Return the member ID, the cluster ID and all members according to --initial-cluster.
 
     Raises ConfigError if --initial-cluster has an invalid or duplicate URL, or does not list this member with exactly
@@ -211,7 +211,9 @@ def first_members(config: Config) -> tuple[int, int, list[MemberInfo]]:
     """
     cluster = parse_initial_cluster(config.initial_cluster)
     own = [*cluster.get(config.name, ()), *config.initial_advertise_peer_urls]
-    verify_bootstrap(cluster, config.name, config.initial_advertise_peer_urls, Lookups(url.hostname for url in own))
+    verify_bootstrap(
+        cluster, config.name, config.initial_advertise_peer_urls, ConcurrentResolver(url.hostname for url in own)
+    )
     ids, cluster_id = bootstrap_ids(cluster, config.initial_cluster_token)
     members = [MemberInfo(ids[name], tuple(map(str, urls)), name) for name, urls in cluster.items()]
     return ids[config.name], cluster_id, members
@@ -238,7 +240,7 @@ def _reopen(
         return _create(config, directory, backend, files, applied, log)
     own_id = identity(contents)[0]
     earlier, contents.earlier = contents.earlier, []  # Only the engine keeps these entries.
-    engine = next_engine(config, own_id, contents.hard_state, contents.entries, applied, backend, earlier=earlier)
+    engine = load_engine(config, own_id, contents.hard_state, contents.entries, applied, backend, earlier=earlier)
     return contents, engine, ()
 
 
@@ -252,7 +254,7 @@ CHECKPOINT_SECONDS = 300.0
 """Interval at which the remaining TTL of a long lease is checkpointed, if the LeaseCheckpoint feature gate is on."""
 
 
-def initialize(backend: Backend) -> None:
+def init_auth_revision(backend: Backend) -> None:
     """Set the auth revision to 1, as in a new etcd database, unless the database already has an auth revision."""
     # An imported database can already contain data even though it has not applied any log entry.
     if backend.get(Bucket.AUTH, REVISION_KEY) is None:
@@ -279,7 +281,7 @@ def load_state(
     store.load()
     lessor = Lessor(backend, minimum_ttl(config), CHECKPOINT_SECONDS if config.gate("LeaseCheckpoint") else None)
     has_leases = bool(backend.scan(Bucket.LEASE, b"", None, 1))
-    lessor.load(attachments(store) if has_leases else ())
+    lessor.load(leased_keys(store) if has_leases else ())
     alarms = Alarms(backend)
     alarms.load()
     membership = Membership(backend, cluster_id, config.max_learners, alone=False)  # the log may contain other members
@@ -287,7 +289,7 @@ def load_state(
     return LoadedState(member_id, cluster_id, storage, engine, store, lessor, alarms, membership, is_new)
 
 
-def attachments(index: Index) -> Iterator[tuple[bytes, int]]:
+def leased_keys(index: Index) -> Iterator[tuple[bytes, int]]:
     """Yield ``(key, lease ID)`` for every existing key that has a lease.
 
     This function scans all keys in ``index``, because the database does not store a list of keys for each lease. As in

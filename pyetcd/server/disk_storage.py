@@ -125,7 +125,7 @@ class DiskStorage:
             applied=applied,
             failed=self._checkpoint_failed,
             saved=self._checkpoint_saved,
-            entries=_entries(config.snapshot_count),
+            entries=_checkpoint_interval(config.snapshot_count),
             files=files,
             max_snapshots=config.max_snapshots,
         )
@@ -149,7 +149,7 @@ class DiskStorage:
         except (OSError, DiskFailure) as error:
             self._log.error("failed to close the data directory", error=readable(error))
 
-    def damaged(self, error: DamagedState) -> None:
+    def log_corruption(self, error: DamagedState) -> None:
         """Log that part of the database is unreadable."""
         self._log.error(messages.DATABASE_CORRUPT, error=str(error))
 
@@ -168,7 +168,7 @@ class DiskStorage:
         )
 
 
-def _entries(snapshot_count: int) -> int:
+def _checkpoint_interval(snapshot_count: int) -> int:
     """Return the number of log entries between database checkpoints, given the value of --snapshot-count.
 
     If the flag is 0 or has etcd's default value, return pyetcd's own default.

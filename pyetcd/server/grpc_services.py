@@ -50,10 +50,10 @@ class Services(NamedTuple):
 
     router: ServiceRouter
     traffic: Traffic
-    observation: RequestObservers
+    observers: RequestObservers
     watches: WatchService
     leases: LeaseService
-    sessions: InternalClient
+    internal_client: InternalClient
     passwords: PasswordWorker
     json_reader: ThreadWorker  # parses large request bodies
 
@@ -70,12 +70,12 @@ class Services(NamedTuple):
 
         The clients receive the status Unavailable with the message ``text``.
         """
-        self.sessions.end_all(Code.UNAVAILABLE, text)
+        self.internal_client.end_all(Code.UNAVAILABLE, text)
         self.leases.end_all(Code.UNAVAILABLE, text)
 
     def close(self) -> None:
         """Stop the threads. This blocks until their current jobs have finished."""
-        self.observation.close()
+        self.observers.close()
         self.passwords.close()
         self.json_reader.close()
 
@@ -121,10 +121,10 @@ def build_services(
     return Services(
         router=router,
         traffic=Traffic(),
-        observation=observation,
+        observers=observation,
         watches=watches,
         leases=leases,
-        sessions=sessions,
+        internal_client=sessions,
         passwords=passwords,
         json_reader=ThreadWorker(loop.from_thread, "json"),
     )

@@ -12,7 +12,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.server.corruption.checks import CorruptionChecks
 
 
-class LeaderDuties:
+class LeaderTasks:
     """Schedules lease expiry, auto-compaction and corruption checks.
 
     The timers of these tasks run on every member, so that they continue after a leader change. Each task does its work

@@ -58,7 +58,7 @@ class MemberParts(NamedTuple):
     services: Services
 
 
-def connect(config: Config, log: Logger, loop: ServerLoop, state: LoadedState, crash: Crash) -> MemberParts:
+def build_parts(config: Config, log: Logger, loop: ServerLoop, state: LoadedState, crash: Crash) -> MemberParts:
     """Build the member and its services from ``state``.
 
     Raises StartError if --auth-token is invalid, or names a key file that cannot be used.

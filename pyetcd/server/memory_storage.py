@@ -22,7 +22,7 @@ class MemoryStorage:
     def __init__(self, soon: Callable[..., object]) -> None:
         self.wal = MemoryWal()
         self.backend = MemoryState()
-        self.background = TurnWorker(soon)
+        self.background = EventLoopWorker(soon)
         self.checkpoints = NoCheckpoints()
 
     def close(self) -> None:
@@ -111,14 +111,14 @@ class NoCheckpoints:
         """Do nothing, because there is nothing to flush."""
 
 
-class TurnWorker:
+class EventLoopWorker:
     """A Worker that schedules each job on the event loop instead of running the job on a thread."""
 
     def __init__(self, soon: Callable[..., object]) -> None:
         self._soon = soon
 
-    def submit(self, job: Job, done: Done) -> None:
-        self._soon(partial(self._run, job, done))
+    def submit(self, job: Job, on_done: Done) -> None:
+        self._soon(partial(self._run, job, on_done))
 
     def close(self) -> None:
         """Do nothing. Jobs that have been submitted still run."""

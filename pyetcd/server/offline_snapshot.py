@@ -22,7 +22,7 @@ from pyetcd.consensus.raft.conf_change import decode_conf_change
 from pyetcd.consensus.raft.wal_records import Entry, EntryType
 from pyetcd.errors import EtcdError
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
-from pyetcd.server.bootstrap import attachments, identity, initialize
+from pyetcd.server.bootstrap import identity, init_auth_revision, leased_keys
 from pyetcd.server.datadir.offline_reader import CannotReadMember, copy_member
 from pyetcd.server.datadir.state_at_revision import check_not_exists, publish_snapshot
 from pyetcd.state.apply import entry_codec
@@ -85,12 +85,12 @@ def save_snapshot(data_dir: str, wal_dir: str, target: Path, *, committed_only: 
 
 def _load(backend: RocksBackend, contents: WalContents) -> StateMachine:
     if backend.get(Bucket.META, CONSISTENT_INDEX) is None:
-        initialize(backend)
+        init_auth_revision(backend)
     store, lessor, alarms = Store(backend), Lessor(backend), Alarms(backend)
     membership = Membership(backend, identity(contents)[1], alone=False)
     auth = AuthStore(backend, SimpleTokens(0.0, time.monotonic, os.urandom))
     store.load()
-    lessor.load(attachments(store))
+    lessor.load(leased_keys(store))
     alarms.load()
     membership.load()
     auth.load()

@@ -42,7 +42,7 @@ class Publisher:
         or the server stops. After any other error, the proposal is retried.
         """
         self._done = done
-        self._attributes()
+        self._propose_attributes()
 
     def stop(self) -> None:
         """Cancel the publication of the member's attributes if it is still in progress."""
@@ -53,13 +53,13 @@ class Publisher:
         if done is not None:
             done(error)
 
-    def _attributes(self) -> None:
+    def _propose_attributes(self) -> None:
         """Propose the member's name and client URLs. If the local member list lacks this member, retry later."""
         # A joining member may receive no log entries until the leader's snapshot arrives, so it must not propose before
         # then. If the snapshot already included the proposal, the member would never see the proposal as a log entry,
         # and would wait for it until the timeout.
         if self.member.id not in self.member.membership.members:
-            self._retry(NoLeader(), self._attributes)
+            self._retry(NoLeader(), self._propose_attributes)
             return
         request = membership.ClusterMemberAttrSetRequest(
             member_ID=self.member.id,
@@ -73,7 +73,7 @@ class Publisher:
         if isinstance(result, EtcdError):
             text = "failed to publish local member to cluster through raft"
             self.log.warn(text, self._log_fields(), error=status(result)[1])
-            self._retry(result, self._attributes)
+            self._retry(result, self._propose_attributes)
             return
         self.log.info(messages.PUBLISHED, self._log_fields({"cluster-id": format_id(self.member.cluster_id)}))
         if self.member.engine.is_single_node:

@@ -11,10 +11,10 @@ from twisted.internet.defer import Deferred
 
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.server.bootstrap import LoadedState, first_members, initialize, load_state
+from pyetcd.server.bootstrap import LoadedState, init_auth_revision, initial_members, load_state
 from pyetcd.server.datadir.state_at_revision import PastState
 from pyetcd.server.memory_storage import MemoryState, MemoryStorage
-from pyetcd.server.peers.raft_engine_selection import first_engine
+from pyetcd.server.peers.raft_engine_selection import bootstrap_engine
 from pyetcd.server.server import Load, Server
 from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.state.lease.lease import MAX_TTL, Lease, from_record
@@ -45,11 +45,11 @@ def load_from(backend: MemoryState) -> Load:
     """Return a function for the ``load`` argument of ``server.build``, so that the new server uses ``backend``."""
 
     def load(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState:
-        own_id, cluster_id, members = first_members(config)
+        own_id, cluster_id, members = initial_members(config)
         storage = MemoryStorage(loop.soon)
         storage.backend = backend
-        initialize(backend)
-        return load_state(config, own_id, cluster_id, storage, first_engine(config, own_id, members), is_new=True)
+        init_auth_revision(backend)
+        return load_state(config, own_id, cluster_id, storage, bootstrap_engine(config, own_id, members), is_new=True)
 
     return load
 

@@ -9,9 +9,9 @@ from pyetcd.consensus.raft.wal_records import ConfState, Entry, HardState
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.server.bootstrap import LoadedState, first_members, initialize, load_state
+from pyetcd.server.bootstrap import LoadedState, init_auth_revision, initial_members, load_state
 from pyetcd.server.memory_storage import MemoryState, MemoryStorage, MemoryWal, NoCheckpoints
-from pyetcd.server.peers.raft_engine_selection import first_engine, next_engine
+from pyetcd.server.peers.raft_engine_selection import bootstrap_engine, load_engine
 from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.worker_thread import Done
@@ -72,14 +72,16 @@ class MemoryDisk:
         """
         storage = self._storage(loop.soon)
         if self._identity is None:
-            own_id, cluster_id, members = first_members(config)
+            own_id, cluster_id, members = initial_members(config)
             self._identity = own_id, cluster_id
-            initialize(self.state)
-            return load_state(config, own_id, cluster_id, storage, first_engine(config, own_id, members), is_new=True)
+            init_auth_revision(self.state)
+            return load_state(
+                config, own_id, cluster_id, storage, bootstrap_engine(config, own_id, members), is_new=True
+            )
         own_id, cluster_id = self._identity
         applied = int.from_bytes(self.state.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
         self.wal.forget(applied)
-        engine = next_engine(config, own_id, self.wal.hard_state, self.wal.entries, applied, self.state)
+        engine = load_engine(config, own_id, self.wal.hard_state, self.wal.entries, applied, self.state)
         return load_state(config, own_id, cluster_id, storage, engine, is_new=False)
 
     def _storage(self, soon: Callable[..., object]) -> MemoryStorage:

@@ -13,7 +13,7 @@ from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.cli.backup.check.archive import restored_hash
 from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.launch.etcd_process import EtcdProcess
-from pyetcd.server.datadir.state_at_revision import write_past
+from pyetcd.server.datadir.state_at_revision import save_past_state
 from tests.backup.archiver import BackupProcess, backup, contents
 from tests.backup.load import Hash, Load
 from tests.backup.programs import source_program
@@ -28,7 +28,7 @@ def upstream_etcd_hash(archive: Archive, noted: Hash, folder: Path) -> int:
     """Return the hash that upstream etcd computes from the restored snapshot file."""
     snapshot = folder / f"{noted.revision}-{noted.compacted}.db"
     with open_restore_point(archive, archive.catalog.plan_restore(noted.revision)) as found:
-        write_past(to_server_state(dataclasses.replace(found, compacted=noted.compacted)), snapshot)
+        save_past_state(to_server_state(dataclasses.replace(found, compacted=noted.compacted)), snapshot)
     with restored_etcd(snapshot, snapshot.with_suffix("")) as etcd:
         answer = Client(etcd.endpoint).hash_kv(noted.revision)
         assert "failed to attach" not in etcd.log_text()  # a key whose lease is missing would never expire

@@ -10,7 +10,7 @@ import pytest
 from pyetcd.backup.file_names import BaseSnapshot
 
 from pyetcd.cli.main import main
-from pyetcd.server.datadir.state_at_revision import key_rows, read_revision_range, state_in, write_past
+from pyetcd.server.datadir.state_at_revision import key_rows, read_revision_range, save_past_state, snapshot_state
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.restored_data import restored_etcd, values_in
 from tests.migrate.workload import Client
@@ -74,7 +74,7 @@ def test_restore_keeps_the_revision_of_a_snapshot_that_an_earlier_restore_bumped
     bumped = Recording(Source(), tmp_path / "bumped")
     bumped.storage.remove(BaseSnapshot(1, 1, 0, 2, NOON).name)
     name = BaseSnapshot(1, 1005, 1005, 2, NOON).name
-    write_past(state_in(restore(archive, "--revision=5", *BUMP)), tmp_path / "bumped" / name)
+    save_past_state(snapshot_state(restore(archive, "--revision=5", *BUMP)), tmp_path / "bumped" / name)
     again = restore(tmp_path / "bumped", "--at=latest")
     assert [kv.key for _, kv in key_rows(again)] == [b"k"] and read_revision_range(again).revision == 1005
 

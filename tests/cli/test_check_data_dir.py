@@ -297,9 +297,9 @@ def test_missing_wal_entries_are_not_an_error_if_a_snapshot_covers_them(tmp_path
     log.close()
     part = Part("log")
     contents = check_wal(wal, part, applied=11)
-    assert part.holds and contents is not None and [entry.index for entry in contents.entries] == [12]
+    assert part.passed and contents is not None and [entry.index for entry in contents.entries] == [12]
     assert part.notes == [
         "the WAL has a gap before entry 12, which is normal after the member received a snapshot from the leader"
     ]
     behind = Part("log")
-    assert check_wal(wal, behind) is None and not behind.holds
+    assert check_wal(wal, behind) is None and not behind.passed

@@ -77,14 +77,14 @@ def test_version_option_imports_no_large_libraries() -> None:
 def test_process_shuts_down_once_and_exits_by_the_signal_if_a_stop_signal_is_repeated(number: signal.Signals) -> None:
     script = """
         import os, signal, sys
-        from pyetcd.server.process.signals import end_by_signal, go_name, on_stop_signals
+        from pyetcd.server.process.signals import exit_by_signal, go_name, on_stop_signals
         seen = []
         on_stop_signals(seen.append)
         number = int(sys.argv[1])
         os.kill(os.getpid(), number)
         os.kill(os.getpid(), number)
         print(len(seen), go_name(seen[0]), flush=True)
-        end_by_signal(seen[0])
+        exit_by_signal(seen[0])
     """
     done = subprocess.run(
         [sys.executable, "-c", textwrap.dedent(script), str(int(number))], capture_output=True, text=True, check=False
@@ -113,7 +113,7 @@ def test_stop_signal_wakes_an_idle_event_loop(loop: str) -> None:
     """As in the server, the event loop has no signal handlers of its own and is idle when the signal arrives."""
     script = """
         import sys
-        from pyetcd.server.process.signals import end_by_signal, on_stop_signals
+        from pyetcd.server.process.signals import exit_by_signal, on_stop_signals
         from pyetcd.transport.net.reactor.reactor import new_loop
         loop = new_loop(sys.argv[1])
         seen = []
@@ -124,7 +124,7 @@ def test_stop_signal_wakes_an_idle_event_loop(loop: str) -> None:
         loop.call_soon(lambda: print("running", flush=True))
         loop.run_forever()
         print("stopped", flush=True)
-        end_by_signal(seen[0])
+        exit_by_signal(seen[0])
     """
     command = [sys.executable, "-c", textwrap.dedent(script), loop]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:

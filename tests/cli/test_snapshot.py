@@ -61,7 +61,7 @@ def test_server_does_not_start_on_a_data_directory_whose_restore_was_interrupted
     snapshot: Path, tmp_path: Path
 ) -> None:
     """The restore is killed after it copies the rows, and before it writes the new members and the WAL."""
-    ending = "import os, sys, pyetcd.server.datadir.restore as r; r._join = lambda *_: os._exit(9); "
+    ending = "import os, sys, pyetcd.server.datadir.restore as r; r._store_members = lambda *_: os._exit(9); "
     program = ending + "from pyetcd.cli.snapshot import main; main(sys.argv[1:])"
     server = Server(command_under_test(), tmp_path)
     arguments = ["restore", str(snapshot), f"--data-dir={server.data_dir}", *ME]

@@ -26,7 +26,8 @@ def failing_once(whole):
 
     return read
 
-peers.database, peers.pieces = map(failing_once, (peers.database, peers.pieces))  # for etcd and pyetcd receivers
+# An etcd receiver gets the database chunks, and a pyetcd receiver gets the table chunks.
+peers.database_chunks, peers.table_chunks = map(failing_once, (peers.database_chunks, peers.table_chunks))
 sys.exit(main())
 """
 

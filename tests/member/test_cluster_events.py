@@ -15,7 +15,7 @@ from pyetcd.member.linearizable_reads import PendingReads
 from pyetcd.member.member import Member
 from pyetcd.member.version_monitor import VersionMonitor
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.corruption.peer_hashes import PeerHash, compare_compaction_hashes, suspects
+from pyetcd.server.corruption.peer_hashes import PeerHash, compare_compaction_hashes, inconsistent_members
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.hashes import HashResult
 from tests.api.rpc.recorded_call import RecordedCall
@@ -118,7 +118,7 @@ def test_hash_mismatches_are_logged() -> None:
     log: Any = RecordedLog()
     own = HashResult(hash=7, compact_revision=3, hash_revision=5)
     peers = {2: PeerHash(7, 3, 5), 3: PeerHash(8, 3, 5)}
-    assert list(suspects(own, own, 5, peers, log)) == [3]
+    assert list(inconsistent_members(own, own, 5, peers, log)) == [3]
     assert compare_compaction_hashes(1, own, peers, log).corrupt == (3,)
     assert list(log.lines) == [
         ("warn", "same compact revision then hashes must match"),

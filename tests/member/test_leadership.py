@@ -13,7 +13,7 @@ from pyetcd.operations.config.unvalidated_flags import Settings
 from pyetcd.pb import raft_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.corruption.checks import CorruptionChecks
-from pyetcd.server.leader_tasks import LeaderDuties
+from pyetcd.server.leader_tasks import LeaderTasks
 from tests.consensus.raft.extension import message, snapshot
 from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped_cluster import TICK, Node, SteppedCluster, ttls
@@ -296,7 +296,7 @@ def test_periodic_compaction_and_corruption_checks_still_run_when_the_leader_cha
         gate=defaults.gate,
     )
     for node in cluster.nodes.values():
-        LeaderDuties(config, node.member, CorruptionChecks(node.member, config, log)).start()  # type: ignore[arg-type]
+        LeaderTasks(config, node.member, CorruptionChecks(node.member, config, log)).start()  # type: ignore[arg-type]
     for turn in range(8):
         leader = cluster.nodes[turn % 3 + 1]
         leader.propose("put", rpc.PutRequest(key=b"key"))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.server.bootstrap import initialize
+from pyetcd.server.bootstrap import init_auth_revision
 from pyetcd.state.auth.records import REVISION_KEY
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
@@ -10,7 +10,7 @@ from pyetcd.state.mvcc.memory_backend import MemoryBackend
 
 def test_empty_database_starts_at_auth_revision_one():
     backend = MemoryBackend()
-    initialize(backend)
+    init_auth_revision(backend)
     assert backend.get(Bucket.AUTH, REVISION_KEY) == (1).to_bytes(8, "big")
 
 
@@ -18,5 +18,5 @@ def test_imported_database_keeps_its_auth_revision():
     backend = MemoryBackend()
     backend.put(Bucket.AUTH, REVISION_KEY, (7).to_bytes(8, "big"))
     backend.commit()
-    initialize(backend)
+    init_auth_revision(backend)
     assert backend.get(Bucket.AUTH, REVISION_KEY) == (7).to_bytes(8, "big")

@@ -56,7 +56,7 @@ def ask(peer: Answering, questions: int, pause: float = 0) -> None:
     async def scene(reactor: LoopReactor) -> None:
         connections = ConnectionPool(Dialer(reactor, 60))
         for _ in range(questions):
-            answer = await connections.ask("GET", peer.url, "/", {}, b"")
+            answer = await connections.request("GET", peer.url, "/", {}, b"")
             assert answer.body == b"ok"
             await turn(reactor, pause)
         connections.close()

@@ -170,4 +170,4 @@ def test_corruption_check_fails_without_raising_an_alarm_if_the_database_is_unre
     assert not member.proposed and "failed to check hash KV" in log
     member = FakeMember(FakeStore([DamagedState("block 7")]))
     with pytest.raises(DamagedState):
-        CorruptionChecks(member, FakeConfig(), FakeLog()).initial()  # type: ignore[arg-type]
+        CorruptionChecks(member, FakeConfig(), FakeLog()).run_initial_check()  # type: ignore[arg-type]

@@ -14,7 +14,7 @@ from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.wal_records import Entry, EntryType, HardState
 from pyetcd.errors import ConfigError
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.peers.raft_engine_selection import next_engine
+from pyetcd.server.peers.raft_engine_selection import load_engine
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.cluster.membership_changes import addition, promotion, removal
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
@@ -37,7 +37,7 @@ def started(state: list[MemberInfo], log: list[ConfChange], commit: int) -> Engi
     for member in state:
         Membership(backend, 0).add(member)
     entries = [Entry(1, n, EntryType.CONF_CHANGE, encode_conf_change(change)) for n, change in enumerate(log, 1)]
-    return next_engine(SimpleNamespace(max_learners=1), OWN.id, HardState(1, OWN.id, commit), entries, 0, backend)
+    return load_engine(SimpleNamespace(max_learners=1), OWN.id, HardState(1, OWN.id, commit), entries, 0, backend)
 
 
 @pytest.mark.parametrize(

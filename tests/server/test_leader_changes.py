@@ -11,7 +11,7 @@ from pyetcd.api.rpc.move_leader import LeadershipService
 from pyetcd.errors import DeadlineExceeded, Timeout
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.peers.leadership_transfer import LeadershipTransfer
-from pyetcd.server.peers.no_leader_timeout import Leaderless
+from pyetcd.server.peers.no_leader_timeout import NoLeaderTimer
 from pyetcd.server.peers.peers import Peers
 from pyetcd.state.apply.result import ApplyResult
 from tests.api.rpc.recorded_call import RecordedCall
@@ -41,7 +41,7 @@ def test_streams_that_require_a_leader_close_two_to_three_election_timeouts_afte
     calls: list[Any] = [RecordedCall(rpc.LeaseKeepAliveResponse, has_leader=wish) for wish in (True, False)]
     for call in calls:
         leases.keep_alive(call)
-    Leaderless(cluster.first.member, services, 1.0).follow_leader()
+    NoLeaderTimer(cluster.first.member, services, 1.0).leader_changed()
     cluster.run(2)
     assert calls[0].open
     cluster.run(1)
@@ -88,7 +88,7 @@ def stop_leader(cluster: SteppedCluster, monkeypatch: pytest.MonkeyPatch) -> Non
     old = cluster.first
     transfer = LeadershipTransfer(old.member, RecordingLog())
     monkeypatch.setattr(old, "active_for", {2: 9.0, 3: 5.0}.get)
-    monkeypatch.setattr(old, "leader_changed", transfer.follow_leader)
+    monkeypatch.setattr(old, "leader_changed", transfer.leader_changed)
     transfer.begin(lambda: old.loop.soon(lambda: old.member.stop(lambda: cluster.isolated.add(1))))
     cluster.run(2 * TICK)
     assert cluster.isolated == {1} and cluster.second.member.is_leader

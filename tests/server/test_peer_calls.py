@@ -14,10 +14,10 @@ from pyetcd.errors import NoLeader, Timeout
 from pyetcd.log_interface import NO_LOG
 from pyetcd.member.constructor_arguments import Limits
 from pyetcd.member.peer_interface import Reply
-from pyetcd.server.peers.peer_requests import PeerCalls
+from pyetcd.server.peers.peer_requests import PeerClient
 
 
-class Forwarder(PeerCalls):
+class Forwarder(PeerClient):
     """Forwards one request.  ``attempts`` has the receiver and the response of each attempt."""
 
     def __init__(self, leader: int, path: str = "/leases") -> None:
@@ -26,10 +26,10 @@ class Forwarder(PeerCalls):
         self.attempts: list[tuple[int, Deferred[HTTPResponse]]] = []
         self.results: list[object] = []
         super().__init__(self.member, SimpleNamespace(reactor=self.clock), 1.0, NO_LOG)  # type: ignore[arg-type]
-        self.ask_leader(path, b"", self.results.append)
+        self.post_to_leader(path, b"", self.results.append)
         self.clock.advance(0)
 
-    async def ask(self, member: int, *_: Any) -> HTTPResponse:  # type: ignore[override]
+    async def request(self, member: int, *_: Any) -> HTTPResponse:  # type: ignore[override]
         self.attempts.append((member, Deferred()))
         return await self.attempts[-1][1]
 
@@ -38,7 +38,7 @@ class Forwarder(PeerCalls):
 
     def elect(self, leader: int) -> None:
         self.member.leader = leader
-        self.follow_leader()
+        self.leader_changed()
         self.clock.advance(0.05)
 
 

@@ -99,7 +99,7 @@ def test_request_with_an_unknown_auth_token_waits_if_the_cluster_has_other_membe
         versioned = router.variant(headers, router.methods[path])
         server.parts.member.auth.enabled = True
         grown: Deferred[None] = Deferred()
-        server._grow(partial(grown.callback, None))
+        server._switch_to_multi_node(partial(grown.callback, None))
         await grown
         for method in (router.methods[path], versioned):
             call = RecordedCall(rpc.RangeResponse)

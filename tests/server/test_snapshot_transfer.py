@@ -16,10 +16,10 @@ from pyetcd.log_interface import NO_LOG
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.pb import raft_pb2
 from pyetcd.server.disk_storage import DiskStorage
-from pyetcd.server.peers.snapshot_files import ReceivedFiles
-from pyetcd.server.peers.snapshot_installer import read_state, read_tables
-from pyetcd.server.peers.snapshot_sender import PIECE_BYTES, database
-from pyetcd.server.peers.sst_sender import copy_state
+from pyetcd.server.peers.snapshot_files import ReceivedSnapshotFiles
+from pyetcd.server.peers.snapshot_installer import load_bbolt_snapshot, load_table_snapshot
+from pyetcd.server.peers.snapshot_sender import PIECE_BYTES, database_chunks
+from pyetcd.server.peers.sst_sender import copy_database
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.store import Store
@@ -55,7 +55,7 @@ def pieces(store: Store) -> list[bytes]:
     rows = store.backend.snapshot().rows
 
     async def gathered() -> list[bytes]:
-        return [piece async for piece in database(rows, "3.7.0", lambda: succeed(None))]
+        return [piece async for piece in database_chunks(rows, "3.7.0", lambda: succeed(None))]
 
     found: list[list[bytes]] = []
     Deferred.fromCoroutine(gathered()).addCallback(found.append)
@@ -70,7 +70,7 @@ def test_bbolt_snapshot_arrives_intact_in_bounded_chunks(tmp_path: Path) -> None
     file.write_bytes(b"".join(found))
     backend = RocksBackend(str(tmp_path / "received"))
     index = Index(backend)
-    assert read_state(str(file), index) is None
+    assert load_bbolt_snapshot(str(file), index) is None
     assert (index.revision, index.compact_revision) == (sent.revision, sent.compact_revision)
     assert list(index.live.items()) == list(sent.live.items())
     for bucket in Bucket:
@@ -83,7 +83,7 @@ def test_bbolt_snapshot_with_a_corrupt_page_is_rejected(tmp_path: Path) -> None:
     file = tmp_path / "database"
     file.write_bytes(data)
     with pytest.raises(BrokenFile):
-        read_state(str(file), Index(RocksBackend(str(tmp_path / "received"))))
+        load_bbolt_snapshot(str(file), Index(RocksBackend(str(tmp_path / "received"))))
 
 
 def test_bbolt_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> None:
@@ -93,7 +93,7 @@ def test_bbolt_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> 
     file = tmp_path / "database"
     file.write_bytes(b"".join(pieces(sent)))
     with pytest.raises(BrokenFile, match="is not a valid key revision"):
-        read_state(str(file), Index(RocksBackend(str(tmp_path / "received"))))
+        load_bbolt_snapshot(str(file), Index(RocksBackend(str(tmp_path / "received"))))
 
 
 def copied(sent: Store, folder: Path) -> tuple[raft_pb2.Message, RocksBackend]:
@@ -102,7 +102,7 @@ def copied(sent: Store, folder: Path) -> tuple[raft_pb2.Message, RocksBackend]:
     asked = raft_pb2.Message(type=raft_pb2.MsgSnap)
     asked.snapshot.metadata.index, asked.snapshot.metadata.term = 5, 2
     asked.snapshot.metadata.conf_state.voters.extend((1, 2))
-    message, tables = copy_state(sent.backend, str(folder / "copy"), asked.SerializeToString())
+    message, tables = copy_database(sent.backend, str(folder / "copy"), asked.SerializeToString())
     arriving = TableDirectory(str(folder), 5, Files())
     arriving.open()
     while piece := tables.read(PIECE_BYTES):
@@ -127,7 +127,7 @@ def test_rocksdb_snapshot_arrives_intact_and_reports_the_applied_index_at_the_ti
     message, backend = copied(sent, tmp_path)
     assert (message.snapshot.metadata.index, message.snapshot.metadata.term) == (9, 3)
     index = Index(backend)
-    assert read_tables(index) is None
+    assert load_table_snapshot(index) is None
     assert (index.revision, index.compact_revision) == (sent.revision, sent.compact_revision)
     assert list(index.live.items()) == list(sent.live.items())
     for bucket in Bucket:
@@ -153,7 +153,7 @@ def test_rocksdb_snapshot_with_a_corrupt_sst_file_is_rejected(tmp_path: Path) ->
     data[len(data) // 2] ^= 0xFF
     table.write_bytes(data)
     with pytest.raises(DamagedState):
-        read_tables(Index(RocksBackend(backend.path)))
+        load_table_snapshot(Index(RocksBackend(backend.path)))
 
 
 def test_rocksdb_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> None:
@@ -161,7 +161,7 @@ def test_rocksdb_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -
     sent.backend.put(Bucket.KEY, (1 << 20).to_bytes(8, "big") + b"_" + bytes(8), b"garbage")
     applied(sent, 9)
     with pytest.raises(BrokenFile, match="is not a valid key revision"):
-        read_tables(Index(copied(sent, tmp_path)[1]))
+        load_table_snapshot(Index(copied(sent, tmp_path)[1]))
 
 
 def test_snapshot_is_complete_even_if_rocksdb_compacts_its_files_during_the_copy(
@@ -200,7 +200,7 @@ def test_replaced_database_is_kept_until_its_last_reader_is_done(tmp_path: Path)
 
 
 class Receiver:
-    """A ReceivedFiles with a fake member that has only an applied index and a commit index."""
+    """A ReceivedSnapshotFiles with a fake member that has only an applied index and a commit index."""
 
     def __init__(self, snap: Path, form: str, sent: Store) -> None:
         snap.mkdir()
@@ -210,7 +210,7 @@ class Receiver:
         storage: Any = DiskStorage.__new__(DiskStorage)
         storage.directory, storage.files, storage.background = SimpleNamespace(snap=str(snap)), Files(), self.worker
         parts: Any = SimpleNamespace(state=SimpleNamespace(storage=storage), log=NO_LOG, member=self.member)
-        self.files = ReceivedFiles(parts)
+        self.files = ReceivedSnapshotFiles(parts)
 
     def receive(self, index: int) -> BaseException | None:
         message = raft_pb2.Message(type=raft_pb2.MsgSnap)

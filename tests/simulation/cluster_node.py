@@ -118,7 +118,7 @@ class ClusterNode(Node):
 
 
 class StateInMemory:
-    """Implements pyetcd.server.peers.snapshot_installer.NewState for a simulated node."""
+    """Implements pyetcd.server.peers.snapshot_installer.SnapshotStorage for a simulated node."""
 
     def __init__(self, node: ClusterNode, record: SnapshotRecord) -> None:
         self._node = node

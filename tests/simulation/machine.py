@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.server.bootstrap import attachments
+from pyetcd.server.bootstrap import leased_keys
 from pyetcd.state.apply.state_machine import StateMachine
 from pyetcd.state.auth.store import AuthStore
 from pyetcd.state.auth.tokens import NoTokens
@@ -20,7 +20,7 @@ def load_machine(backend: Backend, checkpoint_interval: float | None = None) -> 
     store = Store(backend)
     store.load()
     lessor = Lessor(backend, checkpoint_interval=checkpoint_interval)
-    lessor.load(attachments(store))
+    lessor.load(leased_keys(store))
     alarms = Alarms(backend)
     alarms.load()
     membership = Membership(backend, CLUSTER_ID)

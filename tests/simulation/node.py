@@ -30,8 +30,8 @@ from pyetcd.operations.config.config import build_config
 from pyetcd.operations.config.unvalidated_flags import Settings
 from pyetcd.pb import membership_pb2 as membership
 from pyetcd.pb import metadata_pb2 as metadata
-from pyetcd.server.bootstrap import initialize
-from pyetcd.server.peers.raft_engine_selection import first_engine, next_engine
+from pyetcd.server.bootstrap import init_auth_revision
+from pyetcd.server.peers.raft_engine_selection import bootstrap_engine, load_engine
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
@@ -106,7 +106,7 @@ class Node(Process):
         loop, backend = self.loop, self.backend
         applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
         if applied == 0:
-            initialize(backend)
+            init_auth_revision(backend)
         contents, engine = self._read_log(applied)
         self.wal = WriteAheadLog.open(
             contents,
@@ -159,10 +159,10 @@ class Node(Process):
         if not self.founders:
             return read_wal(directory), self._next_engine(HardState(), [], 0, [])
         founders = [MemberInfo(id, (f"http://{id}",)) for id in self.founders]
-        return read_wal(directory), first_engine(self.config, self.id, founders, self.chance)
+        return read_wal(directory), bootstrap_engine(self.config, self.id, founders, self.chance)
 
     def _next_engine(self, state: HardState, entries: list[Entry], applied: int, earlier: list[Entry]) -> Engine:
-        return next_engine(
+        return load_engine(
             self.config, self.id, state, entries, applied, self.backend, earlier=earlier, chance=self.chance
         )
 

@@ -13,7 +13,7 @@ from typing import Any
 from pyetcd.api.rpc.errors import status
 from pyetcd.errors import AuthOldRevision, Corrupt, EtcdError, NoSpace
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.bootstrap import initialize
+from pyetcd.server.bootstrap import init_auth_revision
 from pyetcd.state.apply.auth import AuthApplier, PermissionChecks
 from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.store import AuthStore
@@ -61,7 +61,7 @@ class RejectionModel:
 
     def __init__(self, model: Model) -> None:
         backend = MemoryBackend()
-        initialize(backend)
+        init_auth_revision(backend)
         self.users = Users(backend, model)
         self.alarms: set[tuple[int, int]] = set()
 

@@ -116,10 +116,10 @@ class Follower:
         for applied in {self.flushed, self.random.randint(self.flushed, self.commit), self.commit}:
             expected = [entry for entry in self.log.values() if entry.index > applied]
             part = Part("log")
-            checked = check_wal(self.wal.directory, part, applied, ours=True)
+            checked = check_wal(self.wal.directory, part, applied, is_pyetcd=True)
             assert checked is not None, part.problems
             check_position(checked, applied, self.term_at(applied) if applied else 0, part)
-            assert part.holds, part.problems
+            assert part.passed, part.problems
             for contents in (self.wal.read(applied), read_tail(self.wal.directory, applied)[0], checked):
                 assert [entry for entry in contents.entries if entry.index > applied] == expected
                 assert contents.last_index == self.last

@@ -31,7 +31,7 @@ from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.launch.python_subprocess import python_module
-from pyetcd.server.datadir.state_at_revision import write_past
+from pyetcd.server.datadir.state_at_revision import save_past_state
 
 NICE = 10
 DISK_FULL_STATUS = 3
@@ -84,7 +84,7 @@ def build_snapshot(storage: Storage, timeline: int, revision: int, timestamp: in
     """
     archive = Archive(storage)
     with open_restore_point(archive, archive.catalog.plan_restore(revision, timeline, timestamp)) as found:
-        write_past(to_server_state(found, omit_compacted=True), target)
+        save_past_state(to_server_state(found, omit_compacted=True), target)
     return found.compacted
 
 

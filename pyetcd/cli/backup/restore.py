@@ -10,7 +10,7 @@ from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.errors import BackupError
 from pyetcd.cli.backup.open_archive import open_storage
 from pyetcd.cli.backup.restore_point import ProgressLine, open_requested, to_server_state, warn
-from pyetcd.server.datadir.state_at_revision import check_not_exists, write_past
+from pyetcd.server.datadir.state_at_revision import check_not_exists, save_past_state
 
 USUAL_BUMP = 1_000_000_000
 
@@ -57,7 +57,7 @@ def _write(archive: Archive, args: argparse.Namespace, target: Path) -> tuple[in
     with open_requested(archive, args) as found:
         state = to_server_state(found, ProgressLine(), omit_compacted=True)
         state.bump = args.bump_revision
-        write_past(state, target)
+        save_past_state(state, target)
     catalog = archive.catalog
     ends = [each.last for each in catalog.stored_revisions] + [each.revision for each in catalog.bases]
     return found.revision, max(ends)

@@ -25,10 +25,10 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.config.unvalidated_flags import FatalExit
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.server.datadir.state_at_revision import state_in
+from pyetcd.server.datadir.state_at_revision import snapshot_state
 from pyetcd.server.memory_storage import MemoryState
 from pyetcd.server.process.serve import Process, serve
-from pyetcd.server.process.signals import end_process
+from pyetcd.server.process.signals import exit_process
 from pyetcd.server.serve_past_revision import PastServer, in_memory, load_from
 from pyetcd.server.server import build
 from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest
@@ -64,7 +64,7 @@ def serve_restore_point(args: argparse.Namespace) -> int:
         )
     with ExitStack() as cleanup:
         status = serve(config, log, partial(_build_server, args, *_load_data(args), cleanup))
-    end_process(status)
+    exit_process(status)
 
 
 def _build_server(
@@ -81,7 +81,9 @@ def _build_server(
         )
 
     load = load_from(backend)
-    server = build(process.config, process.log, process.reactor, crash=process.crash, left=process.stop, load=load)
+    server = build(
+        process.config, process.log, process.reactor, crash=process.crash, on_removed=process.stop, load=load
+    )
     return PastServer(server, serving)
 
 
@@ -106,7 +108,7 @@ def _load_data(args: argparse.Namespace) -> tuple[int, MemoryState]:
     with open_snapshot(Path(args.archive)) as path:
         if has_digest(str(path)):
             check_digest(str(path))
-        state = state_in(path)
+        state = snapshot_state(path)
         return state.revision, in_memory(state)
 
 

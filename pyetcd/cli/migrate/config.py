@@ -17,7 +17,7 @@ from pyetcd.operations.config.initial_cluster import parse_initial_cluster, veri
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.config.unvalidated_flags import FatalExit, Settings
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
-from pyetcd.server.datadir.classify import MIGRATED, DirKind, classify_directory
+from pyetcd.server.datadir.classify import MIGRATE_KINDS, DirKind, classify_directory
 from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
 
 
@@ -144,7 +144,7 @@ def lock_data_dir(data_dir: str, allowed: frozenset[DirKind]) -> int:
         raise MigrateError(str(error)) from None
     except OSError as error:
         raise MigrateError(f"cannot access data directory: {sentence(error)}") from None
-    if problem := classify_directory(data_dir).refusal(allowed):
+    if problem := classify_directory(data_dir).kind_error(allowed):
         os.close(lock_fd)
         raise MigrateError(problem)
     return lock_fd
@@ -154,7 +154,7 @@ def data_dir_problem(data_dir: str) -> str:
     """Return why ``migrate start`` would reject the directory, or "" if it is usable. The directory is not created."""
     if os.path.exists(data_dir):
         try:
-            os.close(lock_data_dir(data_dir, MIGRATED))
+            os.close(lock_data_dir(data_dir, MIGRATE_KINDS))
         except MigrateError as error:
             return str(error)
     return ""

@@ -27,12 +27,12 @@ def export(args: argparse.Namespace) -> int:
     from pyetcd.remote_cluster.client import ClusterClient
     from pyetcd.remote_cluster.endpoint_selection import connect
     from pyetcd.remote_cluster.recent_errors import describe_error
-    from pyetcd.server.datadir.classify import EXPORTED
+    from pyetcd.server.datadir.classify import EXPORT_KINDS
 
     source = ClusterClient(split_endpoints(args.source), access_from_args(args))
     target = ClusterClient(split_endpoints(args.to), access_from_args(args, "to-"))
     data_dir = Path(args.data_dir)
-    lock_data_dir(args.data_dir, EXPORTED)  # The directory stays locked until the process exits.
+    lock_data_dir(args.data_dir, EXPORT_KINDS)  # The directory stays locked until the process exits.
     prefix = os.fsencode(args.prefix)
     running = Export(source, target, StateFile(data_dir), Logger(), overwrite=args.overwrite, prefix=prefix)
     # Without a terminal, a resumed export waits for its source.

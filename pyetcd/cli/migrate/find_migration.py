@@ -144,10 +144,10 @@ def remove_leftover_fence(data_dir: Path) -> None:
         return
     from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.operations.logs.logger import Logger, LogOutput
-    from pyetcd.server.datadir.classify import MIGRATED
+    from pyetcd.server.datadir.classify import MIGRATE_KINDS
 
     try:
-        lock_fd = lock_data_dir(str(data_dir), MIGRATED)
+        lock_fd = lock_data_dir(str(data_dir), MIGRATE_KINDS)
     except MigrateError:
         return
     try:

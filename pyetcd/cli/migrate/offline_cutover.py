@@ -19,7 +19,7 @@ from pyetcd.migrate.mirror_interface import MirrorMember
 from pyetcd.operations.config.unvalidated_flags import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger
 from pyetcd.remote_cluster.client import normalize_endpoint
-from pyetcd.server.datadir.classify import MIGRATED, classify_directory
+from pyetcd.server.datadir.classify import MIGRATE_KINDS, classify_directory
 
 CONNECT_SECONDS = 3.0
 
@@ -43,7 +43,7 @@ def promote_stopped_mirror(
     """
     if not StateFile(data_dir).path.exists():
         raise MigrateError(f"no migration found in {data_dir}")
-    lock_fd = lock_data_dir(str(data_dir), MIGRATED)
+    lock_fd = lock_data_dir(str(data_dir), MIGRATE_KINDS)
     try:
         state_file = StateFile(data_dir)
         conditions = [state_condition(state_file.state, has_copy=classify_directory(str(data_dir)).has_member)]

@@ -167,10 +167,10 @@ def _run(args: argparse.Namespace, server_flags: list[str], direction: str, prep
     from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement
     from pyetcd.migrate.ui.progress_bar import show_progress
     from pyetcd.remote_cluster.recent_errors import ErrorTracker
-    from pyetcd.server.datadir.classify import REPLACED
+    from pyetcd.server.datadir.classify import REPLACE_KINDS
 
     data_dir = Path(args.data_dir)
-    lock_data_dir(args.data_dir, REPLACED)  # The directory stays locked until the process exits.
+    lock_data_dir(args.data_dir, REPLACE_KINDS)  # The directory stays locked until the process exits.
     record = read_replacement(data_dir)
     membership = connect_membership(args, record)
     settings = _settings(args, server_flags, record, direction)

@@ -49,7 +49,9 @@ def serve_mirror(
 
     def build(process: Process) -> ServerLike:
         server = process.plain_server()
-        return MirrorServer(server, takes_writes=accepts_writes, serving=begin, stopping=on_stopping, end=process.stop)
+        return MirrorServer(
+            server, accepts_writes=accepts_writes, on_serving=begin, on_stopping=on_stopping, stop_server=process.stop
+        )
 
     return serve(config, log, build)
 

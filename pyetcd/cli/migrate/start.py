@@ -40,9 +40,9 @@ from pyetcd.operations.config.unvalidated_flags import FatalExit
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints, with_credentials
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
-from pyetcd.server.datadir.classify import MIGRATED
+from pyetcd.server.datadir.classify import MIGRATE_KINDS
 from pyetcd.server.datadir.import_snapshot import MirrorBuilder
-from pyetcd.server.process.signals import end_process
+from pyetcd.server.process.signals import exit_process
 from pyetcd.storage.data_directory import pass_on_lock
 
 if TYPE_CHECKING:
@@ -99,7 +99,7 @@ class StartCommand:
         self._options = _options(args, choices, config)
         self._began = time.monotonic()
         self._is_new_directory = not os.path.lexists(choices.data_dir)
-        self._lock_fd = lock_data_dir(choices.data_dir, MIGRATED)
+        self._lock_fd = lock_data_dir(choices.data_dir, MIGRATE_KINDS)
         self._state_file = StateFile(Path(choices.data_dir))
         self._migration = Migration(self._options, self._state_file, MirrorBuilder(config), log)
         self._copy_once = FinalTask(self._verify)
@@ -131,7 +131,7 @@ class StartCommand:
             terminal_output.print_paragraphs(
                 self._start_advice() if self._state_file.state is State.DONE else terminal_output.RESUME
             )
-        end_process(status)
+        exit_process(status)
 
     def _restart(self) -> None:
         self._log.info("mirror: restarting to load the new copy of the source's data")

@@ -14,7 +14,7 @@ from google.protobuf.message import DecodeError
 from pyetcd.errors import sentence
 from pyetcd.operations.logs.background_writer import BackgroundFile
 from pyetcd.server.bootstrap import StartError
-from pyetcd.server.capture.free_space_check import ALMOST_FULL, DataDisk
+from pyetcd.server.capture.free_space_check import ALMOST_FULL, FreeSpaceCheck
 from pyetcd.server.capture.interceptor import CaptureInterceptor
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.member_builder import MemberParts
@@ -62,7 +62,7 @@ class AccessLog:
             if error.errno not in (ENOSPC, EDQUOT):  # The file is opened later, when the disk has room again.
                 raise StartError(f"cannot open --access-log: {sentence(error)}") from None
         self._file.start()
-        self._disk = DataDisk(config, config.access_log)
+        self._disk = FreeSpaceCheck(config, config.access_log)
         self._streams: dict[int, _Stream] = {}
         self._opened = self._reported = 0
         self._next_warning = 0.0
@@ -81,7 +81,7 @@ class AccessLog:
     def _tick(self) -> None:
         self._file.suspend_reason = "" if self._disk.has_room() else ALMOST_FULL
         self._file.flush()
-        self._interceptor.forget_origins()
+        self._interceptor.clear_origin_cache()
         if time.monotonic() >= self._next_warning:
             self._warn_if_dropped()
         self._parts.loop.later(TICK_SECONDS, self._tick)

@@ -14,7 +14,7 @@ RESERVED_BYTES: Final = 512 << 20
 ALMOST_FULL: Final = "the disk that holds the member's data is almost full"
 
 
-class DataDisk:
+class FreeSpaceCheck:
     """Checks whether writing captured traffic to ``path`` would leave too little disk space for the member.
 
     ``path`` must be an existing file or directory. The check applies only if ``path`` is on the same file system as the

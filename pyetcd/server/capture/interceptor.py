@@ -22,8 +22,8 @@ MAX_HEADER_BYTES: Final = 256
 class CaptureInterceptor:
     """An interceptor that reports every request to a CaptureSink, from construction until ``remove`` is called.
 
-    The interceptor caches the identity of each request's sender. The caller must call ``forget_origins`` regularly to
-    clear that cache, so that closed connections and invalid auth tokens do not stay cached.
+    The interceptor caches the identity of each request's sender. The caller must call ``clear_origin_cache`` regularly
+    to clear that cache, so that closed connections and invalid auth tokens do not stay cached.
     """
 
     def __init__(self, parts: MemberParts, layer: Layer, sink: CaptureSink) -> None:
@@ -34,13 +34,13 @@ class CaptureInterceptor:
         self._trusts_certificates = parts.config.client_tls.client_cert_auth
         self._address = next((str(url).partition("://")[2] for url in parts.config.advertise_client_urls), "")
         self._origins: dict[Metadata, Origin] = {}
-        self.forget_origins = self._origins.clear
+        self.clear_origin_cache = self._origins.clear
         self._router.intercept(layer, self._router.methods, self._intercept)
 
     def remove(self) -> None:
         """Stop capturing new requests. Requests that are already in flight are still captured."""
         self._router.intercept(self._layer, self._router.methods, lambda _, start: start)
-        self.forget_origins()
+        self.clear_origin_cache()
 
     def _intercept(self, method: Method, start: Start) -> Start:
         sink, cached, describe = self._sink, self._origins.get, self._describe

@@ -17,7 +17,7 @@ from typing import Final
 from pyetcd.encryption_keys import KeyFileError, read_key
 from pyetcd.errors import DiskFailure, sentence
 from pyetcd.server.bootstrap import StartError
-from pyetcd.server.capture.free_space_check import ALMOST_FULL, DataDisk
+from pyetcd.server.capture.free_space_check import ALMOST_FULL, FreeSpaceCheck
 from pyetcd.server.capture.interceptor import CaptureInterceptor
 from pyetcd.server.capture.store_change_recorder import ChangeFeed
 from pyetcd.server.interceptors import Layer
@@ -119,7 +119,7 @@ class Recorder:
         except (RecordingError, OSError) as error:
             self._log.error(NOT_RECORDING, error=sentence(error))
             return
-        self._disk = DataDisk(config, config.record_dir)
+        self._disk = FreeSpaceCheck(config, config.record_dir)
         self._revision = parts.member.store.revision
         self._snapshot = self._snapshot_chunks(Image(Bucket, parts.space.rows()), parts.space.size_in_use())
         self._changes = ChangeFeed(parts.member, self._writer.changes)
@@ -159,7 +159,7 @@ class Recorder:
             self._changes.flush()
             self._writer.calls.flush()
             self._writer.changes.flush()
-            self._interceptor.forget_origins()
+            self._interceptor.clear_origin_cache()
             self._parts.loop.later(TICK_SECONDS, self._tick)
 
     def _end(self, reason: str, *, complete: bool = True) -> None:

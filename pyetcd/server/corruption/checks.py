@@ -23,11 +23,11 @@ from pyetcd.operations.logs.logger import Fields, Logger, Seconds
 from pyetcd.server.bootstrap import StartError
 from pyetcd.server.corruption.peer_hashes import (
     NOT_COMPARED,
-    AskHashes,
     PeerHashes,
+    RequestHashes,
     compare_compaction_hashes,
+    inconsistent_members,
     no_peers,
-    suspects,
 )
 from pyetcd.state.cluster.alarms import CORRUPT, activation
 from pyetcd.state.mvcc.hashes import HashResult
@@ -38,11 +38,11 @@ class CorruptionChecks:
 
     The caller must call initial() before the member serves clients, and start() when the member begins to serve.
 
-    The constructor's ``ask_hashes`` argument is a function that requests the peers' hashes. A single node omits it.
+    The constructor's ``request_hashes`` argument is a function that requests the peers' hashes. A single node omits it.
     """
 
-    def __init__(self, member: Member, config: Config, log: Logger, ask_hashes: AskHashes = no_peers) -> None:
-        self._ask_hashes = ask_hashes
+    def __init__(self, member: Member, config: Config, log: Logger, request_hashes: RequestHashes = no_peers) -> None:
+        self._request_hashes = request_hashes
         self._checked = 0  # revision of the last compaction that all members agree on
         self._member = member
         self._config = config
@@ -50,7 +50,7 @@ class CorruptionChecks:
         self._cancels: dict[str, Callable[[], None]] = {}
         self._me = {"local-member-id": format_id(member.id)}
 
-    def initial(self) -> None:
+    def run_initial_check(self) -> None:
         """Read and hash the entire store. This blocks, and raises DiskFailure if the store cannot be read."""
         from pyetcd.server.corruption.startup_check import count_mismatches
 
@@ -94,7 +94,9 @@ class CorruptionChecks:
         if not self._member.is_leader:
             done()
             return
-        self._hash(lambda first: self._ask_hashes(first.hash_revision, partial(self._hash_again, first, done)), done)
+        self._hash(
+            lambda first: self._request_hashes(first.hash_revision, partial(self._hash_again, first, done)), done
+        )
 
     def _hash_again(self, first: HashResult, done: Callable[[], None], peers: PeerHashes) -> None:
         """Finish the periodic check: hash the store a second time, and compare the result with the peers' reports.
@@ -116,8 +118,8 @@ class CorruptionChecks:
         # higher revision or compact revision than this member has.
         self._member.linearizable(confirmed)
 
-    def _hash(self, then: Callable[[HashResult], object], done: Callable[[], None]) -> None:
-        """Hash the store without blocking the event loop, and call ``then(result)``.
+    def _hash(self, on_hash: Callable[[HashResult], object], done: Callable[[], None]) -> None:
+        """Hash the store without blocking the event loop, and call ``on_hash(result)``.
 
         If the store cannot be read, log a warning and call ``done()`` instead.
         """
@@ -127,7 +129,7 @@ class CorruptionChecks:
                 self._log.warn("failed to check hash KV", error=result)
                 done()
             else:
-                then(result)
+                on_hash(result)
 
         run_in_slices(self._member.store.hash_kv_steps(0), self._member.soon, hashed)
 
@@ -136,7 +138,7 @@ class CorruptionChecks:
         if first[1:] == second[1:] and first.hash != second.hash:
             self._log.warn("found hash mismatch", _pair(first, second))
             corrupt.append(self._member.id)
-        corrupt += suspects(first, second, self._member.store.revision, peers, self._log)
+        corrupt += inconsistent_members(first, second, self._member.store.revision, peers, self._log)
         for member in corrupt[:1]:
             self._raise_alarm(member)
         response_count = sum(peer is not None for peer in peers.values())
@@ -188,7 +190,7 @@ class CorruptionChecks:
             else:
                 self._check_compaction(unchecked, count, done)
 
-        self._ask_hashes(own.hash_revision, answered)
+        self._request_hashes(own.hash_revision, answered)
 
     def _finish_compactions(self, checked: int, done: Callable[[], None]) -> None:
         self._log.info("finished compaction hash check", {"number-of-hashes-checked": checked})

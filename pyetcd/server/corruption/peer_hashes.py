@@ -23,7 +23,7 @@ class PeerHash(NamedTuple):
 
 PeerHashes = Mapping[int, PeerHash | None]
 """Hashes by member ID. The value is None for a member that did not respond."""
-AskHashes = Callable[[int, Callable[[PeerHashes], object]], object]
+RequestHashes = Callable[[int, Callable[[PeerHashes], object]], object]
 """A function that requests the hash at a revision from all peers, and passes the results to a callback."""
 
 
@@ -51,7 +51,9 @@ def peer_hash(response: Any) -> PeerHash:
     return found
 
 
-def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes, log: Logger) -> Iterable[int]:
+def inconsistent_members(
+    before: HashResult, after: HashResult, revision: int, peers: PeerHashes, log: Logger
+) -> Iterable[int]:
     """Yield the IDs of the members whose data is inconsistent with the leader's data.
 
     A member's ID is yielded once for each of these conditions that is true:
@@ -61,10 +63,10 @@ def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes,
     - The member has the same compact revision as the leader, but a different hash.
 
     Args:
-        own: The leader's hash from before it queried the peers. The peers' hashes are compared with this hash.
-        now: The leader's hash from after it queried the peers. Only its compact revision is used, because a compaction
-            may have run in the meantime.
-        revision: The leader's revision after ``now`` was computed.
+        before: The leader's hash from before it queried the peers. The peers' hashes are compared with this hash.
+        after: The leader's hash from after it queried the peers. Only its compact revision is used, because a
+            compaction may have run in the meantime.
+        revision: The leader's revision after ``after`` was computed.
         peers: The hash that each peer reported, or None for a peer that reported no hash.
         log: The logger, which receives a warning for each inconsistency.
     """
@@ -77,16 +79,16 @@ def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes,
             log.warn("revision from follower must be less than or equal to leader's", {**revisions, **peer_fields})
             yield member
         compacted = {
-            "leader-compact-revision": now.compact_revision,
+            "leader-compact-revision": after.compact_revision,
             "follower-compact-revision": peer.compact_revision,
         }
-        if peer.compact_revision > now.compact_revision:
+        if peer.compact_revision > after.compact_revision:
             log.warn(
                 "compact revision from follower must be less than or equal to leader's", {**compacted, **peer_fields}
             )
             yield member
-        if peer.compact_revision == own.compact_revision and peer.hash != own.hash:
-            hashes = {"leader-hash": own.hash, "follower-hash": peer.hash}
+        if peer.compact_revision == before.compact_revision and peer.hash != before.hash:
+            hashes = {"leader-hash": before.hash, "follower-hash": peer.hash}
             log.warn("same compact revision then hashes must match", {**compacted, **hashes, **peer_fields})
             yield member
 

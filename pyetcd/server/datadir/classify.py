@@ -46,51 +46,51 @@ class DirKind(Enum):
     UNCLEAR = "contains incomplete or conflicting data"
 
 
-SERVED = frozenset((DirKind.EMPTY, DirKind.STRANGE, DirKind.MEMBER, DirKind.OFFICIAL, DirKind.SUCCESSOR))
-MIGRATED = frozenset((DirKind.EMPTY, DirKind.MIRROR, DirKind.SUCCESSOR))
-EXPORTED = frozenset((DirKind.EMPTY, DirKind.EXPORT))
-REPLACED = frozenset((DirKind.EMPTY, DirKind.REPLACEMENT))
+SERVE_KINDS = frozenset((DirKind.EMPTY, DirKind.STRANGE, DirKind.MEMBER, DirKind.OFFICIAL, DirKind.SUCCESSOR))
+MIGRATE_KINDS = frozenset((DirKind.EMPTY, DirKind.MIRROR, DirKind.SUCCESSOR))
+EXPORT_KINDS = frozenset((DirKind.EMPTY, DirKind.EXPORT))
+REPLACE_KINDS = frozenset((DirKind.EMPTY, DirKind.REPLACEMENT))
 """The directory kinds that each command accepts.
 
-SERVED is for a normal start, MIGRATED for ``migrate start``, EXPORTED for ``migrate export``, and REPLACED for
-``migrate replace``.
+SERVE_KINDS is for a normal start, MIGRATE_KINDS for ``migrate start``, EXPORT_KINDS for ``migrate export``, and
+REPLACE_KINDS for ``migrate replace``.
 """
 
 
-class Contents(NamedTuple):
+class DirClassification(NamedTuple):
     """The classification of a data directory.
 
     - ``member`` is the path of the member's directory, whether or not it exists.
     - ``has_member`` is true if there is a pyetcd member with a WAL.
-    - ``why`` explains the problem and what to do. It is set only for DirKind.UNCLEAR.
+    - ``error`` explains the problem and what to do. It is set only for DirKind.UNCLEAR.
     """
 
     path: str
     kind: DirKind
     member: str
     has_member: bool = False
-    why: str = ""
+    error: str = ""
 
     @property
-    def is_plain(self) -> bool:
+    def has_no_etcd_data(self) -> bool:
         """True if the directory has no data from upstream etcd, either in its original form or as an imported copy."""
         return self.kind not in (DirKind.OFFICIAL, DirKind.UNCLEAR) and self.member == os.path.join(self.path, "member")
 
-    def refusal(self, allowed: frozenset[DirKind]) -> str:
+    def kind_error(self, allowed: frozenset[DirKind]) -> str:
         """Return an error message if the directory's kind is not in ``allowed``, and an empty string otherwise."""
         if self.kind in allowed:
             return ""
         if self.kind is DirKind.UNCLEAR:
-            return self.why
+            return self.error
         advice = "start it with 'pyetcd migrate start'" if self.kind is DirKind.MIRROR else "choose an empty directory"
         return f"{self.path} {self.kind.value}: {advice}"
 
 
-def classify_directory(path: str, wal_dir: str = "") -> Contents:
+def classify_directory(path: str, wal_dir: str = "") -> DirClassification:
     """Classify a data directory without modifying it. Raises OSError if it cannot be read."""
     original, imported = os.path.join(path, "member"), os.path.join(path, IMPORT_DIRECTORY)
-    original_contents = _member(path, original, wal_dir or os.path.join(original, "wal"))
-    imported_contents = _member(
+    original_contents = _classify_member(path, original, wal_dir or os.path.join(original, "wal"))
+    imported_contents = _classify_member(
         path, imported, os.path.join(wal_dir, IMPORT_DIRECTORY) if wal_dir else os.path.join(imported, "wal")
     )
     if not os.path.isdir(imported) or imported_contents.kind in (DirKind.EMPTY, DirKind.STRANGE):
@@ -100,28 +100,28 @@ def classify_directory(path: str, wal_dir: str = "") -> Contents:
             f"{path} contains the data of two members, in {original} and in {imported}. Move the directory that you do "
             "not need out of the data directory"
         )
-        return Contents(path, DirKind.UNCLEAR, imported, why=text)
+        return DirClassification(path, DirKind.UNCLEAR, imported, error=text)
     return original_contents if original_contents.kind is DirKind.UNCLEAR else imported_contents
 
 
-def _member(path: str, directory: str, wal: str) -> Contents:
+def _classify_member(path: str, directory: str, wal: str) -> DirClassification:
     """Classify the ``member`` directory of a data directory by its contents."""
     state = os.path.join(directory, "snap", "rocks")
     has_state = os.path.exists(os.path.join(state, "CURRENT"))
     if os.path.exists(os.path.join(directory, "snap", "db")):
         if not has_state:
-            return Contents(path, DirKind.OFFICIAL, directory)
+            return DirClassification(path, DirKind.OFFICIAL, directory)
         text = (
             f"{directory}/snap contains both an etcd database (db) and a pyetcd database (rocks), probably because "
             f"etcd was started on pyetcd's data. Move {directory}/snap/db out of the data directory, run "
             "'pyetcd check' on the directory, and then start pyetcd again"
         )
-        return Contents(path, DirKind.UNCLEAR, directory, why=text)
+        return DirClassification(path, DirKind.UNCLEAR, directory, error=text)
     if list_segments(wal):
-        return Contents(path, DirKind.MEMBER, directory, has_member=True)
+        return DirClassification(path, DirKind.MEMBER, directory, has_member=True)
     if has_state and (text := _missing_wal_error(wal, state)):
-        return Contents(path, DirKind.UNCLEAR, directory, why=text)
-    return Contents(
+        return DirClassification(path, DirKind.UNCLEAR, directory, error=text)
+    return DirClassification(
         path, DirKind.STRANGE if _has_unknown_files(directory, _LEFT_BY_STARTS) else DirKind.EMPTY, directory
     )
 
@@ -152,13 +152,13 @@ def missing_wal_message(wal: str, state: str, applied: int) -> str:
     )
 
 
-def _has_unknown_files(directory: str, left: re.Pattern[str]) -> bool:
+def _has_unknown_files(directory: str, leftovers: re.Pattern[str]) -> bool:
     """Return whether the directory contains files other than those that a failed startup leaves behind.
 
-    ``left`` is a pattern that matches the names of the leftover files, such as the lock file.
+    ``leftovers`` is a pattern that matches the names of the leftover files, such as the lock file.
     """
     return any(
-        not left.fullmatch(name)
+        not leftovers.fullmatch(name)
         for parent, _, names in os.walk(directory)
         for name in names
         if os.path.basename(parent) not in ("rocks", "wal.tmp")
@@ -168,7 +168,7 @@ def _has_unknown_files(directory: str, left: re.Pattern[str]) -> bool:
 # -- migrations -----------------------------------------------------------------------------------------------------
 
 
-def _with_migration(found: Contents) -> Contents:
+def _with_migration(found: DirClassification) -> DirClassification:
     """Refine the classification of a data directory by reading the migration's state file.
 
     migrate/journal.py and migrate/states.py define the contents of that file.
@@ -185,7 +185,7 @@ def _with_migration(found: Contents) -> Contents:
         is_strange = found.kind is DirKind.EMPTY and _has_unknown_files(directory, _LEFT_BY_MIGRATIONS)
         return found._replace(kind=DirKind.STRANGE) if is_strange else found
     except (OSError, ValueError, KeyError, TypeError) as error:
-        return found._replace(kind=DirKind.UNCLEAR, why=f"cannot read the migration state from {path}: {error!r}")
+        return found._replace(kind=DirKind.UNCLEAR, error=f"cannot read the migration state from {path}: {error!r}")
     if found.kind not in (DirKind.EMPTY, DirKind.MEMBER):
         return found
     if state == "planned":
@@ -200,4 +200,4 @@ def _with_migration(found: Contents) -> Contents:
         f"the member's data is missing, although {path} shows that this member was the target of a migration cutover. "
         f"Restore the directory {found.member} from a backup"
     )
-    return found._replace(kind=DirKind.UNCLEAR, why=text)
+    return found._replace(kind=DirKind.UNCLEAR, error=text)

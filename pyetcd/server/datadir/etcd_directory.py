@@ -82,7 +82,7 @@ class EtcdDirectory:
                 f"no WAL found in {self.wal} for the database {self.database}. If etcd used --wal-dir, pass "
                 "the same flag"
             )
-        database = self._received() or self.database
+        database = self._uninstalled_snapshot() or self.database
         applied = self._applied(database)
         contents, torn = read_tail(self.wal, applied)
         if contents.last_index < applied:
@@ -98,7 +98,8 @@ class EtcdDirectory:
                 "Put the snapshot file back, or restore the member from a backup"
             )
         found = ImportedMemberInfo(database, applied, contents, torn)
-        if found.members.keys() - found.agreed:  # a restored database has the Raft configuration of another cluster
+        # a restored database has the Raft configuration of another cluster
+        if found.members.keys() - found.conf_state_ids:
             self._forget_removed(found)
         return found
 
@@ -123,7 +124,7 @@ class EtcdDirectory:
         except BrokenFile:
             return 0
 
-    def _received(self) -> str:
+    def _uninstalled_snapshot(self) -> str:
         """Return the path of the newest snapshot that etcd received but did not finish installing.
 
         Such a snapshot is recorded in the WAL, but its file has not been renamed to ``db``. Return "" if there is no
@@ -143,7 +144,7 @@ class EtcdDirectory:
 
     def _applied(self, database: str) -> int:
         with BboltReader(database) as reader:
-            return number(reader, CONSISTENT_INDEX)
+            return read_meta_int(reader, CONSISTENT_INDEX)
 
 
 def _locked(database: str) -> int:
@@ -170,7 +171,7 @@ class ImportedMemberInfo:
         contents: The contents of the WAL, with only the entries after the consistent index.
         torn: The position of an incomplete last record that a crash left in the WAL, or None.
         members: The members that the database lists, by ID.
-        agreed: The IDs of the voters and learners, according to the Raft ConfState in the database.
+        conf_state_ids: The IDs of the voters and learners, according to the Raft ConfState in the database.
     """
 
     def __init__(self, database: str, applied: int, contents: WalContents, torn: TornTail | None) -> None:
@@ -181,10 +182,10 @@ class ImportedMemberInfo:
         with BboltReader(database) as reader:
             self.txid = reader.meta.txid
             self.size = reader.size
-            self.term = number(reader, TERM) or self._term_of_wal()
+            self.term = read_meta_int(reader, TERM) or self._term_of_wal()
             meta = dict(reader.rows(Bucket.META))
             self.version = meta.get(b"storageVersion", b"").decode(errors="replace")
-            self.agreed = _ids(meta.get(CONF_STATE, b"{}"))
+            self.conf_state_ids = _ids(meta.get(CONF_STATE, b"{}"))
             self.members = {m.id: m for m in (MemberInfo.from_json(value) for _, value in reader.rows(Bucket.MEMBERS))}
 
     @property
@@ -211,7 +212,7 @@ def _ids(conf_state: bytes) -> set[int]:
     return {*(fields.get("voters") or ()), *(fields.get("learners") or ())}
 
 
-def number(reader: BboltReader, name: bytes) -> int:
+def read_meta_int(reader: BboltReader, name: bytes) -> int:
     """Return an integer from the ``meta`` bucket, or 0 if it was never written."""
     return int.from_bytes(dict(reader.rows(Bucket.META)).get(name, b""), "big")
 
@@ -240,35 +241,35 @@ def checked_rows(reader: BboltReader, bucket: Bucket) -> Iterator[list[Row]]:
     """Yield the rows of a bucket in batches. Raises BrokenFile if a row of the ``key`` bucket is invalid."""
     for batch in in_batches(reader.rows(bucket), _BATCH):
         if bucket is Bucket.KEY:
-            raws, bodies = zip(*batch, strict=True)
-            check_revisions(reader.path, raws, bodies)
+            row_keys, bodies = zip(*batch, strict=True)
+            check_revisions(reader.path, row_keys, bodies)
         yield batch
 
 
-def check_revisions(path: str, raws: Sequence[bytes], bodies: Sequence[bytes], skip: int = 0) -> None:
+def check_revisions(path: str, row_keys: Sequence[bytes], bodies: Sequence[bytes], prefix_size: int = 0) -> None:
     """Raise BrokenFile for ``path`` if a row of the ``key`` bucket is not a valid record of a put or a deletion.
 
-    ``raws`` are the keys of the rows, and ``bodies`` are their values. The first ``skip`` bytes of each row key are a
-    prefix that is ignored.
+    ``row_keys`` are the keys of the rows, and ``bodies`` are their values. The first ``prefix_size`` bytes of each row
+    key are a prefix that is ignored.
     """
-    if not _are_puts(raws, bodies, skip):
-        for raw, body in zip(raws, bodies, strict=True):
-            _check_revision(path, raw[skip:], body)
+    if not _are_puts(row_keys, bodies, prefix_size):
+        for raw, body in zip(row_keys, bodies, strict=True):
+            _check_revision(path, raw[prefix_size:], body)
 
 
-def _are_puts(raws: Sequence[bytes], bodies: Sequence[bytes], skip: int) -> bool:
+def _are_puts(row_keys: Sequence[bytes], bodies: Sequence[bytes], prefix_size: int) -> bool:
     """Return True if every row in a batch from the ``key`` bucket is a valid put of a key shorter than 128 bytes.
 
     This is a fast check that nearly every batch passes. If the result is False, the rows may still be valid, and the
     caller must check each row.
 
-    ``raws`` are the keys of the rows, and ``bodies`` are their values. The first ``skip`` bytes of each row key are
-    ignored.
+    ``row_keys`` are the keys of the rows, and ``bodies`` are their values. The first ``prefix_size`` bytes of each row
+    key are ignored.
     """
     # The length of such a key is a single byte at a fixed offset. Checking all rows together is therefore five times as
     # fast as validating each row.
-    size = skip + 17
-    if set(map(len, raws)) != {size} or b"".join(raws)[skip + 8 :: size] != b"_" * len(raws):
+    size = prefix_size + 17
+    if set(map(len, row_keys)) != {size} or b"".join(row_keys)[prefix_size + 8 :: size] != b"_" * len(row_keys):
         return False
     try:
         fields, sizes = (set(map(itemgetter(at), bodies)) for at in (0, 1))

@@ -14,7 +14,7 @@ from pyetcd.server.datadir.etcd_directory import UnusableDirectory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.wal_reader import list_segments
 
-RETIRED_DIRECTORY = "before-pyetcd"
+HIDDEN_DIRECTORY = "before-pyetcd"
 
 
 def require_raft_extension(data_dir: str) -> None:
@@ -34,15 +34,15 @@ def require_raft_extension(data_dir: str) -> None:
 def find_segment_directory(wal: str) -> str:
     """Return the directory that contains the segment files of etcd's WAL.
 
-    The result is ``wal`` itself, or the subdirectory to which ``retire_wal`` has moved the files.
+    The result is ``wal`` itself, or the subdirectory to which ``hide_wal`` has moved the files.
     """
-    directory = os.path.join(wal, RETIRED_DIRECTORY)
+    directory = os.path.join(wal, HIDDEN_DIRECTORY)
     return directory if not list_segments(wal) and os.path.isdir(directory) else wal
 
 
-def retire_wal(wal: str, files: Files) -> None:
+def hide_wal(wal: str, files: Files) -> None:
     """Move all segments in ``wal`` to a subdirectory in which etcd does not find them. No file is overwritten."""
-    directory = os.path.join(wal, RETIRED_DIRECTORY)
+    directory = os.path.join(wal, HIDDEN_DIRECTORY)
     targets = {each.path: os.path.join(directory, os.path.basename(each.path)) for each in list_segments(wal)}
     waiting = {path: target for path, target in targets.items() if not os.path.exists(target)}
     if not waiting:

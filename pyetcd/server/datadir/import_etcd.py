@@ -41,7 +41,7 @@ from pyetcd.server.datadir.etcd_directory import (
     etcd_database_path,
 )
 from pyetcd.server.datadir.force_new_cluster import members_after, standalone_changes
-from pyetcd.server.datadir.hide_wal_from_etcd import require_raft_extension, retire_wal
+from pyetcd.server.datadir.hide_wal_from_etcd import hide_wal, require_raft_extension
 from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.state.apply.v2_requests import translate_entry
 from pyetcd.state.cluster.membership import MemberInfo, keep_members
@@ -82,15 +82,15 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
     import_dir = import_path(data_dir)
     found = classify_directory(data_dir, wal_dir)
     if found.kind is DirKind.UNCLEAR:
-        raise UnusableDirectory(found.why)
-    if found.is_plain:
+        raise UnusableDirectory(found.error)
+    if found.has_no_etcd_data:
         return DataDirectory(data_dir, wal_dir)
     if os.path.exists(etcd_database_path(data_dir)):
         with EtcdDirectory(data_dir, wal_dir) as etcd_directory:
             if found.kind is DirKind.OFFICIAL:
                 _import(etcd_directory, data_dir, wal_dir, log, force_new_cluster)
             elif check_unchanged(etcd_directory, import_dir):
-                retire_wal(etcd_directory.wal, Files())  # in case the import was interrupted before this step
+                hide_wal(etcd_directory.wal, Files())  # in case the import was interrupted before this step
         log.warn(
             "etcd's database file is no longer updated, because pyetcd writes only to its own database. Do not "
             "copy that file as a backup; use 'etcdctl snapshot save' or 'pyetcd backup' instead",
@@ -173,7 +173,7 @@ def _import(etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Log
     finally:
         target.close()
     if has_others:
-        retire_wal(etcd_directory.wal, files)
+        hide_wal(etcd_directory.wal, files)
     took = f"{time.monotonic() - started:.3f}s"
     log.info("imported the etcd data directory", path=readable(import_dir), took=took)
     root.close()  # After a failure it stays open, because the error message may name paths that go through it.

@@ -20,7 +20,7 @@ from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.server.datadir.classify import classify_directory
-from pyetcd.server.datadir.restore import Restore, restore
+from pyetcd.server.datadir.restore import RestoreOptions, restore
 from pyetcd.state.auth.records import ENABLED_KEY, REVISION_KEY
 from pyetcd.state.lease.lease import Lease, record_key
 from pyetcd.state.mvcc.backend import Bucket
@@ -63,7 +63,7 @@ class MirrorBuilder:
         """
         config = self.config
         restore(
-            Restore(
+            RestoreOptions(
                 snapshot=str(snapshot),
                 data_dir=str(data_dir),
                 wal_dir="",

@@ -10,7 +10,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.unvalidated_flags import FatalExit
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.operations.logs.messages import START_FAILED
-from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, MIGRATION, PARTIAL, SERVED, classify_directory
+from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, MIGRATION, PARTIAL, SERVE_KINDS, classify_directory
 from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
 
 
@@ -62,7 +62,7 @@ def _check_contents(config: Config, log: Logger) -> None:
     """
     # identify() cannot detect such contents because, like etcd, it looks only at the names of the subdirectories.
     found = classify_directory(config.data_dir, config.wal_dir)
-    if problem := found.refusal(SERVED):
+    if problem := found.kind_error(SERVE_KINDS):
         raise _startup_error(log, problem)
 
 

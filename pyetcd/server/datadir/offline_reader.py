@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from pyetcd.member.applier import CONSISTENT_INDEX
-from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, Contents, DirKind, classify_directory
+from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, DirClassification, DirKind, classify_directory
 from pyetcd.server.datadir.etcd_directory import EtcdDirectory, InUse, UnusableDirectory, etcd_database_path
 from pyetcd.server.datadir.import_etcd import check_unchanged, copy_rows, import_path
 from pyetcd.state.mvcc.backend import Bucket
@@ -47,7 +47,7 @@ def lock_member(path: str, member: str) -> Iterator[None]:
         os.close(fd)
 
 
-def wal_path(found: Contents, wal_dir: str) -> str:
+def wal_path(found: DirClassification, wal_dir: str) -> str:
     """Return the directory that contains the WAL of a pyetcd member. ``wal_dir`` is the value of --wal-dir."""
     if not wal_dir:
         return os.path.join(found.member, "wal")
@@ -85,7 +85,9 @@ def copy_member(path: str, wal_dir: str, scratch: str) -> Iterator[tuple[RocksBa
         yield copy
 
 
-def _copy_etcd(found: Contents, wal_dir: str, scratch: str, held: ExitStack) -> tuple[RocksBackend, WalContents]:
+def _copy_etcd(
+    found: DirClassification, wal_dir: str, scratch: str, held: ExitStack
+) -> tuple[RocksBackend, WalContents]:
     member = held.enter_context(EtcdDirectory(found.path, wal_dir)).read()
     copy_rows(member.database, os.path.join(scratch, "rocks"), _NoProgress(), member.members)
     backend = RocksBackend(os.path.join(scratch, "rocks"))
@@ -93,9 +95,11 @@ def _copy_etcd(found: Contents, wal_dir: str, scratch: str, held: ExitStack) -> 
     return backend, member.contents
 
 
-def _copy_pyetcd(found: Contents, wal_dir: str, scratch: str, held: ExitStack) -> tuple[RocksBackend, WalContents]:
+def _copy_pyetcd(
+    found: DirClassification, wal_dir: str, scratch: str, held: ExitStack
+) -> tuple[RocksBackend, WalContents]:
     if found.kind is DirKind.UNCLEAR:
-        raise CannotReadMember(found.why)
+        raise CannotReadMember(found.error)
     if not found.has_member:
         raise CannotReadMember(f"no member found in {found.path}. Check --data-dir and --wal-dir")
     held.enter_context(lock_member(found.path, found.member))

@@ -42,7 +42,7 @@ class RestoreError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Restore:
+class RestoreOptions:
     """The options of a snapshot restore. Each field corresponds to the etcdutl flag of the same name."""
 
     snapshot: str
@@ -56,34 +56,34 @@ class Restore:
     bump_revision: int = 0  # used with --mark-compacted; the store is then compacted at the raised revision
 
 
-def restore(plan: Restore) -> None:
+def restore(options: RestoreOptions) -> None:
     """Restore a snapshot. All checks run before the first file is created, and a failure leaves no files behind.
 
     Raises:
         RestoreError: If the data directory is in use or not empty, or the WAL directory already exists. Also raised if
-            the snapshot has no checksum, unless ``plan.skip_hash_check`` is set.
+            the snapshot has no checksum, unless ``options.skip_hash_check`` is set.
         BrokenFile: If the snapshot is corrupt or its checksum does not match.
-        ConfigError: If ``plan.initial_cluster`` is invalid or does not match the member's name and peer URLs.
+        ConfigError: If ``options.initial_cluster`` is invalid or does not match the member's name and peer URLs.
         DiskFailure: If the new database or WAL cannot be written.
         OSError: If any other file cannot be read or written.
     """
-    cluster = parse_initial_cluster(plan.initial_cluster)
-    verify_bootstrap(cluster, plan.name, plan.initial_advertise_peer_urls)
-    ids, cluster_id = bootstrap_ids(cluster, plan.initial_cluster_token)
+    cluster = parse_initial_cluster(options.initial_cluster)
+    verify_bootstrap(cluster, options.name, options.initial_advertise_peer_urls)
+    ids, cluster_id = bootstrap_ids(cluster, options.initial_cluster_token)
     members = [MemberInfo(ids[name], tuple(map(str, urls)), name) for name, urls in cluster.items()]
-    _check_targets(plan)
-    _check_snapshot(plan)
-    existed, created = os.path.isdir(plan.data_dir), []
-    lock = _lock(plan.data_dir)
+    _check_targets(options)
+    _check_snapshot(options)
+    existed, created = os.path.isdir(options.data_dir), []
+    lock = _lock(options.data_dir)
     try:
-        _check_targets(plan)  # check again, in case another process wrote there before the lock was acquired
-        created = [os.path.join(plan.data_dir, "member") if existed else plan.data_dir]
-        if plan.wal_dir:
-            os.makedirs(plan.wal_dir, 0o700)  # fails if it exists, because it may be another member's WAL
-            created.append(plan.wal_dir)
-        _write(plan, ids[plan.name], cluster_id, members)
+        _check_targets(options)  # check again, in case another process wrote there before the lock was acquired
+        created = [os.path.join(options.data_dir, "member") if existed else options.data_dir]
+        if options.wal_dir:
+            os.makedirs(options.wal_dir, 0o700)  # fails if it exists, because it may be another member's WAL
+            created.append(options.wal_dir)
+        _write(options, ids[options.name], cluster_id, members)
     except BaseException:
-        for each in created if refers_to(plan.data_dir, lock) else ():  # the path may now refer to another directory
+        for each in created if refers_to(options.data_dir, lock) else ():  # the path may now refer to another directory
             shutil.rmtree(each, ignore_errors=True)
         raise
     finally:
@@ -97,30 +97,30 @@ def _lock(data_dir: str) -> int:
         raise RestoreError(str(error)) from None
 
 
-def _check_targets(plan: Restore) -> None:
-    if os.path.exists(plan.data_dir) and (not os.path.isdir(plan.data_dir) or os.listdir(plan.data_dir)):
-        raise RestoreError(f'data-dir "{plan.data_dir}" not empty or could not be read')
-    if plan.wal_dir and os.path.exists(plan.wal_dir):
-        raise RestoreError(f'wal-dir "{plan.wal_dir}" exists')
+def _check_targets(options: RestoreOptions) -> None:
+    if os.path.exists(options.data_dir) and (not os.path.isdir(options.data_dir) or os.listdir(options.data_dir)):
+        raise RestoreError(f'data-dir "{options.data_dir}" not empty or could not be read')
+    if options.wal_dir and os.path.exists(options.wal_dir):
+        raise RestoreError(f'wal-dir "{options.wal_dir}" exists')
 
 
-def _check_snapshot(plan: Restore) -> None:
-    if not plan.skip_hash_check:
-        if not has_digest(plan.snapshot):
+def _check_snapshot(options: RestoreOptions) -> None:
+    if not options.skip_hash_check:
+        if not has_digest(options.snapshot):
             raise RestoreError("snapshot missing hash but --skip-hash-check=false")
-        check_digest(plan.snapshot)
-    read_status(plan.snapshot)
+        check_digest(options.snapshot)
+    read_status(options.snapshot)
 
 
-def _write(plan: Restore, member_id: int, cluster_id: int, members: list[MemberInfo]) -> None:
-    directory = DataDirectory(plan.data_dir, plan.wal_dir)
+def _write(options: RestoreOptions, member_id: int, cluster_id: int, members: list[MemberInfo]) -> None:
+    directory = DataDirectory(options.data_dir, options.wal_dir)
     files = Files()
     try:
         backend = RocksBackend(directory.state)
         try:
             _mark_unfinished(backend)
-            _copy(plan, backend)
-            membership = _join(backend, cluster_id, members)
+            _copy(options, backend)
+            membership = _store_members(backend, cluster_id, members)
         finally:
             backend.close()
         _write_wal(directory, files, member_id, membership)
@@ -136,10 +136,10 @@ def _mark_unfinished(backend: RocksBackend) -> None:
     backend.flush()
 
 
-def _copy(plan: Restore, backend: RocksBackend) -> None:
+def _copy(options: RestoreOptions, backend: RocksBackend) -> None:
     """Copy all database rows from the snapshot, except for the member records of the old cluster."""
     last = 0
-    with BboltReader(plan.snapshot) as reader:
+    with BboltReader(options.snapshot) as reader:
         for bucket in Bucket:
             if bucket in _SKIPPED_BUCKETS:
                 continue
@@ -152,8 +152,8 @@ def _copy(plan: Restore, backend: RocksBackend) -> None:
                     size = 0
                 if bucket is Bucket.KEY:
                     last = int.from_bytes(key[:8], "big")
-    if plan.bump_revision:
-        _bump(backend, last + plan.bump_revision)
+    if options.bump_revision:
+        _bump(backend, last + options.bump_revision)
 
 
 def _bump(backend: RocksBackend, revision: int) -> None:
@@ -166,7 +166,7 @@ def _bump(backend: RocksBackend, revision: int) -> None:
     backend.put(Bucket.META, SCHEDULED, main_key(revision))
 
 
-def _join(backend: RocksBackend, cluster_id: int, members: list[MemberInfo]) -> Membership:
+def _store_members(backend: RocksBackend, cluster_id: int, members: list[MemberInfo]) -> Membership:
     """Store the members of the new cluster in the database, and return the membership."""
     membership = Membership(backend, cluster_id)
     for member in members:

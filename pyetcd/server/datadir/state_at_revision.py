@@ -34,7 +34,7 @@ from pyetcd.storage.bbolt.snapshot_file import STORAGE_VERSION
 DELETE = 1
 PUT_BYTES = 17
 """The length of the row key of a put. The row key of a delete is one byte longer."""
-UNKNOWN_SECONDS = 60
+FALLBACK_TTL = 60
 """The TTL in seconds to use for a lease that expired or was revoked before its TTL could be queried."""
 NEWEST_CHANGES, NEWEST_BYTES = 32, 1 << 18
 
@@ -135,11 +135,11 @@ class PastState:
             order. Each event is an mvccpb.Event.
         revision: The revision to rebuild.
         compacted: The compact revision of the rebuilt database.
-        seconds: Lease TTLs in seconds, by lease ID. These TTLs override the TTLs in the snapshot.
-        living: A function that takes the snapshot's lease IDs, and returns the IDs of the leases that existed at
+        lease_ttls: Lease TTLs in seconds, by lease ID. These TTLs override the TTLs in the snapshot.
+        live_leases: A function that takes the snapshot's lease IDs, and returns the IDs of the leases that existed at
             ``revision``.
-        is_dense: Whether to omit the compacted rows. If false, the first server that starts on the database removes
-            those rows.
+        omit_compacted: Whether to omit the compacted rows. If false, the first server that starts on the database
+            removes those rows.
         bump: The value of --bump-revision, which is added to ``revision``. If the value is nonzero, all earlier
             revisions are marked as compacted, as etcdutl does.
     """
@@ -148,9 +148,9 @@ class PastState:
     changes: Callable[[], Iterable[tuple[int, Iterable[Any]]]]
     revision: int
     compacted: int
-    seconds: Mapping[int, int] = field(default_factory=dict)
-    living: Callable[[Set[int]], Set[int]] = frozenset
-    is_dense: bool = False
+    lease_ttls: Mapping[int, int] = field(default_factory=dict)
+    live_leases: Callable[[Set[int]], Set[int]] = frozenset
+    omit_compacted: bool = False
     bump: int = 0
     _bound: dict[bytes, int] = field(default_factory=dict, init=False)
     _newest: dict[bytes, bytes] | None = field(default=None, init=False)
@@ -166,7 +166,7 @@ class PastState:
         """
         if bucket == Bucket.KEY:
             marker = [(main_key(self.revision + self.bump), b"")] if self.bump else []
-            return chain(self._dense_keys() if self.is_dense else self._keys(), marker)
+            return chain(self._retained_keys() if self.omit_compacted else self._keys(), marker)
         with BboltReader(str(self.snapshot)) as reader:
             rows = [] if bucket == Bucket.ALARM else list(reader.rows(bucket))  # an alarm would block writes
         if bucket == Bucket.LEASE:
@@ -177,7 +177,7 @@ class PastState:
         compacted = self.revision + self.bump if self.bump else self.compacted
         return sorted({**dict(rows), SCHEDULED: main_key(compacted)}.items()) if compacted else rows
 
-    def _dense_keys(self) -> Iterator[Row]:
+    def _retained_keys(self) -> Iterator[Row]:
         """Yield the rows of the ``key`` bucket, except for the rows that compaction removes.
 
         The result contains:
@@ -214,15 +214,15 @@ class PastState:
 
         The position of an event in the transaction is its sub-revision.
         """
-        head = revision.to_bytes(8, "big") + b"_"
+        prefix = revision.to_bytes(8, "big") + b"_"
         for sub, event in enumerate(events):
             kv = event.kv
             if event.type == DELETE:
                 self._bind(kv.key, 0)
-                yield head + sub.to_bytes(8, "big") + b"t", encode_tombstone(kv.key)
+                yield prefix + sub.to_bytes(8, "big") + b"t", encode_tombstone(kv.key)
             else:
                 self._bind(kv.key, kv.lease)
-                yield head + sub.to_bytes(8, "big"), kv.SerializeToString()
+                yield prefix + sub.to_bytes(8, "big"), kv.SerializeToString()
 
     def _bind(self, key: bytes, lease: int) -> None:
         if lease:
@@ -233,14 +233,14 @@ class PastState:
     def _leases(self, rows: list[Row]) -> Iterator[Row]:
         """Yield the rows of the rebuilt ``lease`` bucket. ``rows`` are the rows of the snapshot's ``lease`` bucket."""
         known = {lease.id: lease.ttl for lease in (from_record(row, 0) for _, row in rows)}
-        living = self.living(known.keys())
-        seconds = known | dict(self.seconds)
+        living = self.live_leases(known.keys())
+        seconds = known | dict(self.lease_ttls)
         # A lease that has keys is included even if ``living`` omits it, because the keys would otherwise never expire.
         for each in sorted({*living, *self._bound.values()}, key=record_key):
-            yield record_key(each), Lease(each, seconds.get(each, UNKNOWN_SECONDS)).record()
+            yield record_key(each), Lease(each, seconds.get(each, FALLBACK_TTL)).record()
 
 
-def state_in(snapshot: Path) -> PastState:
+def snapshot_state(snapshot: Path) -> PastState:
     """Return a PastState that represents a snapshot file at its latest revision, with no later changes.
 
     Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
@@ -248,7 +248,7 @@ def state_in(snapshot: Path) -> PastState:
     return PastState(snapshot, list, *read_revision_range(snapshot))
 
 
-def write_past(state: PastState, target: Path) -> None:
+def save_past_state(state: PastState, target: Path) -> None:
     """Save ``state`` as a new snapshot file. Raises FileExistsError if ``target`` already exists."""
     publish_snapshot(state.rows, target)
 

@@ -55,7 +55,7 @@ class DiscoveryService:
         self._config = config
         self._log = log
         self._prefix = f"/_etcd/registry/{config.discovery_token}"
-        self._told: set[str] = set()  # members that have already been logged
+        self._logged: set[str] = set()  # members that have already been logged
         self._tunnels: list[TLSTunnel] = []
         try:
             credentials = _credentials(config)
@@ -81,7 +81,7 @@ class DiscoveryService:
         }
         if endpoint.secure and config.discovery_insecure_skip_tls_verify and not endpoint.target.startswith("unix:"):
             host, port = split_host_port(endpoint.target)
-            tunnel = TLSTunnel(host, int(port), _unchecked(config), self._unreachable)
+            tunnel = TLSTunnel(host, int(port), _unverified_context(config), self._unreachable)
             self._tunnels.append(tunnel)
             endpoint = Endpoint(tunnel.address, secure=False)
         return open_channel(endpoint, credentials, options)
@@ -89,24 +89,24 @@ class DiscoveryService:
     def _unreachable(self, error: Exception) -> None:
         self._log.warn("failed to connect to the discovery service", error=error)
 
-    def join(self, own_id: int, own: str) -> str:
+    def join(self, own_id: int, own_entry: str) -> str:
         """Register this member, wait until all members have registered, and return the value for --initial-cluster.
 
-        ``own`` is this member's part of that value, in the form ``name=URL``. Raises ConfigError if the discovery
+        ``own_entry`` is this member's part of that value, in the form ``name=URL``. Raises ConfigError if the discovery
         service has no valid cluster size, or if other members have already filled the cluster.
         """
         try:
-            cluster = self._join(f"{self._prefix}/members/{format_id(own_id)}", own)
+            cluster = self._join(f"{self._prefix}/members/{format_id(own_id)}", own_entry)
         except ConfigError as error:
             self._log.error("discovery failed to join cluster", error=error)
             raise ConfigError(f"failed to join discovery cluster ({error})") from None
         self._log.info("discovery joined cluster successfully", cluster=cluster)
         return cluster
 
-    def _join(self, key: str, own: str) -> str:
+    def _join(self, key: str, own_entry: str) -> str:
         self._check(key)
-        self._request("KV/Put", rpc.PutRequest(key=key.encode(), value=own.encode()), rpc.PutResponse)
-        self._log.info("register member itself successfully", {"memberKey": key, "memberInfo": own})
+        self._request("KV/Put", rpc.PutRequest(key=key.encode(), value=own_entry.encode()), rpc.PutResponse)
+        self._log.info("register member itself successfully", {"memberKey": key, "memberInfo": own_entry})
         size, members = self._check(key)
         counts = {"clusterSize": size, "found-peers": len(members)}
         if len(members) < size:
@@ -151,8 +151,8 @@ class DiscoveryService:
             key, value = row.key.decode(errors="replace").strip(), row.value.decode(errors="replace").strip()
             if "=" in value:
                 found[key] = value
-            if key not in self._told:
-                self._told.add(key)
+            if key not in self._logged:
+                self._logged.add(key)
                 fields = {"memberKey": key, "memberInfo": value}
                 if "=" in value:
                     self._log.info("found peer from discovery service", fields)
@@ -215,10 +215,10 @@ def _credentials(config: Config) -> grpc.ChannelCredentials:
     return channel_credentials(ca, certificate, key)
 
 
-def _unchecked(config: Config) -> SSLContext:
+def _unverified_context(config: Config) -> SSLContext:
     """Return a TLS context that accepts any server certificate.
 
     Raises ConnectionError if the files in --discovery-cert and --discovery-key cannot be loaded.
     """
-    own = TLSInfo(cert_file=config.discovery_cert, key_file=config.discovery_key)
-    return ClientContexts(own, verify=False).current()
+    own_entry = TLSInfo(cert_file=config.discovery_cert, key_file=config.discovery_key)
+    return ClientContexts(own_entry, verify=False).current()

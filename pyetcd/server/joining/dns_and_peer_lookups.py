@@ -52,7 +52,7 @@ def addresses(host: str, timeout: float = LOOKUP_TIMEOUT) -> list[str]:
     return found
 
 
-class Lookups:
+class ConcurrentResolver:
     """A callable that resolves a host name to an IP address.
 
     The constructor takes all host names that will be needed, and the first call looks them all up concurrently. A call

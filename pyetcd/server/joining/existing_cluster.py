@@ -20,7 +20,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import Resolver, parse_initial_cluster, resolve_host, same_urls
 from pyetcd.operations.config.peer_tls import peer_contexts
 from pyetcd.operations.config.urls import Url
-from pyetcd.server.joining.dns_and_peer_lookups import Lookups, addresses, run_concurrently
+from pyetcd.server.joining.dns_and_peer_lookups import ConcurrentResolver, addresses, run_concurrently
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.transport.tls.client_contexts import ClientContexts
 
@@ -62,7 +62,7 @@ def fetch_join_info(config: Config, resolve: Resolver = resolve_host) -> JoinInf
     cluster_id, members = found
     hosts = [url.hostname for urls in cluster.values() for url in urls]
     hosts += [urlsplit(url).hostname or "" for member in members for url in member.peer_urls]
-    own = _match(config.name, cluster, members, Lookups(hosts, resolve=resolve))
+    own = _match(config.name, cluster, members, ConcurrentResolver(hosts, resolve=resolve))
     _check_versions(config, [member for member in members if member is not own], context)
     _check_never_started(own, members)
     if (learners := sum(member.is_learner for member in members)) > config.max_learners:

@@ -17,14 +17,14 @@ LONGEST_NAME = 254
 """The maximum length of a DNS name, including the trailing dot."""
 
 
-class Resolvers(NamedTuple):
+class ResolverConfig(NamedTuple):
     """The DNS resolver settings. The defaults are those of Go's resolver, which etcd uses."""
 
     servers: Sequence[str] = ("127.0.0.1", "::1")
     search: Sequence[str] = ()
     dots: int = 1
     """The ``ndots`` option. A name with fewer dots than this number is tried with the search domains first."""
-    patience: float = 5.0
+    timeout: float = 5.0
     attempts: int = 2
 
     def names(self, name: str) -> Iterator[str]:
@@ -43,7 +43,7 @@ class Resolvers(NamedTuple):
             yield name + "."
 
 
-def read_resolvers(path: str) -> Resolvers:
+def read_resolv_conf(path: str) -> ResolverConfig:
     """Parse a resolv.conf file. An unreadable file is treated as empty."""
     try:
         with open(path, encoding="utf-8", errors="replace") as file:
@@ -54,12 +54,12 @@ def read_resolvers(path: str) -> Resolvers:
     searches = [fields[1:] for fields in lines if fields[:1] in (["search"], ["domain"])]
     search = [domain.strip(".") for domain in (searches or [[]])[-1] if domain != "."]
     options = dict(token.partition(":")[::2] for fields in lines if fields[:1] == ["options"] for token in fields[1:])
-    default = Resolvers()
-    return Resolvers(
+    default = ResolverConfig()
+    return ResolverConfig(
         servers[:MAX_SERVERS] or default.servers,
         search or _own_domain(),
         min(_number(options, "ndots", default.dots, 0), MAX_DOTS),
-        _number(options, "timeout", int(default.patience), 1),
+        _number(options, "timeout", int(default.timeout), 1),
         _number(options, "attempts", default.attempts, 1),
     )
 

@@ -83,14 +83,14 @@ class _TunnelFactory(Factory):
     def buildProtocol(self, addr: IAddress | None) -> Any:
         return _ClientSide(self._connect)
 
-    def _connect(self, near: _ClientSide) -> None:
-        far = _ServerSide()
-        far.setPeer(near)
-        Deferred.fromCoroutine(self._dialer.connect(self._url, far)).addErrback(self._refuse, near)
+    def _connect(self, client_side: _ClientSide) -> None:
+        server_side = _ServerSide()
+        server_side.setPeer(client_side)
+        Deferred.fromCoroutine(self._dialer.connect(self._url, server_side)).addErrback(self._refuse, client_side)
 
-    def _refuse(self, failure: Failure, near: _ClientSide) -> None:
+    def _refuse(self, failure: Failure, client_side: _ClientSide) -> None:
         self._failed(failure.value)  # type: ignore[arg-type]
-        near.transport.loseConnection()
+        client_side.transport.loseConnection()
 
 
 class _End(Proxy):

@@ -17,8 +17,8 @@ import dns.rdatatype
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import Resolver
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.server.joining.dns_and_peer_lookups import Lookups
-from pyetcd.server.joining.resolvers import Resolvers, read_resolvers
+from pyetcd.server.joining.dns_and_peer_lookups import ConcurrentResolver
+from pyetcd.server.joining.resolvers import ResolverConfig, read_resolv_conf
 
 RESOLVERS = "/etc/resolv.conf"
 PORT = 53
@@ -65,7 +65,7 @@ def _nodes(config: Config, scheme: str, service: str) -> Iterator[str]:
     """
     found = lookup(f"_{service}._tcp.{config.discovery_srv}")
     advertised = config.initial_advertise_peer_urls
-    resolve = Lookups([*(url.hostname for url in advertised), *(host for host, _ in found)])
+    resolve = ConcurrentResolver([*(url.hostname for url in advertised), *(host for host, _ in found)])
     own = {(_address(url.hostname, resolve), int(url.port)): url.scheme for url in advertised}
     number = 0
     for host, port in found:
@@ -96,7 +96,7 @@ def lookup(name: str) -> list[tuple[str, int]]:
     one at a time. Raises NotFound if no query returns a record, because the name has no SRV records or no name server
     responds.
     """
-    resolvers = read_resolvers(RESOLVERS)
+    resolvers = read_resolv_conf(RESOLVERS)
     problem = ""
     for candidate in resolvers.names(name):
         try:
@@ -106,7 +106,7 @@ def lookup(name: str) -> list[tuple[str, int]]:
     raise NotFound(f"lookup {name}{problem}")
 
 
-def _lookup_one(name: str, resolvers: Resolvers) -> list[tuple[str, int]]:
+def _lookup_one(name: str, resolvers: ResolverConfig) -> list[tuple[str, int]]:
     """Return the hosts and ports in the SRV records of ``name``, without trying the search domains.
 
     Raises NotFound if the name has no SRV records or no name server responds.
@@ -119,7 +119,7 @@ def _lookup_one(name: str, resolvers: Resolvers) -> list[tuple[str, int]]:
     for server in [*resolvers.servers] * resolvers.attempts:
         server_label = f"[{server}]" if ":" in server else server
         try:
-            records = _records(_send(query, server, resolvers.patience))
+            records = _records(_send(query, server, resolvers.timeout))
         except OSError as error:
             reason = "i/o timeout" if isinstance(error, TimeoutError) else error.strerror or str(error)
             problem = f" on {server_label}:{PORT}: {reason}"

@@ -22,7 +22,7 @@ from pyetcd.errors import Fenced
 from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
-from pyetcd.server.mirror.linearizable_reads import SourceCluster, SourceReads
+from pyetcd.server.mirror.linearizable_reads import MirrorReadBarrier, SourceCluster
 from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Code
@@ -30,33 +30,33 @@ from pyetcd.transport.http2.grpc_method import Code
 if TYPE_CHECKING:
     from pyetcd.member.member import Member
 
-Answered = Callable[[bytes, int, str], object]
+OnResponse = Callable[[bytes, int, str], object]
 """A callback that is called on any thread with (body, 0, "") for a response, or with (b"", code, message) for an error.
 """
 
 
-class Outbound(SourceCluster, Protocol):
+class SourceConnection(SourceCluster, Protocol):
     """The interface of the connection to the source cluster, through which requests are forwarded."""
 
-    def send(self, path: str, message: bytes, on_response: Answered) -> Callable[[], None]:
+    def send(self, path: str, message: bytes, on_response: OnResponse) -> Callable[[], None]:
         """Send one request, and return a function that cancels it."""
 
 
 class Forwarding:
     """Forwards writes to the source cluster. Implements mirror.write_gate.Forwarder, and runs on the event loop."""
 
-    def __init__(self, member: Member, outbound: Outbound, loop: ServerLoop) -> None:
+    def __init__(self, member: Member, source: SourceConnection, loop: ServerLoop) -> None:
         self.member = member
-        self.outbound = outbound
+        self.source = source
         self._loop = loop
         self._in_flight: dict[Call, tuple[bytes, Callable[[], None]]] = {}
         self._waiting: list[tuple[int, int, Callable[[], object]]] = []  # (revision, order, answer)
         self._order = 0
-        self.renewals: set[KeepAlives] = set()
-        self.read = SourceReads(outbound, loop, self.when).read
+        self.renewals: set[ForwardedKeepAlive] = set()
+        self.read = MirrorReadBarrier(source, loop, self.when_replicated).read
 
     @property
-    def under_way(self) -> int:
+    def in_flight_count(self) -> int:
         """The number of forwarded requests that are waiting for the source cluster."""
         return len(self._in_flight)
 
@@ -64,18 +64,18 @@ class Forwarding:
         if self.member.auth.enabled:
             fail(call, Fenced())
             return
-        on_response = abort_on_error(call, partial(self._answered, call))
-        cancel = self.outbound.send(path.decode(), message, partial(self._loop.from_thread, on_response))
+        on_response = abort_on_error(call, partial(self._on_response, call))
+        cancel = self.source.send(path.decode(), message, partial(self._loop.from_thread, on_response))
         self._in_flight[call] = (path, cancel)
         call.on_cancel = cancel
 
-    def send_renewal(self, path: str, message: bytes, on_response: Answered) -> None:
+    def send_renewal(self, path: str, message: bytes, on_response: OnResponse) -> None:
         """Forward one request of a keep-alive stream. ``on_response`` is called on the event loop."""
-        self.outbound.send(path, message, partial(self._loop.from_thread, on_response))
+        self.source.send(path, message, partial(self._loop.from_thread, on_response))
 
-    def stream(self, call: Call, path: bytes) -> KeepAlives:
+    def stream(self, call: Call, path: bytes) -> ForwardedKeepAlive:
         """Forward a lease keep-alive stream. No other streams are forwarded."""
-        return KeepAlives(self, call, path.decode())
+        return ForwardedKeepAlive(self, call, path.decode())
 
     def end_renewals(self, text: str) -> None:
         """End all forwarded keep-alive streams with the status Unavailable and the message ``text``.
@@ -86,7 +86,7 @@ class Forwarding:
         for each in list(self.renewals):
             each.end(Code.UNAVAILABLE, text)
 
-    def end_waiting(self) -> None:
+    def cancel_blocking_requests(self) -> None:
         """Cancel the forwarded requests that are waiting for another client, such as Lock requests.
 
         The caller must call this method before clients switch their writes from the source cluster to this member.
@@ -96,19 +96,19 @@ class Forwarding:
             if path in WAITS_FOR_OTHERS:
                 cancel()
 
-    def _answered(self, call: Call, body: bytes, code: int, text: str) -> None:
+    def _on_response(self, call: Call, body: bytes, code: int, text: str) -> None:
         self._in_flight.pop(call, None)
         call.on_cancel = None
         if code:
             call.fail(code, text)
             return
         revision = rpc.PutResponse.FromString(body).header.revision  # the header is the same field in all responses
-        self.when(revision, abort_on_error(call, partial(self._reply, call, revision, body)))
+        self.when_replicated(revision, abort_on_error(call, partial(self._reply, call, revision, body)))
 
     def _reply(self, call: Call, revision: int, body: bytes) -> None:
         call.reply(self.member.header(revision) + without_header(body))
 
-    def when(self, revision: int, action: Callable[[], object]) -> None:
+    def when_replicated(self, revision: int, action: Callable[[], object]) -> None:
         """Run ``action`` once this member has replicated the source cluster up to ``revision``."""
         if self.member.store.revision >= revision:
             action()
@@ -116,8 +116,8 @@ class Forwarding:
             self._order += 1
             heappush(self._waiting, (revision, self._order, action))
 
-    def arrived(self) -> None:
-        """Run the actions that were registered with ``when()`` for revisions that this member has now replicated."""
+    def on_replicated(self) -> None:
+        """Run the ``when_replicated()`` callbacks for the revisions that this member has now replicated."""
         revision = self.member.store.revision
         while self._waiting and self._waiting[0][0] <= revision:
             action = heappop(self._waiting)[2]
@@ -127,7 +127,7 @@ class Forwarding:
                 self._loop.failed(error, None)  # the action's request has already finished
 
 
-class KeepAlives:
+class ForwardedKeepAlive:
     """A forwarded keep-alive stream. Each renewal is sent as a separate request, one at a time and in order."""
 
     def __init__(self, forwarding: Forwarding, call: Call, path: str) -> None:
@@ -160,11 +160,13 @@ class KeepAlives:
             return
         if self._queue:
             self._busy = True
-            self._forwarding.send_renewal(self._path, self._queue.popleft(), abort_on_error(self.call, self._answered))
+            self._forwarding.send_renewal(
+                self._path, self._queue.popleft(), abort_on_error(self.call, self._on_response)
+            )
         elif self._ended:
             self.end(Code.OK)
 
-    def _answered(self, body: bytes, code: int, text: str) -> None:
+    def _on_response(self, body: bytes, code: int, text: str) -> None:
         self._busy = False
         if not self.call.open:
             return

@@ -20,21 +20,21 @@ from pyetcd.transport.http2.grpc_method import Code
 
 READ_TIMEOUT = 7.0  # seconds, the same as the read timeout of an etcd follower
 Read = tuple[Call, Callable[[], object]]
-Known = Callable[[int, str], object]
+OnRevision = Callable[[int, str], object]
 """A callback that is called on any thread with (revision, "") on success, or with (0, error message) on failure."""
 
 
 class SourceCluster(Protocol):
     """The interface through which a mirror asks the source cluster for its current revision."""
 
-    def request_revision(self, on_revision: Known) -> None:
+    def request_revision(self, on_revision: OnRevision) -> None:
         """Ask the source cluster for a revision that includes every write acknowledged so far.
 
         ``on_revision`` is a callback that receives the revision, or an error message if the request fails.
         """
 
 
-class SourceReads:
+class MirrorReadBarrier:
     """Delays linearizable reads until this member has caught up with the source cluster of a migration.
 
     All methods must be called on the event loop.
@@ -42,16 +42,16 @@ class SourceReads:
     Args:
         source: The cluster to ask for its current revision.
         loop: This member's event loop.
-        when: A function that takes a revision and a callback. It must run the callback once this member has reached
-            that revision.
+        when_replicated: A function that takes a revision and a callback. It must run the callback once this member has
+            reached that revision.
     """
 
     def __init__(
-        self, source: SourceCluster, loop: ServerLoop, when: Callable[[int, Callable[[], object]], None]
+        self, source: SourceCluster, loop: ServerLoop, when_replicated: Callable[[int, Callable[[], object]], None]
     ) -> None:
         self._source = source
         self._loop = loop
-        self._when = when
+        self._when_replicated = when_replicated
         self._next: list[Read] = []
         self._requesting = False
 
@@ -67,9 +67,9 @@ class SourceReads:
     def _request_revision(self) -> None:
         reads, self._next = self._next, []
         self._requesting = True
-        self._source.request_revision(partial(self._loop.from_thread, self._known, reads))
+        self._source.request_revision(partial(self._loop.from_thread, self._on_revision, reads))
 
-    def _known(self, reads: list[Read], revision: int, problem: str) -> None:
+    def _on_revision(self, reads: list[Read], revision: int, problem: str) -> None:
         self._requesting = False
         if self._next:
             self._request_revision()
@@ -77,11 +77,11 @@ class SourceReads:
             for call, _ in reads:
                 call.fail(Code.UNAVAILABLE, problem)
         else:
-            in_time = self._loop.later(READ_TIMEOUT, partial(_fail_reads, reads))
-            self._when(revision, partial(self._run, reads, in_time))
+            cancel_timeout = self._loop.later(READ_TIMEOUT, partial(_fail_reads, reads))
+            self._when_replicated(revision, partial(self._run, reads, cancel_timeout))
 
-    def _run(self, reads: list[Read], in_time: Callable[[], None]) -> None:
-        in_time()
+    def _run(self, reads: list[Read], cancel_timeout: Callable[[], None]) -> None:
+        cancel_timeout()
         for call, action in reads:
             if call.open:
                 try:

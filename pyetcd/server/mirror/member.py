@@ -12,7 +12,7 @@ from functools import partial
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import Migrating
 from pyetcd.server.interceptors import Layer
-from pyetcd.server.leader_tasks import LeaderDuties
+from pyetcd.server.leader_tasks import LeaderTasks
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.server.mirror.forwarding import Forwarding
 from pyetcd.server.mirror.write_gate import INTERCEPTED, WriteGate, WritePolicy
@@ -23,24 +23,24 @@ HANDED_OVER = "etcdserver: the migration has moved writes to another cluster; re
 TAKEN_OVER = "etcdserver: lease renewals are no longer forwarded after the cutover; open a new keep-alive stream"
 
 
-class MirroredMember:
+class MirrorRole:
     """Switches a member between mirroring a migration's source cluster and accepting writes itself.
 
     All methods run on the event loop.
     """
 
-    def __init__(self, parts: MemberParts, duties: LeaderDuties, *, takes_writes: bool) -> None:
+    def __init__(self, parts: MemberParts, leader_tasks: LeaderTasks, *, accepts_writes: bool) -> None:
         self.parts = parts
-        self.takes_writes = takes_writes
+        self.accepts_writes = accepts_writes
         self.forwarding: Forwarding | None = None
         self.admits_others = False
-        self._duties = duties
-        self.gate = WriteGate(failed=parts.loop.failed)
+        self._leader_tasks = leader_tasks
+        self.gate = WriteGate(on_error=parts.loop.failed)
         parts.services.router.intercept(Layer.MIRROR, INTERCEPTED, self.gate.intercept)
         parts.services.router.intercept(Layer.MIRROR, (MEMBER_ADD,), lambda _, start: partial(self._add_member, start))
         # Until the migration sets a policy, shortly after the ports open, a member that is not the primary holds
         # writes.
-        self.gate.set(WritePolicy.OPEN if takes_writes else WritePolicy.HOLD)
+        self.gate.set_policy(WritePolicy.OPEN if accepts_writes else WritePolicy.HOLD)
 
     def _add_member(self, start: Callable[[Call, bytes], object], call: Call, message: bytes) -> None:
         """Handle a MemberAdd request. ``start`` is the normal handler for the request.
@@ -57,24 +57,24 @@ class MirroredMember:
         """Set the destination to which client writes are forwarded."""
         self.gate.forwarder = self.forwarding = forwarding
 
-    def take_over(self) -> None:
+    def become_primary(self) -> None:
         """Become the primary: accept writes, and start lease expiry and auto-compaction.
 
         Repeated calls have no further effect.
         """
-        if not self.takes_writes:
-            self.takes_writes = True
-            self._duties.start()
-        self.gate.set(WritePolicy.OPEN)
+        if not self.accepts_writes:
+            self.accepts_writes = True
+            self._leader_tasks.start()
+        self.gate.set_policy(WritePolicy.OPEN)
         if self.forwarding is not None:
             self.forwarding.end_renewals(TAKEN_OVER)
 
-    def hand_over(self, policy: WritePolicy) -> None:
+    def become_mirror(self, policy: WritePolicy) -> None:
         """Stop accepting writes, so that the source cluster can take over again when the migration is rolled back.
 
         ``policy`` determines what happens to later client writes.
         """
-        self.takes_writes = False
-        self.gate.set(policy)
-        self._duties.stop()
+        self.accepts_writes = False
+        self.gate.set_policy(policy)
+        self._leader_tasks.stop()
         self.parts.services.end_writing_streams(HANDED_OVER)

@@ -16,8 +16,8 @@ from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.member.member import MIRROR
 from pyetcd.pb import mirror_pb2 as mirrorpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.mirror.forwarding import Forwarding, Outbound
-from pyetcd.server.mirror.member import MirroredMember
+from pyetcd.server.mirror.forwarding import Forwarding, SourceConnection
+from pyetcd.server.mirror.member import MirrorRole
 from pyetcd.server.mirror.write_gate import WritePolicy
 from pyetcd.state.apply.kv import query, range_tail
 from pyetcd.state.apply.quota import DEFAULT_BYTES
@@ -38,13 +38,13 @@ class MirrorControl:
     The methods are documented in migrate/mirror_interface.py.
     """
 
-    def __init__(self, mirror: MirroredMember, end: Callable[[], object]) -> None:
-        """Create the control interface. ``end`` is the function that stops the server."""
+    def __init__(self, mirror: MirrorRole, stop_server: Callable[[], object]) -> None:
+        """Create the control interface. ``stop_server`` is the function that stops the server."""
         self._mirror = mirror
         self._parts = mirror.parts
         self._member = mirror.parts.member
         self._loop = mirror.parts.loop
-        self._end = end
+        self._stop_server = stop_server
         self._is_detached = False
 
     def detach(self) -> None:
@@ -55,7 +55,7 @@ class MirrorControl:
         if self._is_detached:
             raise Stopped
 
-    def _do(self, action: Callable[[], T]) -> T:
+    def _run_on_loop(self, action: Callable[[], T]) -> T:
         """Run ``action`` on the event loop, wait for it, and return its result."""
         future: Future[T] = Future()
 
@@ -99,20 +99,20 @@ class MirrorControl:
                 future: Future[ApplyResult] = Future()
                 futures.append(future)
                 message = mirrorpb.MirrorRequest.FromString(body)
-                self._member.propose(MIRROR, body, message, partial(_settle, future))
+                self._member.propose(MIRROR, body, message, partial(_resolve_future, future))
 
-        self._do(propose)
+        self._run_on_loop(propose)
         bodies = [future.result(CALL_TIMEOUT).body for future in futures]
         forwarding = self._mirror.forwarding
         if forwarding is not None:
-            self._loop.from_thread(forwarding.arrived)
+            self._loop.from_thread(forwarding.on_replicated)
         return [key for body in bodies if body for key in body.decode().split("\n")]
 
     def compact(self, revision: int) -> None:
         self._propose("compaction", rpc.CompactionRequest(revision=revision))
 
     def clear_alarms(self) -> None:
-        for row in self._do(self._member.alarms.get):
+        for row in self._run_on_loop(self._member.alarms.get):
             alarm = rpc.AlarmMember.FromString(row)
             request = rpc.AlarmRequest(action=DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm)  # type: ignore[arg-type]
             self._propose("alarm", request)
@@ -122,7 +122,7 @@ class MirrorControl:
 
     def status(self) -> rpc.StatusResponse:
         space, flag = self._parts.space, self._parts.config.quota_backend_bytes
-        alarms = [rpc.AlarmMember.FromString(row).alarm for row in self._do(self._member.alarms.get)]
+        alarms = [rpc.AlarmMember.FromString(row).alarm for row in self._run_on_loop(self._member.alarms.get)]
         return rpc.StatusResponse(
             dbSize=space.size(), dbSizeQuota=flag or DEFAULT_BYTES, errors=[rpc.AlarmType.Name(each) for each in alarms]
         )
@@ -130,7 +130,9 @@ class MirrorControl:
     def _propose(self, field: str, message: Any) -> ApplyResult:
         future: Future[ApplyResult] = Future()
         body = message.SerializeToString()
-        self._do(lambda: self._parts.guard.propose_as_root(field, body, message, partial(_settle, future)))
+        self._run_on_loop(
+            lambda: self._parts.guard.propose_as_root(field, body, message, partial(_resolve_future, future))
+        )
         return future.result(CALL_TIMEOUT)
 
     # -- leases, users ----------------------------------------------------------------------------------------------
@@ -147,7 +149,7 @@ class MirrorControl:
             found = ((each, lessor.time_to_live(each, now)) for each in lessor.leases(now))
             return {each: known[0] for each, known in found if known is not None}
 
-        return self._do(read)
+        return self._run_on_loop(read)
 
     def set_remaining_ttls(self, seconds: dict[int, float]) -> None:
         lessor = self._member.lessor
@@ -157,11 +159,11 @@ class MirrorControl:
             for lease_id, remaining in seconds.items():
                 lessor.set_remaining(lease_id, remaining, now)
 
-        self._do(write)
+        self._run_on_loop(write)
 
     def auth(self) -> mirrorpb.MirroredAuth:
         auth = self._member.auth
-        return self._do(
+        return self._run_on_loop(
             lambda: mirrorpb.MirroredAuth(
                 enabled=auth.enabled, revision=auth.revision, users=auth.users.values(), roles=auth.roles.values()
             )
@@ -176,7 +178,7 @@ class MirrorControl:
             result = store.range(query(request))
             return result.kvs.join() + range_tail(result)
 
-        return self._do(read)
+        return self._run_on_loop(read)
 
     def hash_kv(self, revision: int) -> tuple[int, int]:
         future: Future[tuple[int, int]] = Future()
@@ -192,7 +194,7 @@ class MirrorControl:
                 yield step
                 self._check_attached()
 
-        self._do(lambda: run_in_slices(steps(), self._loop.soon, hashed))
+        self._run_on_loop(lambda: run_in_slices(steps(), self._loop.soon, hashed))
         return future.result(CALL_TIMEOUT)
 
     def changes(self, after: int, limit: int) -> list[tuple[int, list[tuple[bool, bytes]]]]:
@@ -201,48 +203,50 @@ class MirrorControl:
         def read() -> list[tuple[int, list[Change]]]:
             return store.changes(after + 1, store.revision + 1, limit, with_prev=False)
 
-        return [(main, [(c.deleted, body_of(c.kv)) for c in each]) for main, each in self._do(read) if main > after]
+        return [
+            (main, [(c.deleted, body_of(c.kv)) for c in each]) for main, each in self._run_on_loop(read) if main > after
+        ]
 
     # -- the fence --------------------------------------------------------------------------------------------------
 
     def set_write_policy(self, policy: str) -> None:
-        self._do(lambda: self._mirror.gate.set(WritePolicy(policy)))
+        self._run_on_loop(lambda: self._mirror.gate.set_policy(WritePolicy(policy)))
 
     def throttle_writes(self, per_second: float) -> None:
 
         def pass_some(budget: float = 0.0) -> None:
             gate = self._mirror.gate
-            if gate.state is WritePolicy.SLOW:
+            if gate.policy is WritePolicy.SLOW:
                 budget += per_second * PACE_SECONDS
-                gate.allow(int(budget))
+                gate.release_held(int(budget))
                 self._loop.later(PACE_SECONDS, partial(pass_some, budget - int(budget)))
 
         self.set_write_policy("slow")
-        self._do(pass_some)
+        self._run_on_loop(pass_some)
 
-    def forward_to(self, forwarder: Outbound) -> None:
+    def forward_to(self, forwarder: SourceConnection) -> None:
         self._mirror.forward_to(Forwarding(self._member, forwarder, self._loop))
 
     def poll_forwarded_requests(self) -> int:
         forwarding = self._mirror.forwarding
         if forwarding is None:
             return 0
-        self._do(forwarding.end_waiting)
-        return forwarding.under_way
+        self._run_on_loop(forwarding.cancel_blocking_requests)
+        return forwarding.in_flight_count
 
     def accept_writes(self, remaining: dict[int, float]) -> int:
 
         def take() -> int:
-            if not self._mirror.takes_writes:
+            if not self._mirror.accepts_writes:
                 now, lessor = self._loop.now(), self._member.lessor
                 lessor.promote(now, 0.0)
                 for lease_id, seconds in remaining.items():
                     lessor.set_remaining(lease_id, seconds, now)
             revision = self._member.store.revision
-            self._mirror.take_over()
+            self._mirror.become_primary()
             return revision
 
-        return self._do(take)
+        return self._run_on_loop(take)
 
     def stop_writes(self, policy: str = "refuse") -> int:
         future: Future[int] = Future()
@@ -254,21 +258,21 @@ class MirrorControl:
                 future.set_result(self._member.store.revision)
 
         def close() -> None:
-            self._mirror.hand_over(WritePolicy(policy))
+            self._mirror.become_mirror(WritePolicy(policy))
             settled()
 
-        self._do(close)
+        self._run_on_loop(close)
         return future.result(CALL_TIMEOUT)
 
     def allow_member_add(self) -> None:
-        self._do(lambda: setattr(self._mirror, "admits_others", True))
+        self._run_on_loop(lambda: setattr(self._mirror, "admits_others", True))
 
     def stop(self) -> None:
         if not self._is_detached:
-            self._loop.from_thread(self._end)
+            self._loop.from_thread(self._stop_server)
 
 
-def _settle(future: Future[ApplyResult], result: ApplyResult | EtcdError) -> None:
+def _resolve_future(future: Future[ApplyResult], result: ApplyResult | EtcdError) -> None:
     if isinstance(result, EtcdError):
         future.set_exception(result)
     else:

@@ -58,7 +58,7 @@ class WritePolicy(Enum):
     OPEN = "open"  # all requests pass
     REFUSE = "refuse"
     HOLD = "hold"  # writes wait until the policy changes
-    SLOW = "slow"  # writes wait for ``allow``, and all other requests pass
+    SLOW = "slow"  # writes wait for ``release_held``, and all other requests pass
     FORWARD = "forward"  # writes go to the source cluster
 
 
@@ -89,17 +89,17 @@ class WriteGate:
 
     Args:
         forwarder: The object that forwards writes to the cluster that this member replicates.
-        failed: A callback that runs if handling a delayed write raises an exception. It receives the exception and the
-            client's call.
+        on_error: A callback that runs if handling a delayed write raises an exception. It receives the exception and
+            the client's call.
     """
 
     def __init__(
         self,
         forwarder: Forwarder | None = None,
-        failed: Callable[[Exception, WaitingCall | None], object] = _raise,
+        on_error: Callable[[Exception, WaitingCall | None], object] = _raise,
     ) -> None:
-        self._failed = failed
-        self.state = WritePolicy.REFUSE
+        self._on_error = on_error
+        self.policy = WritePolicy.REFUSE
         self.forwarder = forwarder
         self._waiting: list[tuple[Start, Call, bytes]] = []
 
@@ -112,21 +112,21 @@ class WriteGate:
             return partial(self._read, range_is_serializable, start)
         return partial(self._stream if method.kind is Kind.BIDI else self._unary, method, start)
 
-    def set(self, state: WritePolicy) -> None:
-        """Change the write policy to ``state``.
+    def set_policy(self, policy: WritePolicy) -> None:
+        """Change the write policy to ``policy``.
 
         Writes that are already waiting are handled under the new policy. They keep waiting if that policy is HOLD or
         SLOW.
         """
-        self.state = state
-        if state not in HOLDING:
+        self.policy = policy
+        if policy not in HOLDING:
             self._retry_held(len(self._waiting))
 
-    def allow(self, count: int) -> None:
+    def release_held(self, count: int) -> None:
         """Release up to ``count`` held writes, oldest first."""
-        state, self.state = self.state, WritePolicy.OPEN
+        policy, self.policy = self.policy, WritePolicy.OPEN
         self._retry_held(count)
-        self.state = state
+        self.policy = policy
 
     def _retry_held(self, count: int) -> None:
         waiting, self._waiting = self._waiting[:count], self._waiting[count:]
@@ -135,39 +135,39 @@ class WriteGate:
                 try:
                     start(call, message)
                 except Exception as error:
-                    self._failed(error, call)
+                    self._on_error(error, call)
 
     def _unary(self, method: Method, start: Start, call: Call, message: bytes) -> None:
-        state = self.state
-        if state is WritePolicy.OPEN:
+        policy = self.policy
+        if policy is WritePolicy.OPEN:
             start(call, message)
         elif method.path == TXN and txn_is_read_only(message):
             self._read(txn_is_serializable, start, call, message)
-        elif state is WritePolicy.FORWARD and self.forwarder is not None:
+        elif policy is WritePolicy.FORWARD and self.forwarder is not None:
             self.forwarder.unary(call, method.path, message)
-        elif state in HOLDING:
+        elif policy in HOLDING:
             self._queue(partial(self._unary, method, start), call, message)
         else:
             fail(call, Fenced())
 
-    def _queue(self, again: Callable[[Call, bytes], None], call: Call, message: bytes) -> None:
+    def _queue(self, retry: Callable[[Call, bytes], None], call: Call, message: bytes) -> None:
         if len(self._waiting) < MAX_HELD_REQUESTS:
-            self._waiting.append((again, call, message))
+            self._waiting.append((retry, call, message))
         else:
             fail(call, Fenced())
 
-    def _read(self, less: Callable[[bytes], bool], start: Start, call: Call, message: bytes) -> None:
-        if self.state not in SECONDARY_POLICIES or less(message):
+    def _read(self, wants_serializable: Callable[[bytes], bool], start: Start, call: Call, message: bytes) -> None:
+        if self.policy not in SECONDARY_POLICIES or wants_serializable(message):
             start(call, message)
         elif self.forwarder is not None:
             self.forwarder.read(call, partial(start, call, message))
         else:  # there is no forwarder yet
-            self._queue(partial(self._read, less, start), call, message)
+            self._queue(partial(self._read, wants_serializable, start), call, message)
 
     def _stream(self, method: Method, start: Start, call: Call) -> Inbound | None:
-        if self.state in (WritePolicy.OPEN, WritePolicy.SLOW):
+        if self.policy in (WritePolicy.OPEN, WritePolicy.SLOW):
             return start(call)
-        if self.state in SECONDARY_POLICIES and self.forwarder is not None:  # renewals do not change the revision
+        if self.policy in SECONDARY_POLICIES and self.forwarder is not None:  # renewals do not change the revision
             return self.forwarder.stream(call, method.path)
         fail(call, Fenced())
         return _RejectedStream()

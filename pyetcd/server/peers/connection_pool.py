@@ -22,7 +22,7 @@ class ConnectionPool:
         self._idle: dict[str, list[PeerConnection]] = {}
         self._closed = False
 
-    async def ask(self, method: str, url: str, path: str, headers: Mapping[str, str], body: bytes) -> HTTPResponse:
+    async def request(self, method: str, url: str, path: str, headers: Mapping[str, str], body: bytes) -> HTTPResponse:
         """Send a request.
 
         If a reused connection turns out to be closed, retry on another connection. Raises OSError if the request times

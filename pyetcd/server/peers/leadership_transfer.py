@@ -40,7 +40,7 @@ class LeadershipTransfer:
             return
         done()
 
-    def follow_leader(self) -> None:
+    def leader_changed(self) -> None:
         """Handle a leader change, and finish the transfer if another member is now the leader."""
         member = self._member
         if self._done is not None and member.leader not in (0, member.id):

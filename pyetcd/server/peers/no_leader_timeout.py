@@ -13,7 +13,7 @@ MAX_LEADERLESS_ELECTIONS = 2.5
 """The limit, in election timeouts. etcd uses its own ticker, and ends the streams after two to three timeouts."""
 
 
-class Leaderless:
+class NoLeaderTimer:
     """A timer that ends watch and keep-alive streams when the cluster has had no leader for too long.
 
     The timer ends only the streams whose clients require a leader by sending the ``hasleader`` header. The timeout is
@@ -26,7 +26,7 @@ class Leaderless:
         self._timeout = MAX_LEADERLESS_ELECTIONS * election_seconds
         self._cancel: Callable[[], None] | None = None
 
-    def follow_leader(self) -> None:
+    def leader_changed(self) -> None:
         """Start the timer when the leader is lost, and cancel it when there is a leader again."""
         if self._cancel is not None:
             self._cancel()

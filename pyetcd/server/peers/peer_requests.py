@@ -25,15 +25,15 @@ from pyetcd.server.peers.connection_pool import ConnectionPool
 
 _RETRY_SECONDS = 0.05  # seconds
 _REPEATABLE = ("/leases", "/leases/internal")  # requests that do no harm if two leaders execute them
-FOUND = 200
-FINAL = (FOUND, 404, 412)
+HTTP_OK = 200
+FINAL = (HTTP_OK, 404, 412)
 """The HTTP statuses after which a request to the leader is not retried.
 
 After any other status, the request is retried, because the next leader may respond differently.
 """
 
 
-class PeerCalls:
+class PeerClient:
     """An HTTP client for concurrent requests to the peer ports of other members. close() cancels all requests."""
 
     def __init__(self, member: Member, dialer: Dialer, election_seconds: float, log: Logger) -> None:
@@ -50,12 +50,12 @@ class PeerCalls:
         self._tasks.cancel()
         self._connections.close()
 
-    def ask_leader(
+    def post_to_leader(
         self, path: str, body: bytes, on_response: OnPeerResponse, headers: Mapping[str, str] | None = None
     ) -> None:
-        self._begin(self._ask_leader(path, body, on_response, headers or {}))
+        self._begin(self._post_to_leader(path, body, on_response, headers or {}))
 
-    def follow_leader(self) -> None:
+    def leader_changed(self) -> None:
         """Resend the pending lease requests to the new leader.
 
         The previous leader may be frozen, and a lease could expire while its renewal waits for that leader's response.
@@ -65,14 +65,14 @@ class PeerCalls:
             for attempt in waiting:
                 attempt.cancel()
 
-    def ask_releases(self, on_response: OnVersions) -> None:
+    def request_versions(self, on_response: OnVersions) -> None:
         """Call ``on_response`` with the etcd versions that the peers run, or with None if any peer does not respond."""
-        self._begin(self._ask_releases(on_response))
+        self._begin(self._request_versions(on_response))
 
-    def ask_hashes(self, revision: int, on_response: Callable[[PeerHashes], object]) -> None:
-        self._begin(self._ask_hashes(revision, on_response))
+    def request_hashes(self, revision: int, on_response: Callable[[PeerHashes], object]) -> None:
+        self._begin(self._request_hashes(revision, on_response))
 
-    async def ask(
+    async def request(
         self, member: int, method: str, path: str, body: bytes = b"", headers: Mapping[str, str] | None = None
     ) -> HTTPResponse:
         """Send a request to a member, trying each of its peer URLs until a response arrives.
@@ -84,14 +84,14 @@ class PeerCalls:
         failure: OSError = ConnectionError(f"member {member:x} has no peer URL")
         for url in known.peer_urls if known is not None else ():
             try:
-                return await self._connections.ask(
+                return await self._connections.request(
                     method, url, path, {"Content-Type": "application/protobuf", **(headers or {})}, body
                 )
             except OSError as error:
                 failure = error
         raise failure
 
-    async def _ask_leader(
+    async def _post_to_leader(
         self, path: str, body: bytes, on_response: OnPeerResponse, headers: Mapping[str, str]
     ) -> None:
         error: EtcdError = NoLeader()
@@ -102,7 +102,7 @@ class PeerCalls:
             while True:
                 if self._member.leader:
                     error = Timeout()
-                    attempt = Deferred.fromCoroutine(self._answer_of(self._member.leader, path, body, headers))
+                    attempt = Deferred.fromCoroutine(self._try_leader(self._member.leader, path, body, headers))
                     response = await (self._until_new_leader(attempt) if path in _REPEATABLE else attempt)
                     if response is not None:
                         return response
@@ -130,29 +130,29 @@ class PeerCalls:
         finally:
             self._interruptible.discard(attempt)
 
-    async def _answer_of(self, leader: int, path: str, body: bytes, headers: Mapping[str, str]) -> HTTPResponse | None:
+    async def _try_leader(self, leader: int, path: str, body: bytes, headers: Mapping[str, str]) -> HTTPResponse | None:
         """Return the leader's response, or None if the request must be retried."""
         try:
-            response = await self.ask(leader, "POST", path, body, headers)
+            response = await self.request(leader, "POST", path, body, headers)
         except OSError:
             return None
         return response if response.status in FINAL else None
 
-    async def _ask_releases(self, on_response: OnVersions) -> None:
+    async def _request_versions(self, on_response: OnVersions) -> None:
         others = [id for id in self._member.membership.members if id != self._member.id]
-        releases = await gather(self._fetch_release(member) for member in others)
+        releases = await gather(self._fetch_version(member) for member in others)
         known = [release for release in releases if release is not None]
         on_response(known if len(known) == len(releases) else None)
 
-    async def _fetch_release(self, member: int) -> ClusterVersion | None:
+    async def _fetch_version(self, member: int) -> ClusterVersion | None:
         try:
-            response = await self.ask(member, "GET", "/version")
+            response = await self.request(member, "GET", "/version")
             return parse_semver(json.loads(response.body)["etcdserver"])
         except (OSError, ValueError, LookupError, TypeError) as error:
             self._log.warn("failed to get version", remote_member_id=f"{member:x}", error=str(error))
             return None
 
-    async def _ask_hashes(self, revision: int, on_response: Callable[[PeerHashes], object]) -> None:
+    async def _request_hashes(self, revision: int, on_response: Callable[[PeerHashes], object]) -> None:
         others = [id for id in self._member.membership.members if id != self._member.id]
         hashes = await gather(self._fetch_hash(member, revision) for member in others)
         on_response(dict(zip(others, hashes, strict=True)))
@@ -160,9 +160,9 @@ class PeerCalls:
     async def _fetch_hash(self, member: int, revision: int) -> PeerHash | None:
         cluster = {"X-Etcd-Cluster-ID": f"{self._member.cluster_id:x}"}
         try:
-            asking = self.ask(member, "GET", PATH, request_body(revision), cluster)
+            asking = self.request(member, "GET", PATH, request_body(revision), cluster)
             response = await with_timeout(self._dialer.reactor, self._member.limits.request_timeout, asking)
-            if response.status != FOUND:
+            if response.status != HTTP_OK:
                 raise ConnectionError(response.body.decode("utf-8", "replace").strip())
             return peer_hash(json.loads(response.body))
         except (OSError, ValueError, LookupError, TypeError) as error:

@@ -28,7 +28,7 @@ Chance = Callable[[int], int]
 """A function that returns a random number below its argument. The simulation passes a seeded function."""
 
 
-def first_engine(
+def bootstrap_engine(
     config: Config, own_id: int, members: Sequence[MemberInfo], chance: Chance = random.randrange
 ) -> Engine:
     """Create the Raft engine of a new member. Its first log entries add ``members`` to the cluster.
@@ -54,7 +54,7 @@ def multi_node_engine(
     return lambda alone: kind.from_single_node(alone, membership.conf_state(), **_settings(config, chance))
 
 
-def next_engine(
+def load_engine(
     config: Config,
     own_id: int,
     hard_state: HardState,
@@ -85,7 +85,7 @@ def next_engine(
     membership = Membership(backend, 0, config.max_learners)
     membership.load()
     members = membership.conf_state()
-    if not has_others(own_id, (*members.voters, *members.learners), entries):
+    if not may_have_peers(own_id, (*members.voters, *members.learners), entries):
         return SingleNodeEngine(own_id, hard_state, entries, applied)
     try:
         kind = _cluster_engine()
@@ -117,16 +117,16 @@ def _settings(config: Config, chance: Chance) -> _Settings:
     return {"chance": chance, "election_ticks": config.election_ticks, "pre_vote": config.pre_vote}
 
 
-def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> bool:
+def may_have_peers(own_id: int, member_ids: Sequence[int], entries: Sequence[Entry]) -> bool:
     """Return whether this member may have peers.
 
-    ``known`` holds the IDs of the current members. A member that appears in a membership change in ``entries`` also
-    counts as a peer.
+    ``member_ids`` holds the IDs of the current members. A member that appears in a membership change in ``entries``
+    also counts as a peer.
     """
     changes = (decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE)
     # An empty set also gives True. It means that this member is joining and has learned the Raft term, but must still
     # wait for the leader's log.
-    return {*known, *(change.node_id for change in changes)} != {own_id}
+    return {*member_ids, *(change.node_id for change in changes)} != {own_id}
 
 
 def _cluster_engine() -> type[ClusterEngine]:
@@ -142,7 +142,7 @@ def _cluster_engine() -> type[ClusterEngine]:
     return ClusterEngine
 
 
-def is_only_voter(own_id: int, applied: Membership, entries: Sequence[Entry], commit: int) -> bool:
+def is_only_voter(own_id: int, membership: Membership, entries: Sequence[Entry], commit: int) -> bool:
     """Return whether this member is the only voter, both before and after its uncommitted log entries are applied.
 
     The only voter can run without the native Raft extension, even if its log mentions other members. Examples are a
@@ -150,11 +150,13 @@ def is_only_voter(own_id: int, applied: Membership, entries: Sequence[Entry], co
 
     Args:
         own_id: This member's ID.
-        applied: The membership before ``entries``. The function does not modify this object.
+        membership: The membership before ``entries``. The function does not modify this object.
         entries: The log entries that have not been applied yet.
         commit: The commit index.
     """
-    trial = Membership(MemoryBackend(), 0, applied.max_learners, False, dict(applied.members), set(applied.removed))
+    trial = Membership(
+        MemoryBackend(), 0, membership.max_learners, False, dict(membership.members), set(membership.removed)
+    )
     for entry in (entry for entry in entries if entry.type == EntryType.CONF_CHANGE):
         if entry.index > commit and set(trial.conf_state().voters) - {own_id}:
             return False

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-CUT_ENTRIES = 100
+TRUNCATE_INTERVAL = 100
 _SENDING_SECONDS = 3600.0  # the maximum time that the log is kept while a snapshot is being sent
 _LOADING_SECONDS = 300.0  # the same, after the snapshot has arrived; the peer then needs a new snapshot
 _DISCONNECTED_SECONDS = 30.0  # the same, if the peer is not connected; etcd waits this long for every peer
 _LOADING_SHARE = 4  # for slow disks, the limit is at least this multiple of the transfer time
 
 
-class LogTail:
+class RaftLogRetention:
     """Decides when to truncate the in-memory Raft log.
 
     After a peer receives a snapshot, the peer needs the log entries that follow the snapshot. If those entries were
@@ -23,29 +23,29 @@ class LogTail:
     seconds, so that a crashed peer does not make the log grow for long.
 
     Args:
-        spare: The number of applied entries that a truncation keeps, for peers that lag slightly.
+        kept_entries: The number of applied entries that a truncation keeps, for peers that lag slightly.
         every: The number of entries between truncations.
         is_connected: A function that takes a peer's member ID, and returns whether the peer is connected.
     """
 
     def __init__(
-        self, spare: int, every: int = CUT_ENTRIES, is_connected: Callable[[int], bool] = lambda _: True
+        self, kept_entries: int, every: int = TRUNCATE_INTERVAL, is_connected: Callable[[int], bool] = lambda _: True
     ) -> None:
         self._is_connected = is_connected
         self._every = every
-        self._spare = spare
-        self._cut = 0  # the index up to which the log has been truncated
+        self._kept_entries = kept_entries
+        self._truncated = 0  # the index up to which the log has been truncated
         self._waiting: dict[int, float] = {}  # the catch-up deadline of each peer that is sent a snapshot
         self._began: dict[int, float] = {}  # the start time of each snapshot transfer, by peer
         self._arrived: dict[int, float] = {}  # the time at which each peer received its last snapshot
 
-    def state_begins(self, member: int, now: float) -> None:
+    def snapshot_started(self, member: int, now: float) -> None:
         """Record the start of a snapshot transfer to ``member``, and postpone log truncation while it catches up."""
         self._waiting[member] = now + _SENDING_SECONDS
         self._began[member] = now
         self._arrived.pop(member, None)
 
-    def state_sent(self, member: int, arrived: bool, now: float) -> None:
+    def snapshot_sent(self, member: int, arrived: bool, now: float) -> None:
         """Record the end of a snapshot transfer to ``member``. ``arrived`` is true if the transfer succeeded."""
         # This method is not called if the member is removed from the cluster during the transfer.
         was_sent = self._waiting.pop(member, None) is not None
@@ -54,13 +54,13 @@ class LogTail:
             self._waiting[member] = now + max(_LOADING_SECONDS, _LOADING_SHARE * took)
             self._arrived[member] = now
 
-    def next_cut(self, applied: int, now: float, matched: Callable[[], Mapping[int, int]]) -> int | None:
+    def next_truncation(self, applied: int, now: float, matched: Callable[[], Mapping[int, int]]) -> int | None:
         """Return the index up to which to truncate the log, or None if no truncation is due yet.
 
         ``matched`` is a function that returns the highest log index that each peer is known to have, by member ID.
         """
-        last = applied - self._spare
-        if last < self._cut + self._every:
+        last = applied - self._kept_entries
+        if last < self._truncated + self._every:
             return None
         if self._waiting:
             match_indexes = matched()
@@ -72,7 +72,7 @@ class LogTail:
             if self._waiting:
                 return None
         self._arrived.clear()
-        self._cut = last
+        self._truncated = last
         return last
 
     def _has_died(self, member: int, now: float) -> bool:

@@ -9,11 +9,16 @@ from functools import partial
 
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.pb import raft_pb2
-from pyetcd.server.datadir.etcd_directory import number
+from pyetcd.server.datadir.etcd_directory import read_meta_int
 from pyetcd.server.disk_storage import DiskStorage
 from pyetcd.server.member_builder import MemberParts
-from pyetcd.server.peers.snapshot_installer import SnapshotInstaller, check_index, read_state, read_tables
-from pyetcd.server.peers.snapshot_logging import IncomingState
+from pyetcd.server.peers.snapshot_installer import (
+    SnapshotInstaller,
+    check_index,
+    load_bbolt_snapshot,
+    load_table_snapshot,
+)
+from pyetcd.server.peers.snapshot_logging import SnapshotReceiver
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
 from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
@@ -26,7 +31,7 @@ from pyetcd.storage.wal_reader import SnapshotRecord
 from pyetcd.storage.worker_thread import Done
 
 
-class ReceivedFiles:
+class ReceivedSnapshotFiles:
     """Stores the snapshots from other members on disk, and installs each snapshot that Raft accepts."""
 
     def __init__(self, parts: MemberParts) -> None:
@@ -43,7 +48,7 @@ class ReceivedFiles:
         assert isinstance(storage, DiskStorage), "an in-memory member cannot install a snapshot"
         return storage
 
-    def begin(self, message: bytes) -> IncomingState:
+    def begin(self, message: bytes) -> SnapshotReceiver:
         """Start receiving a snapshot, and return the object that stores the incoming data.
 
         ``message`` is the encoded raftpb.Message that announces the snapshot. The data is a bbolt database or a set of
@@ -53,7 +58,7 @@ class ReceivedFiles:
         index = raft_pb2.Message.FromString(message).snapshot.metadata.index
         self._transfers.add(transfer)
         self._stored.add(index)
-        return IncomingState(
+        return SnapshotReceiver(
             message,
             self._parts.log,
             storage.directory.snap,
@@ -74,7 +79,7 @@ class ReceivedFiles:
             storage.checkpoints,
             storage.background,
             parts.log,
-            partial(StateOnDisk, storage),
+            partial(DiskSnapshotStorage, storage),
         ).install(snapshot, done)
 
     def remove_unused(self) -> None:
@@ -106,7 +111,7 @@ def _verify(index: int, path: str) -> None:
             backend.abandon()
     else:
         with suppress(BrokenFile), BboltReader(path) as reader:  # as in etcd, a corrupt file fails the installation
-            check_index(number(reader, CONSISTENT_INDEX), index)
+            check_index(read_meta_int(reader, CONSISTENT_INDEX), index)
 
 
 def _remove(storage: DiskStorage, index: int) -> None:
@@ -114,8 +119,8 @@ def _remove(storage: DiskStorage, index: int) -> None:
     shutil.rmtree(incoming_tables(storage.directory.snap, index), ignore_errors=True)
 
 
-class StateOnDisk:
-    """Stores a snapshot from the leader in RocksDB. Implements snapshot_installer.NewState."""
+class DiskSnapshotStorage:
+    """Stores a snapshot from the leader in RocksDB. Implements snapshot_installer.SnapshotStorage."""
 
     _backend: RocksBackend
 
@@ -132,9 +137,9 @@ class StateOnDisk:
         has_tables = os.path.isdir(tables)
         if has_tables:
             move_tables(tables, path, storage.files)
-        self._backend = RocksBackend(path, storage.damaged, may_change=storage.directory.check_in_place)
+        self._backend = RocksBackend(path, storage.log_corruption, may_change=storage.directory.check_in_place)
         index = Index(self._backend)
-        return index, read_tables(index) if has_tables else read_state(self._database, index)
+        return index, load_table_snapshot(index) if has_tables else load_bbolt_snapshot(self._database, index)
 
     def save(self) -> None:
         self._backend.flush()

@@ -25,7 +25,7 @@ from pyetcd.member.compactor import Compactor
 from pyetcd.member.constructor_arguments import CompactionQueue
 from pyetcd.member.member import Member
 from pyetcd.pb import raft_pb2
-from pyetcd.server.bootstrap import attachments
+from pyetcd.server.bootstrap import leased_keys
 from pyetcd.server.datadir.etcd_directory import check_revisions, checked_rows
 from pyetcd.state.cluster.membership import keep_members
 from pyetcd.state.mvcc.backend import Backend, Bucket, Rows
@@ -38,7 +38,7 @@ from pyetcd.storage.wal_reader import SnapshotRecord
 from pyetcd.storage.worker_thread import Done, Worker
 
 
-class Loaded(NamedTuple):
+class LoadedSnapshot(NamedTuple):
     """The data that has been loaded from a received snapshot, but that the member does not use yet."""
 
     index: Index  # type: ignore[assignment]  # shadows tuple.index
@@ -46,7 +46,7 @@ class Loaded(NamedTuple):
     attached: list[tuple[bytes, int]]  # keys and their leases
 
 
-class NewState(Protocol):
+class SnapshotStorage(Protocol):
     """The interface of the storage into which a snapshot from the leader is loaded.
 
     All methods except ``activate`` run on the background thread.
@@ -72,7 +72,7 @@ class NewState(Protocol):
 class SnapshotInstaller:
     """Installs the snapshots that Raft accepts, one at a time.
 
-    The ``new_state`` attribute is a function that takes a snapshot's record and returns the storage for its data.
+    The ``new_storage`` attribute is a function that takes a snapshot's record and returns the storage for its data.
     """
 
     member: Member
@@ -82,14 +82,14 @@ class SnapshotInstaller:
     checkpoints: Checkpointer
     background: Worker
     log: LineLog
-    new_state: Callable[[SnapshotRecord], NewState]
+    new_storage: Callable[[SnapshotRecord], SnapshotStorage]
 
     def install(self, snapshot: bytes, done: Done) -> None:
         """Install a raftpb.Snapshot.  ``done`` receives None, or the error of the step that failed."""
         metadata = raft_pb2.Snapshot.FromString(snapshot).metadata
         members = decode_conf_state(metadata.conf_state.SerializeToString())
         record = SnapshotRecord(metadata.index, metadata.term, members)
-        state, loaded = self.new_state(record), list[Loaded]()
+        state, loaded = self.new_storage(record), list[LoadedSnapshot]()
 
         def then(step: Callable[[], object]) -> Done:
             return lambda error: step() if error is None else done(error)
@@ -104,7 +104,7 @@ class SnapshotInstaller:
         self._log_position("applying snapshot", record)
         self.background.submit(lambda: loaded.append(_load(record, state)), then(write_record))
 
-    def _activate(self, record: SnapshotRecord, state: NewState, loaded: Loaded, done: Done) -> None:
+    def _activate(self, record: SnapshotRecord, state: SnapshotStorage, loaded: LoadedSnapshot, done: Done) -> None:
         self.log.info("applySnapshot: opened snapshot backend")
         state.activate()
         replace_state(self.member, self.compactor, self.compactions, *loaded)
@@ -123,7 +123,7 @@ class SnapshotInstaller:
         self.log.info(text, fields)
 
 
-def _load(record: SnapshotRecord, state: NewState) -> Loaded:
+def _load(record: SnapshotRecord, state: SnapshotStorage) -> LoadedSnapshot:
     index, unfinished = state.read()
     backend = index.backend
     check_index(int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b""), record.index)
@@ -131,7 +131,9 @@ def _load(record: SnapshotRecord, state: NewState) -> Loaded:
         keep_members(backend, {*record.conf_state.voters, *record.conf_state.learners})
         backend.commit()
     state.save()
-    return Loaded(index, unfinished, list(attachments(index)) if backend.scan(Bucket.LEASE, b"", None, 1) else [])
+    return LoadedSnapshot(
+        index, unfinished, list(leased_keys(index)) if backend.scan(Bucket.LEASE, b"", None, 1) else []
+    )
 
 
 def check_index(consistent_index: int, snapshot_index: int) -> None:
@@ -146,7 +148,7 @@ def check_index(consistent_index: int, snapshot_index: int) -> None:
         )
 
 
-def read_state(database: str, index: Index) -> int | None:
+def load_bbolt_snapshot(database: str, index: Index) -> int | None:
     """Load a received snapshot from the bbolt file ``database``, in one pass.
 
     ``index`` is a new key index with an empty backend. The function fills both the index and its backend.
@@ -161,12 +163,12 @@ def read_state(database: str, index: Index) -> int | None:
     with BboltReader(database) as reader:
         for bucket in Bucket:
             if bucket is not Bucket.KEY:
-                for _ in _stored(reader, backend, bucket):
+                for _ in _store_rows(reader, backend, bucket):
                     pass
-        return load(index, (0, _stored(reader, backend, Bucket.KEY)))
+        return load(index, (0, _store_rows(reader, backend, Bucket.KEY)))
 
 
-def read_tables(index: Index) -> int | None:
+def load_table_snapshot(index: Index) -> int | None:
     """Verify the checksums of a snapshot that was received as RocksDB tables, and load its keys into ``index``.
 
     ``index`` must be an empty key index whose backend contains the tables.
@@ -181,17 +183,17 @@ def read_tables(index: Index) -> int | None:
     for bucket in Bucket:
         if bucket is not Bucket.KEY:
             backend.scan(bucket, b"", None)
-    skip, batches = backend.columns(Bucket.KEY, BATCH)
-    return load(index, (skip, _checked(batches, skip)))
+    prefix_size, batches = backend.columns(Bucket.KEY, BATCH)
+    return load(index, (prefix_size, _checked(batches, prefix_size)))
 
 
-def _checked(batches: Iterator[Rows], skip: int) -> Iterator[Rows]:
+def _checked(batches: Iterator[Rows], prefix_size: int) -> Iterator[Rows]:
     for keys, values in batches:
-        check_revisions("tables", keys, values, skip)
+        check_revisions("tables", keys, values, prefix_size)
         yield keys, values
 
 
-def _stored(reader: BboltReader, backend: Backend, bucket: Bucket) -> Iterator[Rows]:
+def _store_rows(reader: BboltReader, backend: Backend, bucket: Bucket) -> Iterator[Rows]:
     """Store the rows of a bucket in batches, and yield the rows after they have been written to the backend."""
     for batch in checked_rows(reader, bucket):
         keys, values = zip(*batch, strict=True)

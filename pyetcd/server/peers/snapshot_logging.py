@@ -28,7 +28,7 @@ class OutgoingSnapshotLog:
         """Record the start of a snapshot transfer, whose size is not known yet."""
         self._fields[to] = {"snapshot-index": index, "remote-peer-id": f"{to:x}"}
 
-    def measured(self, to: int, size: int) -> None:
+    def log_sending(self, to: int, size: int) -> None:
         """Log that a snapshot of ``size`` bytes is about to be sent. ``to`` is the recipient's member ID."""
         sizes = {"bytes": size, "size": human_bytes(size)}
         fields = self._fields.setdefault(to, {})
@@ -49,7 +49,7 @@ class OutgoingSnapshotLog:
             self._log.warn("failed to send database snapshot", fields)
 
 
-class IncomingState(ReceivedSnapshot):
+class SnapshotReceiver(ReceivedSnapshot):
     """Receives the data of a snapshot (a bbolt database or RocksDB tables), and logs the transfer.
 
     Args:

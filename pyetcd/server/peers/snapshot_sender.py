@@ -28,40 +28,44 @@ Sending one page at a time would take 20,000 iterations on each side for 75 MB.
 FIRST_WITH_STORAGE_VERSION = ClusterVersion(3, 6)
 
 
-def complete(message: bytes, membership: Membership) -> bytes:
+def with_member_list(message: bytes, membership: Membership) -> bytes:
     """Add the member list to a MsgSnap message, because etcd releases before 3.7 read the members from that message."""
     snapshot = raft_pb2.Message.FromString(message)
     snapshot.snapshot.data = json.dumps(v2_store(membership), separators=(",", ":")).encode()
     return snapshot.SerializeToString()
 
 
-async def database(
+async def database_chunks(
     rows: Rows,
     cluster_version: str,
-    turn: Callable[[], Awaitable[object]],
-    measured: Callable[[int], object] = lambda size: None,
+    yield_to_loop: Callable[[], Awaitable[object]],
+    on_size: Callable[[int], object] = lambda size: None,
 ) -> AsyncIterator[bytes]:
     """Generate a bbolt database file from ``rows``, and yield the file in chunks.
 
     Args:
-        turn: An async function that lets the event loop run other work. It is awaited between chunks.
-        measured: A callback that receives the file size before the first chunk.
+        yield_to_loop: An async function that lets the event loop run other work. It is awaited between chunks.
+        on_size: A callback that receives the file size before the first chunk.
     """
     meta = Bucket.META.value
-    image = Image(Bucket, lambda name: _fitting(rows(name), cluster_version) if name == meta else rows(name))
+    image = Image(
+        Bucket, lambda name: _with_storage_version(rows(name), cluster_version) if name == meta else rows(name)
+    )
     counted = 0
     for pages in image.measure():
         counted += pages
         if counted >= SLICE_PAGES:
             counted = 0
-            await turn()
-    measured(image.size)
+            await yield_to_loop()
+    on_size(image.size)
     for piece in _joined(image.pages()):
         yield piece
-        await turn()
+        await yield_to_loop()
 
 
-async def or_failure(pieces: AsyncIterator[bytes], failed: Callable[[Exception], object]) -> AsyncIterator[bytes]:
+async def abort_on_read_error(
+    pieces: AsyncIterator[bytes], failed: Callable[[Exception], object]
+) -> AsyncIterator[bytes]:
     """Yield the snapshot chunks from ``pieces``.
 
     If reading a chunk fails, call ``failed(error)`` and raise ConnectionAbortedError, so that the caller handles the
@@ -91,7 +95,7 @@ def _joined(pages: Iterator[bytes]) -> Iterator[bytes]:
         yield b"".join(held)
 
 
-def _fitting(rows: Iterable[Row], cluster_version: str) -> Iterator[Row]:
+def _with_storage_version(rows: Iterable[Row], cluster_version: str) -> Iterator[Row]:
     """Yield ``rows`` for an outgoing snapshot, but set the storage version to ``cluster_version``.
 
     A member cannot start with a storage version that is newer than its own release, and the cluster version is safe for

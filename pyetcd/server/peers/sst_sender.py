@@ -24,14 +24,14 @@ from pyetcd.transport.net.twisted_event_loop import Reactor
 PIECE_BYTES = 512 << 10
 
 
-class Copied(NamedTuple):
+class TableSnapshot(NamedTuple):
     """RocksDB table files that are ready to be sent, and the raftpb.Message that precedes them."""
 
     message: bytes
     tables: SentTables
 
 
-def copy_state(backend: RocksBackend, directory: str, message: bytes) -> Copied:
+def copy_database(backend: RocksBackend, directory: str, message: bytes) -> TableSnapshot:
     """Copy the member's database into a new directory, for sending as a snapshot.
 
     This call blocks, and may run on any thread. The member keeps applying entries in the meantime, so the copy can be
@@ -52,7 +52,7 @@ def copy_state(backend: RocksBackend, directory: str, message: bytes) -> Copied:
     shutil.rmtree(directory, ignore_errors=True)
     try:
         backend.checkpoint(directory)
-        return Copied(_with_position(message, directory), SentTables(directory))
+        return TableSnapshot(_with_position(message, directory), SentTables(directory))
     except BaseException:
         shutil.rmtree(directory, ignore_errors=True)
         raise
@@ -85,7 +85,7 @@ def _with_position(message: bytes, directory: str) -> bytes:
     return decoded.SerializeToString()
 
 
-async def pieces(tables: SentTables, reactor: Reactor) -> AsyncIterator[bytes]:
+async def table_chunks(tables: SentTables, reactor: Reactor) -> AsyncIterator[bytes]:
     """Yield the RocksDB table files in chunks.
 
     The files are read on a thread, so that a slow disk does not block the event loop.

@@ -72,19 +72,21 @@ class Ports:
         """Open the peer ports and the metrics ports."""
         for listener in self._listeners.peers:
             self._log.info("serving peer traffic", address=listener.address)
-            secured = self._secured(listener, "peer", None, own_address_only=True)
-            self._open(listener, None, self._sites.peer, ProtocolDetection.HTTP, secured)
+            tls_options = self._tls_options(listener, "peer", None, verify_address=True)
+            self._open(listener, None, self._sites.peer, ProtocolDetection.HTTP, tls_options)
         for listener in self._listeners.metrics:
             self._log.info("serving metrics", address=str(listener.url))
-            secured = self._secured(listener, "client", self._plain_only(self._sites.metrics), own_address_only=True)
-            self._open(listener, None, self._sites.metrics, ProtocolDetection.HTTP, secured)
+            tls_options = self._tls_options(
+                listener, "client", self._http_only(self._sites.metrics), verify_address=True
+            )
+            self._open(listener, None, self._sites.metrics, ProtocolDetection.HTTP, tls_options)
 
-    def stop(self, limit: float) -> Deferred[Any]:
+    def stop(self, timeout: float) -> Deferred[Any]:
         """Stop all ports, and return a Deferred that fires when every connection has closed.
 
-        Connections are aborted after ``limit`` seconds.
+        Connections are aborted after ``timeout`` seconds.
         """
-        return DeferredList([port.stop(limit) for port in self._ports], consumeErrors=True)
+        return DeferredList([port.stop(timeout) for port in self._ports], consumeErrors=True)
 
     def flush(self) -> None:
         """Write the responses that were queued in this event loop iteration."""
@@ -97,7 +99,7 @@ class Ports:
             port.abort()
 
     def _traffic(self, listener: BoundListener) -> str:
-        if not self._listeners.split:
+        if not self._listeners.has_separate_http:
             return "grpc+http"
         return "http" if listener.http_only else "grpc"
 
@@ -105,18 +107,18 @@ class Ports:
         traffic = self._traffic(listener)
         site = self._sites.client
         if traffic == "grpc":
-            self._open(listener, grpc, None, ProtocolDetection.GRPC, self._secured(listener, "client", grpc))
+            self._open(listener, grpc, None, ProtocolDetection.GRPC, self._tls_options(listener, "client", grpc))
         elif traffic == "http":
             self._open(
                 listener,
                 None,
                 site,
                 ProtocolDetection.DETECT,
-                self._secured(listener, "client", self._plain_only(site)),
+                self._tls_options(listener, "client", self._http_only(site)),
             )
         else:
             self._open(
-                listener, grpc, site, ProtocolDetection.DETECT, self._secured(listener, "client", self._mixed(site))
+                listener, grpc, site, ProtocolDetection.DETECT, self._tls_options(listener, "client", self._mixed(site))
             )
 
     def _open(
@@ -124,13 +126,13 @@ class Ports:
         listener: BoundListener,
         grpc: ConnectionFactory | None,
         site: Site | None,
-        greeting: ProtocolDetection,
-        secured: TLSOptions | None,
+        detection: ProtocolDetection,
+        tls_options: TLSOptions | None,
     ) -> None:
-        if listener.plain and secured is not None:
-            greeting = ProtocolDetection.DETECT
-        taken = listener.hand_over()
-        self._ports.append(listen_on(taken, grpc, site, reactor=self._reactor, greeting=greeting, secured=secured))
+        if listener.plain and tls_options is not None:
+            detection = ProtocolDetection.DETECT
+        taken = listener.listen_and_detach()
+        self._ports.append(listen_on(taken, grpc, site, reactor=self._reactor, greeting=detection, secured=tls_options))
 
     # -- protocols -------------------------------------------------------------------------------------------------
 
@@ -144,22 +146,22 @@ class Ports:
         HTTP server handles such connections instead of the gRPC server.
         """
         settings = replace(self._settings, ping_min_time=0.0, ping_without_stream=True, ping_idle=inf)
-        return self._grpc(settings, MixedResolver(self._router, settings, partial(_answer, site)))
+        return self._grpc(settings, MixedResolver(self._router, settings, partial(_handle_http, site)))
 
-    def _plain_only(self, site: Site) -> ConnectionFactory:
+    def _http_only(self, site: Site) -> ConnectionFactory:
         """Return a connection factory that serves ``site`` over HTTP/2, with gRPC disabled."""
         settings = replace(self._settings, ping_min_time=0.0, ping_without_stream=True, ping_idle=inf)
-        return self._grpc(settings, PlainResolver(self._router, settings, partial(_answer, site)))
+        return self._grpc(settings, PlainResolver(self._router, settings, partial(_handle_http, site)))
 
-    def _secured(
-        self, listener: BoundListener, side: str, grpc: ConnectionFactory | None, *, own_address_only: bool = False
+    def _tls_options(
+        self, listener: BoundListener, side: str, grpc: ConnectionFactory | None, *, verify_address: bool = False
     ) -> TLSOptions | None:
         contexts = listener.contexts
         if contexts is None:
             return None
         from pyetcd.transport.tls.listener_policy import Security
 
-        checks = own_address_only and not contexts.info.skip_client_san_verification
+        checks = verify_address and not contexts.info.skip_client_san_verification
         rejected = partial(self._rejected, f"rejected connection on {side} endpoint")
         security: Security = Security(contexts, rejected, own_address_only=checks, run_on_thread=self._run_on_thread)
         return TLSOptions(security, self._handshakes, grpc, only=not listener.plain)
@@ -178,6 +180,6 @@ class Ports:
         (self._log.debug if rejection.quiet else self._log.warn)(message, fields)
 
 
-def _answer(site: Site, stream: PlainStream) -> Receiver:
+def _handle_http(site: Site, stream: PlainStream) -> Receiver:
     """Respond to an HTTP/2 request that is not a gRPC request."""
     return StreamResponseWriter(site.router, stream)

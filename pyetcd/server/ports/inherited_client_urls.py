@@ -53,14 +53,14 @@ class InheritedAddresses:
 
     def _poll(self) -> None:
         self._cancel = self._member.later(POLL_SECONDS, self._poll)
-        if self._are_free():
+        if self._may_listen():
             for url in self._urls:
                 if url not in self._open:
-                    self._take(url)
+                    self._try_listen(url)
         elif self._open:
             self._close_listeners()
 
-    def _are_free(self) -> bool:
+    def _may_listen(self) -> bool:
         """Return whether this member may listen on the URLs in --inherited-client-urls.
 
         This member must be a voter, and the URLs' previous owner must have been removed from the cluster. It is not
@@ -72,7 +72,7 @@ class InheritedAddresses:
             return False
         return not any(self._from.intersection(each.peer_urls) for each in members.values())
 
-    def _take(self, url: Url) -> None:
+    def _try_listen(self, url: Url) -> None:
         """Try to listen on ``url``, which is one of the --inherited-client-urls.
 
         The attempt fails if the URL's previous owner is still running. This method logs only the first failure, and the

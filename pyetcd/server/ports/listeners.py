@@ -51,20 +51,20 @@ class BoundListener:
     secure: bool = False
     address: str = ""
     """The socket's address as ``host:port``, or an empty string until the socket is bound."""
-    taken: socket.socket | None = None
+    sock: socket.socket | None = None
 
-    def hand_over(self) -> socket.socket:
+    def listen_and_detach(self) -> socket.socket:
         """Start listening on the socket, and return the socket.
 
         The caller becomes responsible for closing the socket. Raises ListenError if the socket cannot listen, for
         example because another process has bound the same address and started listening first.
         """
-        assert self.taken is not None
+        assert self.sock is not None
         try:
-            self.taken.listen(BACKLOG)
+            self.sock.listen(BACKLOG)
         except OSError as error:  # two members that started together have bound the same address
             raise ListenError(f"listen tcp {self.address}: listen: {reason(error)}") from None
-        taken, self.taken = self.taken, None
+        taken, self.sock = self.sock, None
         return taken
 
 
@@ -82,7 +82,7 @@ class Listeners:
         self.metrics: list[BoundListener] = []
 
     @property
-    def split(self) -> bool:
+    def has_separate_http(self) -> bool:
         """True if --listen-client-http-urls sets separate sockets for HTTP.
 
         The other client sockets then serve only gRPC.
@@ -109,9 +109,9 @@ class Listeners:
 
     def _flags_for_failed_address(self) -> str:
         """Return the names of the command-line flags that specify the listen address for which binding failed."""
-        if any(listener.taken is None for listener in self.peers):
+        if any(listener.sock is None for listener in self.peers):
             return "--listen-peer-urls"
-        missing = [listener for listener in self.clients if listener.taken is None]
+        missing = [listener for listener in self.clients if listener.sock is None]
         if missing:
             return (
                 "--listen-client-http-urls" if missing[0].http_only else "--listen-client-urls, --advertise-client-urls"
@@ -121,15 +121,15 @@ class Listeners:
     def close(self) -> None:
         """Close the sockets that are bound but are not being served yet."""
         for listener in (*self.peers, *self.clients, *self.metrics):
-            if listener.taken is not None:
-                listener.taken.close()
+            if listener.sock is not None:
+                listener.sock.close()
 
     def _bind(self, listener: BoundListener, *, listen: bool = True) -> None:
         url = listener.url
         address = Address(url.scheme, "", 0, url.socket_path) if url.is_socket else parse_url(str(url))
-        peers = [peer.taken for peer in self.peers if peer.taken is not None]
-        listener.taken = bind(address, self._config.socket_reuse_port, listen=listen, beside=peers)
-        listener.address = host_port(listener.taken)
+        peers = [peer.sock for peer in self.peers if peer.sock is not None]
+        listener.sock = bind(address, self._config.socket_reuse_port, listen=listen, beside=peers)
+        listener.address = host_port(listener.sock)
 
     # -- peers -----------------------------------------------------------------------------------------------------
 
@@ -137,7 +137,7 @@ class Listeners:
         config, log = self._config, self._log
         log.info("configuring peer listeners", listen_peer_urls=[str(url) for url in config.listen_peer_urls])
         _check_suites(config.peer_tls)
-        info = self._with_own(config.peer_tls, config.peer_auto_tls, "peer", config.listen_peer_urls)
+        info = self._with_auto_tls(config.peer_tls, config.peer_auto_tls, "peer", config.listen_peer_urls)
         if not info.empty:
             log.info("starting with peer TLS", tls_info=str(info), cipher_suites=list(info.cipher_suites))
         for url in config.listen_peer_urls:
@@ -168,7 +168,7 @@ class Listeners:
         log.info("configuring client listeners", listen_client_urls=[str(url) for url in config.listen_client_urls])
         _check_suites(config.client_tls)
         urls = (*config.listen_client_urls, *config.listen_client_http_urls, *config.inherited_client_urls)
-        self.client_tls = info = self._with_own(config.client_tls, config.auto_tls, "client", urls)
+        self.client_tls = info = self._with_auto_tls(config.client_tls, config.auto_tls, "client", urls)
         self._check_client_urls(urls, info)
         self.clients = list(self._grouped().values())
         for listener in self.clients:
@@ -191,7 +191,7 @@ class Listeners:
             try:
                 listener.contexts = self._contexts(self.client_tls)
             except ListenError:
-                listener.hand_over().close()
+                listener.listen_and_detach().close()
                 raise
         return listener
 
@@ -229,7 +229,7 @@ class Listeners:
         contexts = self._serving_contexts(info)
         error_text = http2_suite_error(info.cipher_suites, info.min_version)
         for listener in listeners:
-            if error_text is not None and (listener.http_only or not self.split):
+            if error_text is not None and (listener.http_only or not self.has_separate_http):
                 self._log.error("Configure https server failed", error=error_text)
                 raise ServingError(error_text)
             listener.contexts = contexts
@@ -265,13 +265,13 @@ class Listeners:
         except TLSError as problem:
             raise ListenError(str(problem)) from None
 
-    def _with_own(self, info: TLSInfo, wanted: bool, side: str, urls: Iterable[Url]) -> TLSInfo:
+    def _with_auto_tls(self, info: TLSInfo, auto_tls: bool, side: str, urls: Iterable[Url]) -> TLSInfo:
         """Return the TLS settings ``info``, with a self-signed certificate added if one is needed.
 
-        ``wanted`` is true if automatic TLS (such as --auto-tls) is enabled. A self-signed certificate is needed if
+        ``auto_tls`` is true if automatic TLS (such as --auto-tls) is enabled. A self-signed certificate is needed if
         automatic TLS is enabled and ``info`` has no certificate.
         """
-        if not wanted:
+        if not auto_tls:
             return info
         if not info.empty:
             self._log.warn(f"ignoring {side} auto TLS since certs given")
@@ -285,7 +285,7 @@ class Listeners:
         try:
             cert, key = self_signed(directory, _hosts(urls), self._config.self_signed_cert_validity, self._log)
         except TLSError as problem:
-            raise OwnCertificateError(f"failed to get {side} self-signed certs", str(problem)) from None
+            raise AutoTLSError(f"failed to get {side} self-signed certs", str(problem)) from None
         return TLSInfo(
             cert_file=cert,
             key_file=key,
@@ -304,7 +304,7 @@ class Listeners:
             self._log.warn(auth, field)
 
 
-class OwnCertificateError(ListenError):
+class AutoTLSError(ListenError):
     """The self-signed certificate for automatic TLS (such as --auto-tls) cannot be created.
 
     ``message`` is the text of the fatal log message, and ``reason`` describes the underlying error.

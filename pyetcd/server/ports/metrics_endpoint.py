@@ -51,16 +51,16 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
         ),
         server_collectors.RareEventCollector(parts.status),
         V2StoreCollector(parts.status, state.membership, config.snapshot_count),
-        PeerCollector(member.id, partial(_peers, parts, transport), partial(_refused_snapshots, parts, transport)),
+        PeerCollector(member.id, partial(_peers, parts, transport), partial(_rejected_snapshots, parts, transport)),
         duration_collectors.DurationCollector(member.durations),
         duration_collectors.CompactionCollector(parts.compactions),
         RuntimeCollector(runtime_label()),
-        *services.observation.collectors(),
+        *services.observers.collectors(),
         server_collectors.HealthCollector(counters),
     )
 
 
-def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | None]) -> dict[str, int]:
+def _rejected_snapshots(parts: MemberParts, current: Callable[[], Transport | None]) -> dict[str, int]:
     """Return how many snapshots this member has rejected from each sender."""
     # The member counts the rejections while it is a single node. After that, the peer transport counts them.
     refused, transport = Counter(parts.member.rejections.snapshots), current()

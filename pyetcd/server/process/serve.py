@@ -20,9 +20,9 @@ from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.library_logs import log_uncaught_exceptions, redirect_python_logging, redirect_twisted_log
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.bootstrap import StartError
-from pyetcd.server.ports.listeners import ListenError, OwnCertificateError, ServingError
+from pyetcd.server.ports.listeners import AutoTLSError, ListenError, ServingError
 from pyetcd.server.process.os_setup import lock_memory, notify_ready, raise_file_limit
-from pyetcd.server.process.signals import end_at_once, end_within, go_name, on_stop_signals
+from pyetcd.server.process.signals import exit_after, exit_on_stop_signals, go_name, on_stop_signals
 from pyetcd.server.server import Server, build
 from pyetcd.server.startup_log import closing_fields
 from pyetcd.storage.directory_handle import readable
@@ -68,7 +68,7 @@ class Process:
 
         A caller can wrap the returned Server, for example in a MirrorServer during a migration.
         """
-        return build(self.config, self.log, self.reactor, crash=self.crash, left=self.stop)
+        return build(self.config, self.log, self.reactor, crash=self.crash, on_removed=self.stop)
 
     def begin(self, build: Callable[[Process], ServerLike]) -> None:
         """Run the server on the reactor, and stop the reactor afterward."""
@@ -90,7 +90,7 @@ class Process:
         except Exception as error:
             self._fail(error)
         self.log.info(messages.CLOSING, closing_fields(self.config))
-        end_within(SHUTDOWN_TIMEOUT, lambda: self.exit_status, self._log_shutdown_timeout)
+        exit_after(SHUTDOWN_TIMEOUT, lambda: self.exit_status, self._log_shutdown_timeout)
         if server is not None:
             await server.stop()
         self.log.info(messages.CLOSED, closing_fields(self.config))
@@ -136,7 +136,7 @@ class Process:
         if isinstance(error, ServingError):
             self.log.error("setting up serving from embedded etcd failed.", error=error_text)
             message = messages.LISTEN_FAILED
-        elif isinstance(error, OwnCertificateError):
+        elif isinstance(error, AutoTLSError):
             message = error.message
         is_expected = isinstance(error, (ListenError, StartError, OSError, DiskFailure))
         self.exit_status = 1
@@ -162,12 +162,12 @@ def serve(
     build: Callable[[Process], ServerLike] = Process.plain_server,
     failed: Callable[[Exception], object] = lambda _: None,
 ) -> int:
-    """Run a server until it stops, and return the exit status to pass to end_process().
+    """Run a server until it stops, and return the exit status to pass to exit_process().
 
     ``build`` is the function that creates the server. If the server fails during startup or later, this function logs
     the error and then calls ``failed(error)``.
     """
-    end_at_once()
+    exit_on_stop_signals()
     if not raise_file_limit(log):
         return 1
     sys.setswitchinterval(SWITCH_INTERVAL)

@@ -19,7 +19,7 @@ def go_name(number: int) -> str:
     return _NAMES[signal.Signals(number)]
 
 
-def end_at_once() -> None:
+def exit_on_stop_signals() -> None:
     """Let SIGTERM and SIGINT kill the process immediately, as they do during etcd's startup.
 
     This behavior lasts until on_stop_signals() is called.
@@ -52,21 +52,21 @@ def on_stop_signals(stop: Callable[[int], object]) -> None:
         signal.signal(number, handle)
 
 
-def end_within(seconds: float, status: Callable[[], int], on_timeout: Callable[[], object]) -> None:
+def exit_after(seconds: float, status: Callable[[], int], on_timeout: Callable[[], object]) -> None:
     """After ``seconds``, call ``on_timeout`` and exit the process, even if a thread or the disk hangs."""
 
     def end() -> None:
         try:
             on_timeout()
         finally:
-            end_process(status())
+            exit_process(status())
 
     timer = threading.Timer(seconds, end)
     timer.daemon = True
     timer.start()
 
 
-def end_process(status: int) -> NoReturn:
+def exit_process(status: int) -> NoReturn:
     """Exit immediately from any thread, without waiting for other threads.
 
     If ``status`` is negative, the process kills itself with the signal number ``-status``.
@@ -75,11 +75,11 @@ def end_process(status: int) -> NoReturn:
         with suppress(OSError, ValueError):
             stream.flush()
     if status < 0:
-        end_by_signal(-status)
+        exit_by_signal(-status)
     os._exit(status)
 
 
-def end_by_signal(number: int) -> NoReturn:
+def exit_by_signal(number: int) -> NoReturn:
     """Kill this process with the signal that requested the shutdown.
 
     If this process is PID 1, as in a container, it cannot be killed in that way, and exits with status 0 instead.

@@ -80,7 +80,7 @@ async def _wait_for_leader_change(embedded: EmbeddedMember) -> None:
     member.tick()
     while member.leader != member.engine.leader or member.engine.role is Role.CANDIDATE:
         await asyncio.sleep(0)
-    embedded.server.follow_leader()
+    embedded.server.leader_changed()
 
 
 async def _partition(embedded: EmbeddedMember) -> None:

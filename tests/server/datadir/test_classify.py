@@ -11,8 +11,15 @@ import pytest
 
 from pyetcd.cli.check_data_dir import NOT_CHECKED, main
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.server.bootstrap import initialize
-from pyetcd.server.datadir.classify import EXPORTED, MIGRATED, REPLACED, SERVED, DirKind, classify_directory
+from pyetcd.server.bootstrap import init_auth_revision
+from pyetcd.server.datadir.classify import (
+    EXPORT_KINDS,
+    MIGRATE_KINDS,
+    REPLACE_KINDS,
+    SERVE_KINDS,
+    DirKind,
+    classify_directory,
+)
 from pyetcd.server.datadir.etcd_directory import UnusableDirectory
 from pyetcd.server.datadir.import_etcd import open_directory
 from pyetcd.storage.data_directory import DataDirectory
@@ -57,7 +64,7 @@ class Maker:
     def first_start_that_failed(self) -> None:
         directory = DataDirectory(str(self.path))
         backend = RocksBackend(directory.state)
-        initialize(backend)
+        init_auth_revision(backend)
         backend.close()
         directory.close()
 
@@ -133,13 +140,13 @@ def test_directory_is_classified_by_its_contents_without_being_modified(case: st
     before = bytes_in(path)
     found = classify_directory(str(path))
     assert found.kind is kind
-    refusals = {name: found.refusal(kinds) for name, kinds in WHO.items()}
+    refusals = {name: found.kind_error(kinds) for name, kinds in WHO.items()}
     assert [name for name, text in refusals.items() if not text] == ALLOWED[kind].split()
     assert all(str(path) in text for text in refusals.values() if text)
     assert bytes_in(path) == before
 
 
-WHO = {"start": SERVED, "migrate": MIGRATED, "export": EXPORTED, "replace": REPLACED}
+WHO = {"start": SERVE_KINDS, "migrate": MIGRATE_KINDS, "export": EXPORT_KINDS, "replace": REPLACE_KINDS}
 
 
 def bytes_in(path: Path) -> dict[str, str]:
@@ -153,7 +160,7 @@ def test_opening_an_inconsistent_data_directory_fails_with_an_explanation(
     CASES[case][0](Maker(tmp_path / "data", whole))
     with pytest.raises(UnusableDirectory) as error:
         open_directory(str(tmp_path / "data"), "", Logger(LogOutput([])))
-    assert str(error.value) == classify_directory(str(tmp_path / "data")).why
+    assert str(error.value) == classify_directory(str(tmp_path / "data")).error
 
 
 def test_check_command_rejects_a_directory_without_member_data(

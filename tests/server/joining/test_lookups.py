@@ -16,7 +16,7 @@ from pyetcd.operations.config.initial_cluster import Resolver
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.joining import existing_cluster
-from pyetcd.server.joining.dns_and_peer_lookups import Lookups, addresses, run_concurrently
+from pyetcd.server.joining.dns_and_peer_lookups import ConcurrentResolver, addresses, run_concurrently
 
 SOON = 0.2
 OWN, SILENT = "http://127.0.0.1:1", "http://silent.test:2"
@@ -61,11 +61,11 @@ def test_member_joins_when_one_peer_name_cannot_be_resolved(monkeypatch: pytest.
         return addresses(host, SOON if host == "silent.test" else timeout)
 
     def lookups(hosts: list[str], resolve: Resolver) -> Resolver:
-        short, normal = Lookups(hosts, SOON, resolve), Lookups(hosts, resolve=resolve)
+        short, normal = ConcurrentResolver(hosts, SOON, resolve), ConcurrentResolver(hosts, resolve=resolve)
         return lambda host: short(host) if host == "silent.test" else normal(host)
 
     monkeypatch.setattr(existing_cluster, "addresses", look_up)
-    monkeypatch.setattr(existing_cluster, "Lookups", lookups)
+    monkeypatch.setattr(existing_cluster, "ConcurrentResolver", lookups)
     server = ThreadingHTTPServer(("127.0.0.1", 0), Member)
     Thread(target=server.serve_forever, daemon=True).start()
     cluster = f"a={SILENT},b={OWN},c=http://127.0.0.1:{server.server_address[1]}"
@@ -87,9 +87,9 @@ def test_unanswered_lookup_times_out() -> None:
 
 @pytest.mark.usefixtures("names")
 def test_unanswered_lookup_does_not_delay_other_lookups() -> None:
-    resolve = Lookups(["silent.test", *(f"{number}.test" for number in range(9))], 60)
+    resolve = ConcurrentResolver(["silent.test", *(f"{number}.test" for number in range(9))], 60)
     assert {resolve(f"{number}.test") for number in range(9)} == {"127.0.0.1"}
-    assert Lookups(["silent.test"], SOON)("silent.test") == "silent.test"
+    assert ConcurrentResolver(["silent.test"], SOON)("silent.test") == "silent.test"
 
 
 def test_first_result_of_concurrent_tasks_is_yielded_without_waiting_for_slower_tasks() -> None:

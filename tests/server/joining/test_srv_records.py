@@ -14,7 +14,7 @@ from twisted.names import dns
 
 from pyetcd.launch.ports import free_port
 from pyetcd.server.joining import srv_records
-from pyetcd.server.joining.resolvers import Resolvers, read_resolvers
+from pyetcd.server.joining.resolvers import ResolverConfig, read_resolv_conf
 
 FULL = "_etcd-server._tcp.etcd.default.svc.cluster.local"
 HOST = ("m0.example", 2380)
@@ -168,7 +168,7 @@ def test_lookup_ignores_a_dns_response_with_the_wrong_query_id_and_times_out(
         reply.id ^= 1
 
     (server,) = serve(wrong_id)
-    monkeypatch.setattr(srv_records, "read_resolvers", lambda _: Resolvers([server.address], patience=0.05))
+    monkeypatch.setattr(srv_records, "read_resolv_conf", lambda _: ResolverConfig([server.address], timeout=0.05))
     with pytest.raises(srv_records.NotFound, match=r"on 127.0.0.1:\d+: i/o timeout"):
         srv_records.lookup(FULL)
 
@@ -189,7 +189,7 @@ def test_lookup_of_an_invalid_name_fails_without_sending_a_query(name: str, serv
 
 
 def test_ndots_determines_the_order_of_search_names() -> None:
-    resolvers = Resolvers(search=["a", "b"], dots=2)
+    resolvers = ResolverConfig(search=["a", "b"], dots=2)
     assert list(resolvers.names("x.y.z")) == ["x.y.z.", "x.y.z.a.", "x.y.z.b."]
     assert list(resolvers.names("x.y")) == ["x.y.a.", "x.y.b.", "x.y."]
     assert list(resolvers.names("x.")) == ["x."]
@@ -204,5 +204,5 @@ def test_resolv_conf_is_parsed_with_limits_and_defaults(tmp_path: Path) -> None:
         "options ndots:20 timeout:0 attempts:x rotate\n"
     )
     expected = (["127.0.0.1", "::1", "127.0.0.3"], ["one.example", "two.example"], 15, 1, 2)
-    assert read_resolvers(str(file)) == expected
-    assert read_resolvers(str(tmp_path / "missing")).servers == Resolvers().servers
+    assert read_resolv_conf(str(file)) == expected
+    assert read_resolv_conf(str(tmp_path / "missing")).servers == ResolverConfig().servers

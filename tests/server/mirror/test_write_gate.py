@@ -39,25 +39,25 @@ class World:
 
 def test_only_writes_are_queued_while_the_server_is_throttled() -> None:
     world = World()
-    world.fence.set(WritePolicy.SLOW)
+    world.fence.set_policy(WritePolicy.SLOW)
     for number in b"123":
         world.call(PUT, b"%c" % number)
     world.call(RANGE, b"read")
     world.call(RENEW)
     assert world.passed == [b"read", b"stream"]
-    world.fence.allow(2)
+    world.fence.release_held(2)
     assert world.passed[2:] == [b"1", b"2"]
     world.call(PUT, b"4")
-    world.fence.set(WritePolicy.HOLD)
+    world.fence.set_policy(WritePolicy.HOLD)
     assert world.passed[4:] == []
-    world.fence.set(WritePolicy.OPEN)
+    world.fence.set_policy(WritePolicy.OPEN)
     assert world.passed[4:] == [b"3", b"4"]
 
 
 def test_queued_writes_fail_when_the_mirror_starts_rejecting_writes() -> None:
     world = World()
-    world.fence.set(WritePolicy.SLOW)
+    world.fence.set_policy(WritePolicy.SLOW)
     call = world.call(PUT, b"1")
-    world.fence.set(WritePolicy.REFUSE)
+    world.fence.set_policy(WritePolicy.REFUSE)
     assert world.passed == []
     assert call.status is not None and call.status[0] == Code.FAILED_PRECONDITION

@@ -264,10 +264,10 @@ def test_process_exits_at_the_shutdown_deadline_even_if_its_threads_are_blocked(
     """The main thread may be blocked in Python or in the kernel, and a background thread never finishes."""
     program = f"""
 import os, signal, threading
-from pyetcd.server.process.signals import end_within, on_stop_signals
+from pyetcd.server.process.signals import exit_after, on_stop_signals
 on_stop_signals(print)
 threading.Thread(target=threading.Event().wait).start()
-end_within(0.01, lambda: {status}, lambda: print("told", flush=True))
+exit_after(0.01, lambda: {status}, lambda: print("told", flush=True))
 {held}
 """
     ran = subprocess.run([sys.executable, "-c", program], stdout=subprocess.PIPE, timeout=PATIENCE)

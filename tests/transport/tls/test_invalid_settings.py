@@ -15,7 +15,7 @@ from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.config.unvalidated_flags import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
-from pyetcd.server.ports.listeners import ListenError, Listeners, OwnCertificateError, ServingError
+from pyetcd.server.ports.listeners import AutoTLSError, ListenError, Listeners, ServingError
 from tests.servers import free_ports
 from tests.upstream_tools import require_tool
 
@@ -120,7 +120,7 @@ def ours(flags: list[str], capfd: pytest.CaptureFixture[str]) -> tuple[str, str,
     with pytest.raises(ListenError) as caught:
         listeners.bind()
     error = caught.value
-    if isinstance(error, OwnCertificateError):
+    if isinstance(error, AutoTLSError):
         return "fatal", error.message, str(error)
     return "fatal", "listener failed" if isinstance(error, ServingError) else "discovery failed", str(error)
 

@@ -19,7 +19,7 @@ from pyetcd.cli.backup.open_archive import is_snapshot_file, open_storage
 from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.cli.backup.serve_subprocess import BackupServeProcess
 from pyetcd.launch.program import NotReady
-from pyetcd.server.datadir.state_at_revision import write_past
+from pyetcd.server.datadir.state_at_revision import save_past_state
 from pyetcd.storage.bbolt.reader import BrokenFile
 
 INTACT, CORRUPT = 0, 1
@@ -59,7 +59,7 @@ def _restore_newest(archive: Archive, target: Path) -> Path:
     catalog = archive.catalog
     timeline, revision = catalog.newest_position
     with open_restore_point(archive, catalog.plan_restore(revision, timeline)) as found:
-        write_past(to_server_state(found, omit_compacted=True), target)
+        save_past_state(to_server_state(found, omit_compacted=True), target)
     return target
 
 

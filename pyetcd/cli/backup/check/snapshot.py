@@ -8,7 +8,7 @@ from pathlib import Path
 from pyetcd.backup.prefix_grouping import prefix_for_key
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.go_compat.sizes import human_bytes
-from pyetcd.server.datadir.state_at_revision import key_rows, state_in
+from pyetcd.server.datadir.state_at_revision import key_rows, snapshot_state
 from pyetcd.server.serve_past_revision import in_memory
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.store import Store
@@ -24,7 +24,7 @@ def check_snapshot(path: Path, findings: Findings) -> None:
     Raises BrokenFile if the file is corrupt or is not an etcd snapshot, and OSError if the file cannot be read.
     """
     _check_file(str(path), findings)
-    state = state_in(path)
+    state = snapshot_state(path)
     store = Store(in_memory(state))
     store.load()
     findings.print_result("ok", f"restored revision {state.revision} (HashKV {store.hash_kv(0).hash})")

@@ -77,17 +77,17 @@ def _check_pyetcd(path: str, member: str, wal: str, progress: Progress) -> Repor
         raise CannotCheck(f"{path} is not a data directory: neither {state} nor {etcd_database_path(path)} exists")
     report = Report(path, "pyetcd")
     with lock_member(path, member):
-        wal_part = report.part("log")
-        check_snapshots(snap, report.part("snapshot files"))
-        part = report.part("state")
+        wal_part = report.add_part("log")
+        check_snapshots(snap, report.add_part("snapshot files"))
+        part = report.add_part("state")
         try:
             backend = RocksBackend(state, read_only=True)
         except DiskFailure as error:
-            part.problem(str(error))
-            check_wal(wal, wal_part, ours=True)
+            part.add_problem(str(error))
+            check_wal(wal, wal_part, is_pyetcd=True)
             return report
         try:
-            contents = check_wal(wal, wal_part, _applied_index(backend), ours=True)
+            contents = check_wal(wal, wal_part, _applied_index(backend), is_pyetcd=True)
             part.detail = f"{human_bytes(backend.size_on_disk())} of RocksDB table files"
             _check_state(backend, contents, report, part, progress)
         finally:
@@ -117,14 +117,14 @@ def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
         raise CannotCheck(str(error)) from None
     etcd_directory.wal = find_segment_directory(etcd_directory.wal)
     with etcd_directory, tempfile.TemporaryDirectory() as scratch:
-        contents = check_wal(etcd_directory.wal, report.part("log"), etcd_directory.applied())
-        check_snapshots(etcd_directory.snap, report.part("snapshot files"))
-        part = report.part("state")
+        contents = check_wal(etcd_directory.wal, report.add_part("log"), etcd_directory.applied())
+        check_snapshots(etcd_directory.snap, report.add_part("snapshot files"))
+        part = report.add_part("state")
         try:
             database = etcd_directory.read().database if contents is not None else etcd_directory.database
-            copy_rows(database, os.path.join(scratch, "rocks"), _Pages(part, progress))
+            copy_rows(database, os.path.join(scratch, "rocks"), _CopyReporter(part, progress))
         except (BrokenFile, CorruptWal, UnusableDirectory) as error:
-            part.problem(str(error))
+            part.add_problem(str(error))
             return report
         backend = RocksBackend(os.path.join(scratch, "rocks"))
         try:
@@ -134,7 +134,7 @@ def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
     return report
 
 
-class _Pages:
+class _CopyReporter:
     """Shows progress while ``pyetcd check`` copies an etcd database to RocksDB, where the data is faster to check.
 
     This class also adds the number of bytes in use in the etcd database to the report.
@@ -164,22 +164,22 @@ def _check_state(
     If the database cannot be read, add the error to the report section ``state`` and skip the remaining checks.
     """
     try:
-        part = report.part("revisions")
+        part = report.add_part("revisions")
         skip, batches = backend.columns(Bucket.KEY, BATCH)
         history = check_rows(skip, batches, part, progress)
         part.detail = f"{history.rows} rows, {len(history.newest)} live keys, revision {history.last}"
-        if part.holds:
+        if part.passed:
             _check_store(backend, part)
-        check_leases(backend, history, report.part("leases"))
-        check_auth(backend, report.part("auth"))
-        check_alarms(backend, report.part("alarms"))
-        part = report.part("members")
+        check_leases(backend, history, report.add_part("leases"))
+        check_auth(backend, report.add_part("auth"))
+        check_alarms(backend, report.add_part("alarms"))
+        part = report.add_part("members")
         _check_members(backend, contents, read_members(backend, part), part)
         if contents is not None:
             applied, term = (_number(backend, name) for name in (CONSISTENT_INDEX, TERM))
-            check_position(contents, applied, term, report.part("position"))
+            check_position(contents, applied, term, report.add_part("position"))
     except DiskFailure as error:
-        state.problem(str(error))
+        state.add_problem(str(error))
 
 
 def _check_store(backend: RocksBackend, part: Part) -> None:
@@ -190,9 +190,11 @@ def _check_store(backend: RocksBackend, part: Part) -> None:
         store.check()
     except AssertionError as error:
         frame = traceback.extract_tb(error.__traceback__)[-1]
-        part.problem(f"the key index is inconsistent (internal check {frame.name} failed): {str(error) or frame.line}")
+        part.add_problem(
+            f"the key index is inconsistent (internal check {frame.name} failed): {str(error) or frame.line}"
+        )
     except ValueError as error:
-        part.problem(f"cannot build the key index: {error}")
+        part.add_problem(f"cannot build the key index: {error}")
     else:
         part.detail += f", compacted at {max(0, store.compact_revision)}"
 
@@ -206,13 +208,13 @@ def _check_members(
     if contents is not None and applied:
         own_id = metadata.Metadata.FromString(contents.metadata).NodeID
         if own_id not in members:
-            part.problem(f"the WAL belongs to member {own_id:x}, which is not in the member list")
+            part.add_problem(f"the WAL belongs to member {own_id:x}, which is not in the member list")
     stored = backend.get(Bucket.META, CONF_STATE)
     if stored is not None:
         voters = set(json.loads(stored).get("voters") or ())
         if voters != {member.id for member in members.values() if not member.is_learner}:
             voter_ids = ", ".join(f"{voter:x}" for voter in sorted(voters))
-            part.problem(f"the voters in the stored Raft configuration ({voter_ids}) do not match the member list")
+            part.add_problem(f"the voters in the stored Raft configuration ({voter_ids}) do not match the member list")
 
 
 def _number(backend: RocksBackend, name: bytes) -> int:

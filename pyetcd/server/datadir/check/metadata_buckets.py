@@ -23,11 +23,11 @@ def check_leases(backend: Backend, history: RowHistory, part: Part) -> None:
         try:
             lease = leasepb.Lease.FromString(value)
         except DecodeError:
-            part.problem(f"lease {raw.hex()}: cannot decode the record")
+            part.add_problem(f"lease {raw.hex()}: cannot decode the record")
             continue
         known.add(lease.ID)
         if raw != (lease.ID & 0xFFFFFFFFFFFFFFFF).to_bytes(8, "big") or lease.TTL <= 0:
-            part.problem(
+            part.add_problem(
                 f"lease {raw.hex()}: the record has a wrong ID or an invalid TTL (ID {lease.ID:x}, TTL {lease.TTL})"
             )
     bound = 0
@@ -35,7 +35,7 @@ def check_leases(backend: Backend, history: RowHistory, part: Part) -> None:
         if lease_id:
             bound += 1
             if lease_id not in known:
-                part.problem(f"key {format_key(key)} is attached to lease {lease_id:x}, which does not exist")
+                part.add_problem(f"key {format_key(key)} is attached to lease {lease_id:x}, which does not exist")
     part.detail = f"{len(known)} leases, {bound} attached keys"
 
 
@@ -49,12 +49,12 @@ def check_auth(backend: Backend, part: Part) -> None:
             users[key.decode()] = set(user.roles)
     for name, granted in users.items():
         for role in sorted(granted - roles - {ROOT}):  # the root role can be granted without being created
-            part.problem(f"user {name!r} has the role {role!r}, which does not exist")
+            part.add_problem(f"user {name!r} has the role {role!r}, which does not exist")
     enabled = backend.get(Bucket.AUTH, ENABLED_KEY) == b"\x01"
     if enabled and ROOT not in users.get(ROOT, ()):
-        part.problem("authentication is enabled, but there is no root user with the root role")
+        part.add_problem("authentication is enabled, but there is no root user with the root role")
     if (enabled or users or roles) and len(backend.get(Bucket.AUTH, REVISION_KEY) or b"") != 8:
-        part.problem("the database contains authentication data, but no auth revision")
+        part.add_problem("the database contains authentication data, but no auth revision")
     part.detail = f"{'on' if enabled else 'off'}, {len(users)} users, {len(roles)} roles"
 
 
@@ -64,7 +64,7 @@ def _role(key: bytes, value: bytes, part: Part) -> bool:
             return True
     except DecodeError:
         pass
-    part.problem(f"role {format_key(key)}: the record is corrupt or belongs to another role")
+    part.add_problem(f"role {format_key(key)}: the record is corrupt or belongs to another role")
     return False
 
 
@@ -75,7 +75,7 @@ def _user(key: bytes, value: bytes, part: Part) -> authpb.User | None:
             return user
     except DecodeError:
         pass
-    part.problem(f"user {format_key(key)}: the record is corrupt or contains a different user name")
+    part.add_problem(f"user {format_key(key)}: the record is corrupt or contains a different user name")
     return None
 
 
@@ -86,7 +86,7 @@ def check_alarms(backend: Backend, part: Part) -> None:
         try:
             alarm = rpc.AlarmMember.FromString(key)
         except DecodeError:
-            part.problem(f"alarm {key.hex()}: cannot decode the record")
+            part.add_problem(f"alarm {key.hex()}: cannot decode the record")
             continue
         part.notes.append(f"alarm {rpc.AlarmType.Name(alarm.alarm)} of member {alarm.memberID:x} is active")
     part.detail = f"{len(rows)} alarms"
@@ -102,12 +102,12 @@ def read_members(backend: Backend, part: Part) -> dict[int, MemberInfo]:
         try:
             member = MemberInfo.from_json(value)
         except (ValueError, KeyError, TypeError):
-            part.problem(f"member {format_key(key)}: cannot decode the record")
+            part.add_problem(f"member {format_key(key)}: cannot decode the record")
             continue
         members[member.id] = member
         if key != b"%x" % member.id:
-            part.problem(f"member {format_key(key)}: the record belongs to member {member.id:x}")
+            part.add_problem(f"member {format_key(key)}: the record belongs to member {member.id:x}")
     for key, _ in backend.scan(Bucket.MEMBERS_REMOVED, b"", None):
         if key in {b"%x" % identity for identity in members}:
-            part.problem(f"member {format_key(key)} is listed both as a current member and as a removed member")
+            part.add_problem(f"member {format_key(key)} is listed both as a current member and as a removed member")
     return members

@@ -24,7 +24,7 @@ class Part:
     notes: list[str] = field(default_factory=list)  # informational, not problems
     more: int = 0  # problems beyond MAX_PROBLEMS
 
-    def problem(self, text: str) -> None:
+    def add_problem(self, text: str) -> None:
         """Record a problem."""
         if len(self.problems) < MAX_PROBLEMS:
             self.problems.append(text)
@@ -32,7 +32,7 @@ class Part:
             self.more += 1
 
     @property
-    def holds(self) -> bool:
+    def passed(self) -> bool:
         return not self.problems
 
 
@@ -44,14 +44,14 @@ class Report:
     kind: str
     parts: list[Part] = field(default_factory=list)
 
-    def part(self, name: str) -> Part:
+    def add_part(self, name: str) -> Part:
         """Add a section for one checked part of the data directory, and return the section."""
         self.parts.append(Part(name))
         return self.parts[-1]
 
     @property
     def consistent(self) -> bool:
-        return all(part.holds for part in self.parts)
+        return all(part.passed for part in self.parts)
 
 
 def format_key(key: bytes) -> str:

@@ -26,12 +26,15 @@ class RowHistory:
         self.last = 0
 
 
-def check_rows(skip: int, batches: Iterable[Rows], part: Part, progress: Progress) -> RowHistory:
-    """Check every row of the ``key`` bucket. The first ``skip`` bytes of each row key are a prefix that is ignored."""
+def check_rows(prefix_size: int, batches: Iterable[Rows], part: Part, progress: Progress) -> RowHistory:
+    """Check every row of the ``key`` bucket.
+
+    The first ``prefix_size`` bytes of each row key are a prefix that is ignored.
+    """
     history = RowHistory()
     for raws, bodies in batches:
         for raw, body in zip(raws, bodies, strict=True):
-            _check_row(raw[skip:], body, history, part)
+            _check_row(raw[prefix_size:], body, history, part)
         history.rows += len(raws)
         progress("revisions", history.rows)
     return history
@@ -41,7 +44,7 @@ def _check_row(raw: bytes, body: bytes, history: RowHistory, part: Part) -> None
     try:
         packed = from_key(raw)
     except ValueError:
-        part.problem(f"row key {raw.hex()} is not a valid revision")
+        part.add_problem(f"row key {raw.hex()} is not a valid revision")
         return
     history.last = main_revision(packed)
     try:
@@ -50,13 +53,13 @@ def _check_row(raw: bytes, body: bytes, history: RowHistory, part: Part) -> None
         elif body:  # a restore with a revision bump writes an empty row
             _check_record(packed, body, history, part)
     except (ValueError, IndexError):
-        part.problem(f"revision {text(packed)}: cannot decode the record")
+        part.add_problem(f"revision {text(packed)}: cannot decode the record")
 
 
 def _check_tombstone(packed: int, body: bytes, history: RowHistory, part: Part) -> None:
     key = key_of_body(body)
     if body != encode_tombstone(key) or not key:
-        part.problem(f"revision {text(packed)}: invalid tombstone: expected a key and no other fields")
+        part.add_problem(f"revision {text(packed)}: invalid tombstone: expected a key and no other fields")
     history.newest.pop(key, None)
 
 
@@ -65,16 +68,16 @@ def _check_record(packed: int, body: bytes, history: RowHistory, part: Part) -> 
     where = f"revision {text(packed)}, key {format_key(record.key)}"
     main = main_revision(packed)
     if not record.key or record.mod_revision != main:
-        part.problem(
+        part.add_problem(
             f"{where}: the record has an empty key or a wrong mod revision (found {record.mod_revision}, expected "
             f"{main})"
         )
     created, version = record.create_revision, record.version
     if not 0 < created <= main or version < 1 or (version == 1 and created != main):
-        part.problem(f"{where}: invalid combination of version {version} and create revision {created}")
+        part.add_problem(f"{where}: invalid combination of version {version} and create revision {created}")
     before = history.newest.get(record.key)
     if before is not None and (created, version) != (before[0], before[1] + 1):
-        part.problem(
+        part.add_problem(
             f"{where}: version {version} (create revision {created}) cannot follow "
             f"version {before[1]} (create revision {before[0]})"
         )

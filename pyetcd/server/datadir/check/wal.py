@@ -11,31 +11,31 @@ from pyetcd.storage.snap_files import decode_snap
 from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, list_segments
 
 
-def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> WalContents | None:
+def check_wal(wal: str, part: Part, applied: int = 0, *, is_pyetcd: bool = False) -> WalContents | None:
     """Check every record of the WAL in the directory ``wal``, and add any problems to the report section ``part``.
 
     Args:
         applied: The index of the last entry that the database has applied. The check needs this index to recognize the
             harmless gap that installing a snapshot leaves in the WAL.
-        ours: True if pyetcd wrote the WAL, and False if etcd did. If a WAL from pyetcd ends with unreadable data, this
-            function also checks that no committed entry was lost with that data.
+        is_pyetcd: True if pyetcd wrote the WAL, and False if etcd did. If a WAL from pyetcd ends with unreadable data,
+            this function also checks that no committed entry was lost with that data.
 
     Returns:
         The WAL's contents, or None if the WAL is missing or corrupt.
     """
     segments = list_segments(wal)
     if not segments:
-        part.problem(f"{wal}: no WAL segment found")
+        part.add_problem(f"{wal}: no WAL segment found")
         return None
     after = max(0, segments[0].index - 1)
     if applied < after and any(segment.index <= applied + 1 for segment in segments):
         after = applied  # entries were overwritten, so a later segment begins at a lower index than the first
     try:
         contents, torn = _read(wal, after, applied, part)
-        if ours:
+        if is_pyetcd:
             check_nothing_committed_after(contents.segments[-1].path, contents.tail_offset, contents.last_index)
     except CorruptWal as error:
-        part.problem(str(error))
+        part.add_problem(str(error))
         return None
     if torn is not None:
         part.notes.append(
@@ -45,7 +45,7 @@ def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> 
     commit = contents.hard_state.commit
     part.detail = f"{len(segments)} segments, entries {first} to {contents.last_index}, commit index {commit}"
     if commit > contents.last_index:
-        part.problem(f"entry {commit} was committed, but the WAL ends at entry {contents.last_index}")
+        part.add_problem(f"entry {commit} was committed, but the WAL ends at entry {contents.last_index}")
     return contents
 
 
@@ -67,15 +67,15 @@ def check_position(contents: WalContents, applied: int, term: int, part: Part) -
     """
     first = contents.entries[0].index if contents.entries else contents.last_index + 1
     if applied > contents.last_index:
-        part.problem(f"the database is at entry {applied}, but the WAL ends at entry {contents.last_index}")
+        part.add_problem(f"the database is at entry {applied}, but the WAL ends at entry {contents.last_index}")
     elif applied + 1 < first:
-        part.problem(
+        part.add_problem(
             f"WAL entries are missing: the database is at entry {applied}, but the WAL begins at entry {first}"
         )
     # A crash right after a snapshot was installed leaves the hard state from before the snapshot.
     just_installed = contents.hard_state.commit < applied == contents.last_index
     if term > contents.hard_state.term and not just_installed:
-        part.problem(
+        part.add_problem(
             f"the WAL is older than the database: the database is at term {term}, but the WAL is only at term "
             f"{contents.hard_state.term}"
         )
@@ -92,10 +92,10 @@ def check_snapshots(snap: str, part: Part) -> None:
             with open(path, "rb") as file:
                 record, _ = decode_snap(file.read(), path)
         except CorruptWal as error:
-            part.problem(str(error))
+            part.add_problem(str(error))
             continue
         if name != f"{record.term:016x}-{record.index:016x}.snap":
-            part.problem(
+            part.add_problem(
                 f"{path}: the file name does not match the snapshot, which is at entry {record.index}, term "
                 f"{record.term}"
             )
