@@ -226,7 +226,7 @@ class Applier:
                 self._hub.notify(outcome.revision, outcome.changes)
             if outcome.compaction is not None:
                 self._compact(outcome.compaction, index)
-            if not outcome.fits:
+            if not outcome.within_quota:
                 outcome = self._reject_for_quota()
         self._applied_at = ended = self._now()
         seconds = ended - start_time
@@ -345,7 +345,7 @@ class Applier:
         If the queue grows too long, the member starts rejecting new requests.
         """
         self._queued += entries
-        if self._store.drafting and len(self._queued) > MAX_APPLY_BACKLOG:
+        if self._store.has_draft and len(self._queued) > MAX_APPLY_BACKLOG:
             self._availability.transition(Event.FELL_BEHIND)
 
     def _apply_queued(self) -> None:
@@ -392,7 +392,7 @@ class Applier:
                 if outcome is None:
                     yield
         except EtcdError as error:
-            if self._store.drafting:  # it is too late to reject the request
+            if self._store.has_draft:  # it is too late to reject the request
                 raise
             outcome = error
         assert outcome is not None
@@ -401,12 +401,12 @@ class Applier:
         if isinstance(outcome, ApplyResult):
             if outcome.changes:
                 yield from self._hub.notify_steps(outcome.revision, outcome.changes)
-            if not work.fits:
+            if not work.within_quota:
                 outcome = self._reject_for_quota()
         self._notify_watchers()
         field, message, _ = entry_codec.decode(entry.data)
         self._durations.record_apply(field, message, outcome, self._now() - start_time)
         if proposal is not None:
             self._pending.respond([(proposal, outcome)])
-        for rest in work.rest:
+        for rest in work.cleanup:
             yield from rest

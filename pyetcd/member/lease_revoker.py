@@ -2,8 +2,8 @@
 
 A client that renewed in time must not lose its lease because this process was busy or paused. The renewal may still be
 unread in a socket when the lease's deadline passes. Deadlines are therefore not compared with the current time. They
-are compared with ``Lessor.read_until``, the time up to which the server has read all incoming requests. This module
-updates that time ten times a second.
+are compared with ``Lessor.renewals_read_until``, the time up to which the server has read all incoming requests. This
+module updates that time ten times a second.
 """
 
 from __future__ import annotations
@@ -54,8 +54,8 @@ class LeaseRevoker:
 
         This member must already be the primary lessor, which is the member that tracks lease expiry.
         """
-        self.lessor.read_until = self.loop.now()
-        self._next_poll = self.lessor.read_until + PERIOD
+        self.lessor.renewals_read_until = self.loop.now()
+        self._next_poll = self.lessor.renewals_read_until + PERIOD
         self._schedule_clock_update()
 
     def stop(self) -> None:
@@ -68,7 +68,7 @@ class LeaseRevoker:
         self._cancel = self.loop.later(CLOCK_INTERVAL, self._update_clock)
 
     def _update_clock(self) -> None:
-        """Schedule an update of ``Lessor.read_until``, the time with which lease deadlines are compared."""
+        """Schedule an update of ``Lessor.renewals_read_until``, the time with which lease deadlines are compared."""
         self._schedule_clock_update()
         # A renewal that has already arrived may still be waiting in a socket. By the end of the next event loop
         # iteration, the event loop is certain to have read it. Only then may the clock advance to the present time.
@@ -83,7 +83,7 @@ class LeaseRevoker:
         if self._cancel is None:
             return
         timestamp = min(timestamp, self._cutoff_time())
-        self.lessor.read_until = max(timestamp, self.lessor.read_until)
+        self.lessor.renewals_read_until = max(timestamp, self.lessor.renewals_read_until)
         if timestamp >= self._next_poll:
             self._next_poll = timestamp + PERIOD
             self._poll(timestamp)

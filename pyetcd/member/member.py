@@ -37,7 +37,7 @@ from pyetcd.pb import raft_pb2
 from pyetcd.state.apply import entry_codec
 from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.store import ROOT
-from pyetcd.state.cluster.alarms import NOSPACE, activation
+from pyetcd.state.cluster.alarms import NOSPACE, activation_request
 from pyetcd.transport.http2.call_interface import Call
 
 MIRROR: Final = "mirror"  # has no size limit, because another cluster has already accepted these requests
@@ -225,7 +225,7 @@ class Member:
         All members then reject writes, even members that have a larger quota.
         """
         self._callbacks.no_space()
-        alarm = activation(self.id, NOSPACE)
+        alarm = activation_request(self.id, NOSPACE)
         self.propose("alarm", alarm.SerializeToString(), alarm, lambda result: None)
 
     def _schedule_batch(self) -> float:

@@ -7,10 +7,10 @@ import time
 from collections.abc import Callable
 
 from pyetcd.go_compat.flag_values import ValueSyntaxError, duration_nanoseconds
-from pyetcd.state.auth.jwt_keys import BadTokenOptions, signer
-from pyetcd.state.auth.jwt_tokens import SignedTokens
+from pyetcd.state.auth.jwt_keys import BadTokenOptions, create_signer
+from pyetcd.state.auth.jwt_tokens import JWTTokens
 from pyetcd.state.auth.store import AuthStore
-from pyetcd.state.auth.tokens import NoTokens, SimpleTokens, Tokens
+from pyetcd.state.auth.tokens import NoTokens, SimpleTokens, TokenProvider
 from pyetcd.state.mvcc.backend import Backend
 
 INVALID_OPTIONS = "auth: invalid auth options"
@@ -28,7 +28,7 @@ def open_auth(token: str, simple_ttl: float, backend: Backend, now: Callable[[],
     return auth
 
 
-def token_provider(text: str, simple_ttl: float, now: Callable[[], float]) -> Tokens:
+def token_provider(text: str, simple_ttl: float, now: Callable[[], float]) -> TokenProvider:
     """Return the token provider that ``text``, the value of --auth-token, describes.
 
     ``simple_ttl`` is the value of --auth-token-ttl in seconds. It applies only to simple tokens, because JWTs have
@@ -61,7 +61,7 @@ def split(text: str) -> tuple[str, dict[str, str]]:
     return kind, options
 
 
-def signed_tokens(options: dict[str, str]) -> SignedTokens:
+def signed_tokens(options: dict[str, str]) -> JWTTokens:
     """Return a JWT provider for the options ``sign-method`` (required), ``pub-key``, ``priv-key`` and ``ttl``.
 
     Other options are ignored.
@@ -72,7 +72,7 @@ def signed_tokens(options: dict[str, str]) -> SignedTokens:
     except (ValueSyntaxError, OSError) as error:
         raise BadTokenOptions(f"{INVALID_OPTIONS}: {error}") from None
     method = options.get("sign-method", "")
-    return SignedTokens(method, signer(method, public, private), ttl, time.time)
+    return JWTTokens(method, create_signer(method, public, private), ttl, time.time)
 
 
 def contents(path: str) -> bytes:

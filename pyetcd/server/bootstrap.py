@@ -284,7 +284,8 @@ def load_state(
     lessor.load(leased_keys(store) if has_leases else ())
     alarms = Alarms(backend)
     alarms.load()
-    membership = Membership(backend, cluster_id, config.max_learners, alone=False)  # the log may contain other members
+    # the log may contain other members
+    membership = Membership(backend, cluster_id, config.max_learners, single_voter_only=False)
     membership.load()
     return LoadedState(member_id, cluster_id, storage, engine, store, lessor, alarms, membership, is_new)
 

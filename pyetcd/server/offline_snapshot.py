@@ -87,7 +87,7 @@ def _load(backend: RocksBackend, contents: WalContents) -> StateMachine:
     if backend.get(Bucket.META, CONSISTENT_INDEX) is None:
         init_auth_revision(backend)
     store, lessor, alarms = Store(backend), Lessor(backend), Alarms(backend)
-    membership = Membership(backend, identity(contents)[1], alone=False)
+    membership = Membership(backend, identity(contents)[1], single_voter_only=False)
     auth = AuthStore(backend, SimpleTokens(0.0, time.monotonic, os.urandom))
     store.load()
     lessor.load(leased_keys(store))
@@ -131,5 +131,5 @@ def _apply(machine: StateMachine, backend: RocksBackend, entry: Entry) -> None:
         if isinstance(outcome, SlicedWork):
             with suppress(EtcdError):  # The request failed for its client too, and changed nothing.
                 deque(outcome.steps, 0)
-            for rest in outcome.rest:
+            for rest in outcome.cleanup:
                 deque(rest, 0)

@@ -37,7 +37,7 @@ def in_memory(state: PastState) -> MemoryState:
     for key, value in state.rows(Bucket.KEY):
         backend.put(Bucket.KEY, key, value)
     for key, value in state.rows(Bucket.LEASE):
-        backend.put(Bucket.LEASE, key, Lease(from_record(value, 0).id, MAX_TTL).record())
+        backend.put(Bucket.LEASE, key, Lease(from_record(value, 0).id, MAX_TTL).to_record())
     return backend
 
 

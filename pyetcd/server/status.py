@@ -89,7 +89,7 @@ class MemberStatus:
 
     @property
     def alarm_balance(self) -> dict[tuple[str, str], int]:
-        return {(f"{id:x}", alarm_name(kind)): n for (id, kind), n in self.member.alarms.balance.items()}
+        return {(f"{id:x}", alarm_name(kind)): n for (id, kind), n in self.member.alarms.net_activations.items()}
 
     @property
     def refused_promotions(self) -> dict[str, int]:
@@ -140,7 +140,7 @@ class MemberStatus:
             start_time = self.member.now()
             if error is None:
                 self.member.store.get(b"health")
-                self.member.machine.writes.operations.ranges += 1
+                self.member.machine.kv_applier.operations.ranges += 1
             self.member.durations.record_read("Range", HEALTH, error, self.member.now() - start_time)
             done(None if error is None else status(error)[1])
 

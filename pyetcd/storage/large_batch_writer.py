@@ -18,14 +18,14 @@ from pyetcd.storage.bbolt_size_estimate import share, shares
 class RocksEarlyBatch:
     """Writes a large batch of revisions to RocksDB in parts, ahead of the backend commit that makes the batch visible.
 
-    This class implements ``mvcc.backend.EarlyBatch``. If writing a part fails, no error is raised, and the unwritten
+    This class implements ``mvcc.backend.StagedBatch``. If writing a part fails, no error is raised, and the unwritten
     rows stay in memory. The backend's commit writes those rows, and raises an error if it also fails.
 
     Args:
         prefix: The prefix of the RocksDB keys under which revisions are stored.
         get: A function that reads a value from the database.
         write: A function that writes rows to RocksDB. It returns False if the write must be retried later.
-        join: A function ``join(rows, size)`` that adds the batch to the backend's next commit. ``rows`` holds the
+        publish: A function ``publish(rows, size)`` that adds the batch to the backend's next commit. ``rows`` holds the
             unwritten rows. ``size`` is the number of bytes that the whole batch adds to the estimated database size.
     """
 
@@ -71,5 +71,5 @@ class RocksEarlyBatch:
             self._rows = {}
         return written
 
-    def join(self) -> None:
+    def publish(self) -> None:
         self._join(self._rows, self._size)

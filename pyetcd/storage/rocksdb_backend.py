@@ -41,7 +41,7 @@ from pyetcd.storage.rocksdb_reader import RocksReader, Row
 _PREFIX: Final = {bucket: bytes((n,)) for n, bucket in enumerate(Bucket, start=1)}
 _AFTER: Final = {bucket: bytes((n + 1,)) for n, bucket in enumerate(Bucket, start=1)}
 _ACCOUNT: Final = b"\xff"  # the key of the page account, which sorts after all buckets
-_UNFINISHED: Final = b"\xfe"  # stores the key of the first uncommitted revision (early_batch)
+_UNFINISHED: Final = b"\xfe"  # stores the key of the first uncommitted revision (begin_staged_batch)
 _FEW_ROWS: Final = 64
 _FEW_BYTES: Final = 256 << 10
 _KEY: Final = Bucket.KEY
@@ -252,7 +252,7 @@ class RocksBackend:
 
     # -- a batch too large for one write --------------------------------------------------------------------------
 
-    def early_batch(self, start: bytes) -> RocksEarlyBatch:
+    def begin_staged_batch(self, start: bytes) -> RocksEarlyBatch:
         assert self._unfinished is None
         self._unfinished = _PREFIX[Bucket.KEY] + start
         return RocksEarlyBatch(_PREFIX[Bucket.KEY], self.get, self.write_early, self._join_early)

@@ -23,7 +23,7 @@ from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.range import range_at, range_steps
 from pyetcd.state.mvcc.range_sorting import sort_steps
 from pyetcd.state.mvcc.range_types import ORDER_ASCEND, TARGET_CREATE, Query
-from pyetcd.state.mvcc.rebuild_index import revisions
+from pyetcd.state.mvcc.rebuild_index import to_packed_revisions
 from pyetcd.state.mvcc.revision import from_key, main_key
 from pyetcd.state.mvcc.sorted_keys import SortedKeys
 from pyetcd.state.mvcc.store import Store
@@ -172,7 +172,7 @@ def add_2000_tombstones_to_history() -> tuple[Implementation, Implementation]:
 
 def decode_2000_revisions() -> tuple[Implementation, Implementation]:
     raws = [main_key(n) for n in range(2000)]
-    return lambda: revisions(raws), lambda: [from_key(raw) for raw in raws]
+    return lambda: to_packed_revisions(raws), lambda: [from_key(raw) for raw in raws]
 
 
 def encode_50_wal_entries() -> tuple[Implementation, Implementation]:
@@ -255,7 +255,9 @@ def notify_1000_watchers() -> tuple[Implementation, Implementation]:
         return hub.flush()
 
     def plain() -> int:
-        hub._offer_each(list(hub.synced.keys[KEY]), store.revision, hub.header(store.revision), (SharedEvent(change),))
+        hub._queue_for_each(
+            list(hub.synced.keys[KEY]), store.revision, hub.header(store.revision), (SharedEvent(change),)
+        )
         return hub.flush()
 
     return fast, plain

@@ -46,7 +46,7 @@ class Node(NoPeers):
         self.lines: list[str] = []
         backend = MemoryBackend()
         machine = load_machine(backend)
-        machine.membership.alone = False
+        machine.membership.single_voter_only = False
         log: Any = self
         self.member = Member(
             State(machine, backend, WatchHub(machine.store), Compactor(backend, self.loop, 0.01)),

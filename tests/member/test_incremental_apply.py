@@ -55,7 +55,7 @@ class Busy(WatchMember):
     def begin(self, field: str, request: Any) -> list[Any]:
         """Propose a request, and run until its first time slices have been applied."""
         results = self.propose(field, request)
-        while not self.member.store.drafting:
+        while not self.member.store.has_draft:
             self.turn()
         assert not results
         return results
@@ -89,7 +89,7 @@ def test_renewals_reads_and_proposals_continue_while_a_large_entry_is_being_appl
     revision = busy.member.store.revision
     results = busy.begin(field, LONG[field])
     turns, behind = 0, []
-    while busy.member.store.drafting:
+    while busy.member.store.has_draft:
         session.message(rpc.LeaseKeepAliveRequest(ID=6).SerializeToString())
         assert [reply.TTL for reply in renewals.take()] == [60]
         assert (busy.count(), busy.member.store.revision, watch.take()) == (KEYS, revision, [])
@@ -114,7 +114,7 @@ def test_watch_progress_is_withheld_until_all_events_of_a_large_entry_are_sent()
     busy.create(watching, b"k", range_end=b"l")
     revision = busy.member.store.revision
     busy.begin("delete_range", LONG["delete_range"])
-    while busy.member.store.drafting:
+    while busy.member.store.has_draft:
         busy.turn()
     watch.take()
     assert busy.hub.notifying and busy.member.store.revision == revision + 1
@@ -157,7 +157,7 @@ def test_member_replays_a_large_entry_if_it_crashed_while_applying_that_entry() 
     behind = busy.propose("put", rpc.PutRequest(key=b"behind"))
     for _ in range(5):
         busy.turn()
-    assert busy.member.store.drafting and not behind
+    assert busy.member.store.has_draft and not behind
     busy.world.restart()
     store = busy.world.member.store
     assert store.range(EVERYTHING).count == KEYS
@@ -190,11 +190,11 @@ def test_store_stays_consistent_when_compaction_and_hashing_overlap_a_large_dele
     expected = store.hash_kv(0)
     busy.propose("compaction", rpc.CompactionRequest(revision=store.revision - 2))
     results = busy.propose("delete_range", LONG["delete_range"])
-    while not store.drafting:
+    while not store.has_draft:
         busy.turn()
     assert store.hash_kv(expected.hash_revision).hash_revision == expected.hash_revision
     busy.turn()
-    assert store.drafting and not results
+    assert store.has_draft and not results
     busy.world.loop.advance(10.0)
     busy.world.settle()
     assert store.compaction is None and results[0].revision == store.revision
@@ -227,7 +227,7 @@ def test_readers_never_see_part_of_a_large_revision_that_a_migration_is_copying(
     made = request.events.add().kv
     made.key, made.create_revision, made.mod_revision, made.version, made.lease = b"k00", revision, revision, 1, 6
     result, turns = busy.begin("mirror", request), 0
-    while busy.member.store.drafting:
+    while busy.member.store.has_draft:
         assert busy.count() == KEYS
         busy.turn()
         turns += 1

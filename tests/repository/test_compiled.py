@@ -73,7 +73,7 @@ def test_compiled_functions_do_not_reuse_an_exception_variable_for_another_excep
 def test_generators_compiled_by_mypyc_do_not_yield_inside_cleanup_blocks(compiled: set[str]) -> None:
     """A cleanup block is a ``with`` statement or a ``try`` statement that has a ``finally`` clause.
 
-    An abandoned compiled generator never runs its ``finally``. A Reader is exempt because it closes when freed.
+    An abandoned compiled generator never runs its ``finally``. An ActiveRead closes when freed, so it is exempt.
     """
     wrong = [
         f"{module}.{function.name}"
@@ -81,7 +81,7 @@ def test_generators_compiled_by_mypyc_do_not_yield_inside_cleanup_blocks(compile
         for node in ast.walk(function)
         if isinstance(node, ast.With) or (isinstance(node, ast.Try) and node.finalbody)
         if any(isinstance(inner, (ast.Yield, ast.YieldFrom)) for inner in ast.walk(node))
-        if not isinstance(node, ast.With) or ast.unparse(node.items[0]) != "index.readers.one_more()"
+        if not isinstance(node, ast.With) or ast.unparse(node.items[0]) != "index.readers.register()"
     ]
     assert wrong == []
 

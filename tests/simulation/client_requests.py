@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.apply.large_requests import AT_ONCE
+from pyetcd.state.apply.large_requests import MAX_SINGLE_STEP_KEYS
 from tests.datadriven import Command
 from tests.model import Compare, DeleteRange, Put, Range, Txn
 from tests.simulation.client import Client
@@ -48,7 +48,7 @@ def _both(client: Client, step: Command) -> None:
 def _bulk_put(client: Client, step: Command) -> None:
     """Create so many keys that deleting them takes several event loop iterations."""
     (prefix,) = _arguments(step)
-    for first in range(0, AT_ONCE + 1, TXN_OPERATIONS):
+    for first in range(0, MAX_SINGLE_STEP_KEYS + 1, TXN_OPERATIONS):
         client.ask(Txn((), tuple(Put(prefix + b"%d" % n, b"") for n in range(first, first + TXN_OPERATIONS))))
 
 

@@ -75,7 +75,7 @@ class ClusterNode(Node):
         member = self.member
 
         def switched() -> None:
-            member.membership.alone = False
+            member.membership.single_voter_only = False
             member.peers = peers = self._connect_peers()
             peers.start()
             then()
@@ -113,7 +113,7 @@ class ClusterNode(Node):
 
     def activate_snapshot(self) -> None:
         if self.accepted is not None:
-            self.backend.take_over(self.accepted)
+            self.backend.replace_contents(self.accepted)
             self.accepted = None
 
 

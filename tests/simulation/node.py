@@ -119,7 +119,7 @@ class Node(Process):
         )
         self.history.recovered(self, applied, contents)
         machine = load_machine(backend, self.checkpoint_interval)
-        machine.membership.alone = engine.is_single_node
+        machine.membership.single_voter_only = engine.is_single_node
         self.store = store = machine.store
         # Compactions are slow, so that faults can interrupt them.
         self.compactor = compactor = Compactor(backend, loop, 0.1, batch_limit=3)

@@ -30,7 +30,7 @@ def test_simulation_detects_a_bug_in_which_watchers_are_not_told_about_an_instal
         "put a 30 on=1",
     ]
     assert not find_violation(script)
-    monkeypatch.setattr(WatchHub, "replaced", lambda hub, known: None)
+    monkeypatch.setattr(WatchHub, "on_store_replaced", lambda hub, known: None)
     assert "a watcher" in str(find_violation(script))
 
 

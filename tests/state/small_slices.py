@@ -32,29 +32,29 @@ from pyetcd.state.watch import large_revision_delivery
 Sizes = Mapping[ModuleType, Mapping[str, int]]
 
 STORE_SIZES: Sizes = {
-    key_tree: {"FULL": 6, "LOADED": 4, "SPARSE": 2},
-    sorted_keys: {"FULL": 4, "MANY": 2},
-    history: {"LONG": 3},
+    key_tree: {"MAX_LEAF_KEYS": 6, "INITIAL_LEAF_KEYS": 4, "SPARSE": 2},
+    sorted_keys: {"MAX_CHUNK_KEYS": 4, "MERGE_THRESHOLD": 2},
+    history: {"MAX_TUPLE_LENGTH": 3},
     response_chunks: {"PIECE": 40},
-    range: {"PIECE": 3, "SLICE": 2, "IDLE": 1},
-    range_sorting: {"RUN": 2, "LIKE_GO": 0},  # the model keeps ties in key order
+    range: {"BATCH_KEYS": 3, "SLICE": 2, "BATCH_OVERHEAD": 1},
+    range_sorting: {"RUN": 2, "MAX_GO_SORT_ENTRIES": 0},  # the model keeps ties in key order
     watch_history: {"BATCH": 3},
     hashes: {"BATCH": 3},
     rebuild_index: {"BATCH": 5},
     compaction: {"INDEX_SLICE": 2, "TRIM_SLICE": 2},
 }
 ONE_KEY_AT_A_TIME: Sizes = {
-    large_requests: {"AT_ONCE": 0, "DETACHED": 2, "SHOWN": 2},
-    large_txn: {"NOTED": 1},
-    txn: {"AT_ONCE": 0, "COMPARED": 0, "OPERATIONS": 1},
-    bulk_delete: {"SLICE": 1, "SORTED": 1},
+    large_requests: {"MAX_SINGLE_STEP_KEYS": 0, "KEYS_PER_SLICE": 2, "PREV_KVS_PER_CHUNK": 2},
+    large_txn: {"DELETIONS_PER_SLICE": 1},
+    txn: {"MAX_SINGLE_STEP_COST": 0, "COMPARED_KEYS_PER_SLICE": 0, "OPS_PER_SLICE": 1},
+    bulk_delete: {"SLICE": 1, "GROUPED_KEYS_PER_SLICE": 1},
     incremental_write: {"LEAVES": 1},
 }
 ONE_KEY_A_TURN: Sizes = {
-    bulk_delete: {"SLICE": 2, "SORTED": 2},
-    large_requests: {"AT_ONCE": 1, "DETACHED": 2},
-    txn: {"AT_ONCE": 1},
-    key_tree: {"FULL": 2, "LOADED": 1, "SPARSE": 1},
+    bulk_delete: {"SLICE": 2, "GROUPED_KEYS_PER_SLICE": 2},
+    large_requests: {"MAX_SINGLE_STEP_KEYS": 1, "KEYS_PER_SLICE": 2},
+    txn: {"MAX_SINGLE_STEP_COST": 1},
+    key_tree: {"MAX_LEAF_KEYS": 2, "INITIAL_LEAF_KEYS": 1, "SPARSE": 1},
     mirrored_transactions: {"SLICE": 2},
     large_revision_delivery: {"SLICE_WORK": 2},
     applier: {"MAX_SLICES": 1},

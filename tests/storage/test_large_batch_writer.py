@@ -38,7 +38,7 @@ def shown(backend: RocksBackend) -> list[tuple[bytes, bytes]]:
 
 
 def test_staged_writes_are_invisible_until_the_commit(backend: RocksBackend) -> None:
-    early, size = backend.early_batch(main_key(4)), backend.size_in_use()
+    early, size = backend.begin_staged_batch(main_key(4)), backend.size_in_use()
     for at in range(0, 30, 10):
         early.put_all(KEY, KEYS[at : at + 10], VALUES[at : at + 10])
         assert early.get(KEY, KEYS[at]) == VALUES[at]
@@ -47,7 +47,7 @@ def test_staged_writes_are_invisible_until_the_commit(backend: RocksBackend) -> 
         backend.commit()
         assert shown(backend) == BEFORE and early.get(KEY, KEYS[at]) == VALUES[at]
     early.put(KEY, main_key(4), b"last")
-    early.join()
+    early.publish()
     backend.commit()
     assert shown(backend) == [*BEFORE, *sorted([*zip(KEYS, VALUES, strict=True), (main_key(4), b"last")])]
     assert backend.size_in_use() >= size
@@ -60,7 +60,7 @@ def test_crash_before_the_commit_discards_all_staged_writes(
 ) -> None:
     """The result does not depend on when the memtables were flushed."""
     backend.flush()
-    early = backend.early_batch(main_key(4))
+    early = backend.begin_staged_batch(main_key(4))
     for at in range(3):
         early.put_all(KEY, KEYS[at * 10 : at * 10 + 10], VALUES[at * 10 : at * 10 + 10])
         assert early.write()
@@ -72,10 +72,10 @@ def test_crash_before_the_commit_discards_all_staged_writes(
     looked_at.abandon()
     again = opened(tmp_path)
     assert shown(again) == BEFORE
-    early = again.early_batch(main_key(4))
+    early = again.begin_staged_batch(main_key(4))
     early.put_all(KEY, KEYS[:5], VALUES[:5])
     assert early.write()
-    early.join()
+    early.publish()
     again.close()
     last = opened(tmp_path)
     assert shown(last) == [*BEFORE, *zip(KEYS[:5], VALUES[:5], strict=True)]
@@ -91,13 +91,13 @@ def test_commit_writes_all_rows_even_if_writing_some_rows_in_advance_failed(
 
     refused: list[object] = []
     monkeypatch.setattr(backend, "write_early", full)
-    early = backend.early_batch(main_key(4))
+    early = backend.begin_staged_batch(main_key(4))
     early.put_all(KEY, KEYS[:5], VALUES[:5])
     assert early.write()
     early.put_all(KEY, KEYS[5:], VALUES[5:])
     assert early.write() and early.get(KEY, KEYS[0]) == VALUES[0]
     assert len(refused) == 1
-    early.join()
+    early.publish()
     backend.commit()
     assert shown(backend) == [*BEFORE, *zip(KEYS, VALUES, strict=True)]
     backend.abandon()

@@ -81,7 +81,7 @@ def test_startup_loads_large_values_in_bounded_batches(store):
 
 
 def test_watcher_that_is_catching_up_reads_large_values_in_batches_of_limited_size(store):
-    found, sub = store.changes_in_parts(2, store.revision + 1, 200, with_prev=True, sub=0, most=500)
+    found, sub = store.changes_in_parts(2, store.revision + 1, 200, with_prev=True, sub=0, max_changes=500)
     assert sub and sum(len(change.kv) for _, changes in found for change in changes) <= PART_BYTES + 2 * len(VALUE)
 
 

@@ -170,7 +170,7 @@ class Login:
         """
         service, call = self._service, self.call
         try:
-            stored = service.auth.stored_password(self._name)
+            stored = service.auth.password_hash(self._name)
         except EtcdError as error:
             fail(call, error)
             return

@@ -50,7 +50,7 @@ class Guard:
     def __init__(self, member: Member, common_name: CommonName | None = None) -> None:
         self.member = member
         self.auth = member.auth
-        self.permits = member.machine.permits
+        self.permits = member.machine.permissions
         self._common_name = common_name
 
     # -- identity ---------------------------------------------------------------------------------------------------

@@ -26,8 +26,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.nesting_limit import parse_txn
 from pyetcd.pb.varint_overflow import overflows
 from pyetcd.state.apply import compare_and_put, put_fast_path, txn
-from pyetcd.state.apply.kv import query, range_tail
-from pyetcd.state.apply.result import ApplyResult, LongApplyResult
+from pyetcd.state.apply.kv import range_tail, to_query
+from pyetcd.state.apply.result import ApplyResult, LargeApplyResult
 from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.mvcc.range_types import RangeResult
 from pyetcd.transport.http2.call_interface import Call
@@ -70,7 +70,7 @@ class KVService:
         self.max_txn_ops = max_txn_ops
         self.observer: CallObserver | None = None
         self._times_every_read = times_every_read
-        self.operations = member.machine.writes.operations
+        self.operations = member.machine.kv_applier.operations
         self.durations = member.durations
         self.quick_reads = member.durations.quick_reads
         self._slow_threshold = min(
@@ -164,7 +164,7 @@ class KVService:
         if error is not None:
             respond(error)
         else:
-            self._run_read(call, caller, self.member.store.range_steps(query(r)), respond)
+            self._run_read(call, caller, self.member.store.range_steps(to_query(r)), respond)
 
     def _run_read(self, call: Call, caller: Caller, steps: Iterator[Any], respond: Callable[[Any], None]) -> None:
         if caller.revision:
@@ -214,7 +214,7 @@ class KVService:
         library.
         """
         r = put_fast_path.parse(body)
-        if r is None or self.quota.near:
+        if r is None or self.quota.near_limit:
             self._put(call, body)
         elif self.auth.enabled:
             self.guard.propose(call, "put", body, r, partial(self._respond, call))
@@ -225,7 +225,7 @@ class KVService:
         r = decode(call, rpc.PutRequest, body)
         if r is None:
             return
-        if self.quota.near and not fits_quota(self.guard, call, "put", r):
+        if self.quota.near_limit and not fits_quota(self.guard, call, "put", r):
             return
         if check_or_fail(call, check_put, r):
             self.guard.propose(call, "put", body, r, partial(self._respond, call))
@@ -242,7 +242,7 @@ class KVService:
         transaction and skips the general validation, because a transaction of that form is known to be valid.
         """
         put = compare_and_put.parse(body)
-        if put is None or not self.max_txn_ops or self.quota.near:
+        if put is None or not self.max_txn_ops or self.quota.near_limit:
             self._txn(call, body)
         else:
             self.guard.propose(call, "txn", body, put, partial(self._respond, call))
@@ -255,7 +255,7 @@ class KVService:
         if r is None or overflows(body, rpc.TxnRequest):
             decode(call, rpc.TxnRequest, body)
             return
-        if self.quota.near and not fits_quota(self.guard, call, "txn", r):
+        if self.quota.near_limit and not fits_quota(self.guard, call, "txn", r):
             return
         if not check_or_fail(call, check_txn, r, self.max_txn_ops):
             return
@@ -308,7 +308,7 @@ class KVService:
     def _respond(self, call: Call, result: Result) -> None:
         if type(result) is ApplyResult:
             call.reply(self.member.header(result.revision) + result.body)
-        elif isinstance(result, LongApplyResult):
+        elif isinstance(result, LargeApplyResult):
             response_prefix = self.member.header(result.revision) + result.body
             if result.size < LAZY_REPLY_BYTES and not call.backlogged:
                 call.reply(response_prefix + b"".join(result.pieces))

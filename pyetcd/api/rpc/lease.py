@@ -76,7 +76,7 @@ class LeaseService:
 
     def grant(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.LeaseGrantRequest, body)
-        if r is None or (self.quota.near and not fits_quota(self.guard, call, "lease_grant", r)):
+        if r is None or (self.quota.near_limit and not fits_quota(self.guard, call, "lease_grant", r)):
             return
         if r.ID == NO_LEASE:
             while r.ID == NO_LEASE:

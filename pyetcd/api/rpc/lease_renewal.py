@@ -84,7 +84,7 @@ class Renewal:
             return ttl
         else:
             # The lease has expired. Wait until the lease is revoked or this member loses leadership.
-            lessor.when_settled(id, partial(member.soon, abort_on_error(self._call, self._settled)))
+            lessor.add_revoke_waiter(id, partial(member.soon, abort_on_error(self._call, self._settled)))
         return LATER
 
     def start_when_caught_up(self) -> int:
@@ -125,7 +125,7 @@ class Renewal:
         if isinstance(result, EtcdError):
             self._resume(result)
         else:
-            self._member.lessor.checkpoints_overwritten(self._id, serial)
+            self._member.lessor.clear_proposed_checkpoint(self._id, serial)
             self._resume(None)
 
     def _confirmed(self, error: EtcdError | None) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from pyetcd.errors import EtcdError, Stopped, TooManyRequests
 from pyetcd.event_loop_interface import abort_on_error
-from pyetcd.state.auth.passwords import SALT_BYTES, allowed_cost, hash_password, is_password
+from pyetcd.state.auth.passwords import SALT_BYTES, allowed_cost, hash_password, verify_password
 
 if TYPE_CHECKING:
     from pyetcd.event_loop_interface import WaitingCall
@@ -61,7 +61,7 @@ class PasswordWorker:
         The callback ``done`` receives True if the password matches, False if it does not, or an error. ``call`` is the
         RPC that needs the result.
         """
-        self._submit(lambda: is_password(password.encode(), stored), call, done)
+        self._submit(lambda: verify_password(password.encode(), stored), call, done)
 
     def close(self) -> None:
         """Stop the thread. This blocks until the current job has finished, and drops the queued jobs."""

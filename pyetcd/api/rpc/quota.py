@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import NoSpace
 from pyetcd.state.apply.quota import cost
-from pyetcd.state.cluster.alarms import NOSPACE, activation
+from pyetcd.state.cluster.alarms import NOSPACE, activation_request
 
 if TYPE_CHECKING:
     from pyetcd.api.rpc.authorization import Guard
@@ -19,12 +19,12 @@ def fits_quota(guard: Guard, call: Call, field: str, r: Any) -> bool:
     """Return True if the request ``r`` fits in the storage quota.
 
     Otherwise, activate the NOSPACE alarm, fail ``call`` and return False. To save time, callers skip this check unless
-    the database is almost full (``Quota.near``).
+    the database is almost full (``Quota.near_limit``).
     """
     member = guard.member
     if member.machine.quota.fits(cost(field, r)):
         return True
-    alarm = activation(member.id, NOSPACE)
+    alarm = activation_request(member.id, NOSPACE)
     # The request fails whether or not the alarm is raised, but only after the alarm's proposal has finished.
     guard.propose(call, "alarm", alarm.SerializeToString(), alarm, partial(_reject, call))
     return False

@@ -14,7 +14,7 @@ from pyetcd.errors import EtcdError
 from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
-from pyetcd.state.apply.kv import query
+from pyetcd.state.apply.kv import to_query
 from pyetcd.state.mvcc.key_value_codec import key_of
 from pyetcd.state.mvcc.range_types import Query
 from pyetcd.transport.http2.grpc_method import Code
@@ -56,7 +56,7 @@ def begin(guard: Guard, call: Call, r: Any, error: EtcdError | None) -> None:
         try:
             caller = guard.authorize_read(call, guard.permits.range, r)
             if r.count_only:
-                send_count(guard, caller, call, query(r))
+                send_count(guard, caller, call, to_query(r))
             else:
                 RangeChunkSender(guard, caller, call, r).send()
             return
@@ -144,7 +144,7 @@ class RangeChunkSender:
         self.revision = member.store.revision
         self.target = member.limits.max_request_bytes
         self.sent = 0
-        self.cursor = open_cursor(member.store, query(r))
+        self.cursor = open_cursor(member.store, to_query(r))
         call.on_drain = self.resume
 
     def resume(self) -> None:

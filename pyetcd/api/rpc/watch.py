@@ -61,7 +61,9 @@ class WatchService:
         self.sessions: dict[WatchSession, None] = {}
         self._cancel_sync: Callable[[], None] | None = None
         self._sync_soon = False
-        self.hub.connect(member.header, error_text=lambda error: status(error)[1], wake=self._wake, failed=self._failed)
+        self.hub.connect(
+            member.header, error_text=lambda error: status(error)[1], wake=self._wake, on_failure=self._failed
+        )
 
     def methods(self) -> list[Method]:
         """Return the service's RPCs."""
@@ -181,7 +183,7 @@ class WatchSession:
             prev_kv=r.prev_kv,
             progress=r.progress_notify,
             fragment=r.fragment,
-            refusal=None if permit is None else permit(self.call, r.key or b"\0", r.range_end),
+            auth_error=None if permit is None else permit(self.call, r.key or b"\0", r.range_end),
         )
         if watcher is not None and watcher.progress and self._cancel_tick is None:
             self._schedule_tick()

@@ -13,7 +13,7 @@ from prometheus_client.registry import Collector
 
 from pyetcd.api.rpc.router import ServiceRouter
 from pyetcd.operations.metrics.samples import Buckets, histogram, scalar, scalars
-from pyetcd.state.apply.kv import Operations
+from pyetcd.state.apply.kv import OperationCounters
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.store import Store
 from pyetcd.state.watch.hub import WatchHub
@@ -144,7 +144,7 @@ class OperationCollector(Collector):
             ranges.
     """
 
-    def __init__(self, operations: Operations, fast_reads: Callable[[], int] = lambda: 0) -> None:
+    def __init__(self, operations: OperationCounters, fast_reads: Callable[[], int] = lambda: 0) -> None:
         self._operations = operations
         self._fast_reads = fast_reads
 
@@ -183,7 +183,7 @@ class _TTLs:
     """A histogram of the TTLs of granted leases. As in etcd, the bucket bounds are powers of two up to 2**23 s."""
 
     def __init__(self, leases: Lessor) -> None:
-        sizes = leases.granted_sizes
+        sizes = leases.granted_ttl_buckets
         self.counts = [*sizes[:24], sum(sizes[24:])]
         self.total = float(leases.granted_seconds)
 

@@ -21,7 +21,7 @@ from pyetcd.operations.logs.safe_log_callbacks import log_exceptions
 from pyetcd.operations.request_telemetry.request_format import entry_text, message_text, put_text, txn_text
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import read_varint, varint
-from pyetcd.state.apply.result import ApplyResult, LongApplyResult
+from pyetcd.state.apply.result import ApplyResult, LargeApplyResult
 from pyetcd.state.mvcc.range_types import RangeResult
 from pyetcd.transport.http2.call_observer import ObservedCall
 from pyetcd.transport.http2.grpc_method import Kind
@@ -182,7 +182,7 @@ def error_text(error: EtcdError) -> str:
 def _size(outcome: Any) -> str:
     if not isinstance(outcome, ApplyResult):
         return ""
-    trailing_size = outcome.size if isinstance(outcome, LongApplyResult) else 0
+    trailing_size = outcome.size if isinstance(outcome, LargeApplyResult) else 0
     return f"size:{len(outcome.body) + trailing_size + _header_size(outcome.revision)}"
 
 

@@ -29,7 +29,7 @@ from pyetcd.server.corruption.peer_hashes import (
     inconsistent_members,
     no_peers,
 )
-from pyetcd.state.cluster.alarms import CORRUPT, activation
+from pyetcd.state.cluster.alarms import CORRUPT, activation_request
 from pyetcd.state.mvcc.hashes import HashResult
 
 
@@ -146,7 +146,7 @@ class CorruptionChecks:
         done()
 
     def _raise_alarm(self, member: int) -> None:
-        request = activation(member, CORRUPT)
+        request = activation_request(member, CORRUPT)
         self._member.propose("alarm", request.SerializeToString(), request, lambda result: None)
 
     # -- compactions ----------------------------------------------------------------------------------------------

@@ -44,7 +44,7 @@ from pyetcd.server.datadir.force_new_cluster import members_after, standalone_ch
 from pyetcd.server.datadir.hide_wal_from_etcd import hide_wal, require_raft_extension
 from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.state.apply.v2_requests import translate_entry
-from pyetcd.state.cluster.membership import MemberInfo, keep_members
+from pyetcd.state.cluster.membership import MemberInfo, prune_members
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.data_directory import DataDirectory
@@ -260,7 +260,7 @@ def copy_rows(database: str, state: str, progress: CopyProgress, members: Contai
             for bucket in Bucket:
                 _copy_bucket(reader, backend, bucket, progress)
             if members is not None:
-                keep_members(backend, members)
+                prune_members(backend, members)
                 backend.commit()
         finally:
             backend.close()

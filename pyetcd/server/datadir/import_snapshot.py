@@ -148,7 +148,7 @@ def _buckets(
     elif bucket == Bucket.META:
         yield from ((FINISHED, main_key(revision)), (SCHEDULED, main_key(revision)))
     elif bucket == Bucket.LEASE:
-        yield from sorted((record_key(each), Lease(each, ttl).record()) for each, ttl in leases.items())
+        yield from sorted((record_key(each), Lease(each, ttl).to_record()) for each, ttl in leases.items())
     elif bucket == Bucket.AUTH:
         yield REVISION_KEY, (1).to_bytes(8, "big")
 

@@ -237,7 +237,7 @@ class PastState:
         seconds = known | dict(self.lease_ttls)
         # A lease that has keys is included even if ``living`` omits it, because the keys would otherwise never expire.
         for each in sorted({*living, *self._bound.values()}, key=record_key):
-            yield record_key(each), Lease(each, seconds.get(each, FALLBACK_TTL)).record()
+            yield record_key(each), Lease(each, seconds.get(each, FALLBACK_TTL)).to_record()
 
 
 def snapshot_state(snapshot: Path) -> PastState:

@@ -19,7 +19,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.mirror.forwarding import Forwarding, SourceConnection
 from pyetcd.server.mirror.member import MirrorRole
 from pyetcd.server.mirror.write_gate import WritePolicy
-from pyetcd.state.apply.kv import query, range_tail
+from pyetcd.state.apply.kv import range_tail, to_query
 from pyetcd.state.apply.quota import DEFAULT_BYTES
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.mvcc.hashes import HashResult
@@ -175,7 +175,7 @@ class MirrorControl:
         store = self._member.store
 
         def read() -> bytes:
-            result = store.range(query(request))
+            result = store.range(to_query(request))
             return result.kvs.join() + range_tail(result)
 
         return self._run_on_loop(read)

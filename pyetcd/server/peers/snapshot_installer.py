@@ -27,7 +27,7 @@ from pyetcd.member.member import Member
 from pyetcd.pb import raft_pb2
 from pyetcd.server.bootstrap import leased_keys
 from pyetcd.server.datadir.etcd_directory import check_revisions, checked_rows
-from pyetcd.state.cluster.membership import keep_members
+from pyetcd.state.cluster.membership import prune_members
 from pyetcd.state.mvcc.backend import Backend, Bucket, Rows
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.rebuild_index import BATCH, load
@@ -128,7 +128,7 @@ def _load(record: SnapshotRecord, state: SnapshotStorage) -> LoadedSnapshot:
     backend = index.backend
     check_index(int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b""), record.index)
     if record.conf_state is not None:
-        keep_members(backend, {*record.conf_state.voters, *record.conf_state.learners})
+        prune_members(backend, {*record.conf_state.voters, *record.conf_state.learners})
         backend.commit()
     state.save()
     return LoadedSnapshot(
@@ -226,7 +226,7 @@ def replace_state(
     store = member.store
     known = store.revision
     compactor.discard_all()
-    store.take_over(index)
+    store.replace_contents(index)
     if unfinished is not None:
         compactions.add(store.compact(unfinished))
     member.lessor.load(attached)
@@ -234,5 +234,5 @@ def replace_state(
     member.membership.load()
     member.auth.load()
     member.machine.quota.refresh()
-    member.hub.replaced(known)
+    member.hub.on_store_replaced(known)
     member.peers.members_changed()

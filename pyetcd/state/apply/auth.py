@@ -107,13 +107,13 @@ class PermissionChecks:
 
     def user_get(self, caller: Caller, r: rpc.AuthUserGetRequest) -> None:
         """Authorize a UserGet request. The caller must have the ``root`` role or be the requested user."""
-        self._root_or(caller, r.name == caller.username)
+        self._require_root_unless(caller, r.name == caller.username)
 
     def role_get(self, caller: Caller, r: rpc.AuthRoleGetRequest) -> None:
         """Authorize a RoleGet request. The caller must have the ``root`` role or the requested role."""
-        self._root_or(caller, self.auth.has_role(caller.username, r.role))
+        self._require_root_unless(caller, self.auth.has_role(caller.username, r.role))
 
-    def _root_or(self, caller: Caller, allowed: bool) -> None:
+    def _require_root_unless(self, caller: Caller, allowed: bool) -> None:
         try:
             self.auth.check_root(caller)
         except (UserEmpty, UserNotFound, PermissionDenied):
@@ -121,7 +121,7 @@ class PermissionChecks:
                 raise
 
 
-class Revisions(Protocol):
+class HasRevision(Protocol):
     """The interface of any object that provides the store's current revision, which auth responses report."""
 
     @property
@@ -131,10 +131,10 @@ class Revisions(Protocol):
 class AuthApplier:
     """Applies the entries of the Auth service."""
 
-    def __init__(self, auth: AuthStore, store: Revisions) -> None:
+    def __init__(self, auth: AuthStore, store: HasRevision) -> None:
         self.auth = auth
         self.store = store
-        self._verbs: dict[str, Callable[[Any], bytes | None]] = {
+        self._operations: dict[str, Callable[[Any], bytes | None]] = {
             "auth_enable": lambda r: auth.enable(),
             "auth_disable": lambda r: auth.disable(),
             "auth_status": self._status,
@@ -143,19 +143,19 @@ class AuthApplier:
             "auth_user_change_password": auth.change_password,
             "auth_user_grant_role": lambda r: auth.grant_role(r.user, r.role),
             "auth_user_revoke_role": lambda r: auth.revoke_role(r.name, r.role),
-            "auth_user_get": lambda r: strings(auth.roles_of(r.name)),
-            "auth_user_list": lambda r: strings(auth.user_names()),
+            "auth_user_get": lambda r: encode_names(auth.roles_of(r.name)),
+            "auth_user_list": lambda r: encode_names(auth.user_names()),
             "auth_role_add": lambda r: auth.add_role(r.name),
             "auth_role_delete": lambda r: auth.delete_role(r.role),
             "auth_role_grant_permission": auth.grant_permission,
             "auth_role_revoke_permission": lambda r: auth.revoke_permission(r.role, r.key, r.range_end),
-            "auth_role_get": lambda r: messages(auth.permissions_of(r.role)),
-            "auth_role_list": lambda r: strings(auth.role_names()),
+            "auth_role_get": lambda r: encode_permissions(auth.permissions_of(r.role)),
+            "auth_role_list": lambda r: encode_names(auth.role_names()),
         }
 
     def handlers(self) -> dict[str, Callable[[Any, float], ApplyResult]]:
         """Return the state machine's handlers for auth requests, keyed by field name in InternalRaftRequest."""
-        return {field: self._handler(operation) for field, operation in self._verbs.items()}
+        return {field: self._handler(operation) for field, operation in self._operations.items()}
 
     def _handler(self, operation: Callable[[Any], bytes | None]) -> Callable[[Any, float], ApplyResult]:
         return lambda r, now: ApplyResult(self.store.revision, operation(r) or b"")
@@ -178,13 +178,13 @@ class AuthApplier:
         return enabled + b"\x18" + varint(self.auth.revision)
 
 
-def strings(values: list[str]) -> bytes:
+def encode_names(values: list[str]) -> bytes:
     """Encode a list of user or role names as field 2 of a response, which is the field after the header."""
     rows = [value.encode() for value in values]
     return b"".join(b"\x12" + varint(len(row)) + row for row in rows)
 
 
-def messages(values: list[Permission]) -> bytes:
+def encode_permissions(values: list[Permission]) -> bytes:
     """Encode a list of permissions as field 2 of a RoleGet response, which is the field after the header."""
     rows = [value.SerializeToString() for value in values]
     return b"".join(b"\x12" + varint(len(row)) + row for row in rows)

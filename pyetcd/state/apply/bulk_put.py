@@ -32,17 +32,17 @@ def plain_puts(operations: Sequence[rpc.RequestOp]) -> list[rpc.PutRequest]:
     return [] if any([put.prev_kv or put.ignore_value or put.ignore_lease for put in puts]) else puts
 
 
-def put_all(writes: KVApplier, txn: WriteTxn, puts: Sequence[rpc.PutRequest]) -> None:
+def put_all(applier: KVApplier, txn: WriteTxn, puts: Sequence[rpc.PutRequest]) -> None:
     """Write all ``puts`` to the transaction ``txn`` in one batch, and update the keys' leases and the metrics.
 
     The effect is the same as applying the puts one at a time.
     """
     rows = [(put.key, put.value, put.lease) for put in puts]
     txn.put_all(rows)
-    operations = writes.operations
+    operations = applier.operations
     operations.puts += len(rows)
     operations.put_bytes += sum([len(key) + len(value) for key, value, _ in rows])
-    lease_of_key = writes.lessor.lease_of_key
+    lease_of_key = applier.lessor.lease_of_key
     for key, _, lease in rows:
         if lease != lease_of_key(key):
-            writes.attach(key, lease)
+            applier.attach(key, lease)

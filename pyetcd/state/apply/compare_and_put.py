@@ -52,28 +52,28 @@ class CompareAndPut:
     def failure(self) -> Sequence[rpc.RequestOp]:
         return rpc.TxnRequest.FromString(self._body).failure
 
-    def write(self, writes: KVApplier) -> ApplyResult:
+    def write(self, applier: KVApplier) -> ApplyResult:
         """Execute the transaction.
 
         If the compare succeeds but the put's lease does not exist, raise LeaseNotFound and change nothing.
         """
-        store, key, lease = writes.store, self.key, self.lease
+        store, key, lease = applier.store, self.key, self.lease
         found = store.get(key)
         if (0 if found is None else mod_of(found)) != self.expected:
-            writes.operations.ranges += 2
-            return ApplyResult(store.revision, _got(varint(store.revision), found))
-        if lease and lease not in writes.lessor:
+            applier.operations.ranges += 2
+            return ApplyResult(store.revision, _encode_failure(varint(store.revision), found))
+        if lease and lease not in applier.lessor:
             raise LeaseNotFound
         change = store.put(key, self.value, lease)
-        writes.attach(key, lease)
-        operations = writes.operations
+        applier.attach(key, lease)
+        operations = applier.operations
         operations.puts += 1
         operations.put_bytes += len(key) + len(self.value)
         operations.ranges += 1  # the compare counts as a range; etcd does not count a single operation as a transaction
-        return ApplyResult(store.revision, _done(varint(store.revision)), (change,))
+        return ApplyResult(store.revision, _encode_success(varint(store.revision)), (change,))
 
 
-def _done(revision: bytes) -> bytes:
+def _encode_success(revision: bytes) -> bytes:
     """Encode the TxnResponse for a successful compare, without the top-level response header.
 
     The response contains one PutResponse, which has its own header with only the revision.
@@ -82,7 +82,7 @@ def _done(revision: bytes) -> bytes:
     return b"\x10\x01\x1a" + bytes((size + 5, 0x12, size + 3, 0x0A, size + 1, 0x18)) + revision
 
 
-def _got(revision: bytes, found: bytes | None) -> bytes:
+def _encode_failure(revision: bytes, found: bytes | None) -> bytes:
     """Encode the TxnResponse for a failed compare, without the top-level response header.
 
     The response contains one RangeResponse, which is the result of reading the key.
@@ -91,10 +91,10 @@ def _got(revision: bytes, found: bytes | None) -> bytes:
         revision: The store's revision as a varint.
         found: The key's encoded KeyValue, or None if the key does not exist.
     """
-    answer = b"\x0a" + bytes((len(revision) + 1,)) + b"\x18" + revision
+    response = b"\x0a" + bytes((len(revision) + 1,)) + b"\x18" + revision
     if found is not None:
-        answer += found + b"\x20\x01"
-    op = b"\x0a" + varint(len(answer)) + answer
+        response += found + b"\x20\x01"
+    op = b"\x0a" + varint(len(response)) + response
     return b"\x1a" + varint(len(op)) + op
 
 
@@ -110,7 +110,7 @@ def parse(body: bytes) -> CompareAndPut | None:
     put_end = len(body) - len(get)
     if body[1] > 0x7F or not at + 1 < compare_end < put_end or not body.endswith(get) or body[at] != 0x30:
         return None
-    expected = _number(body, at + 1, compare_end)
+    expected = _read_exact_varint(body, at + 1, compare_end)
     if expected is None or body[compare_end] != 0x12:
         return None
     return _parse_put(body, compare_end + 1, put_end, key, expected)
@@ -125,24 +125,24 @@ def _parse_put(body: bytes, at: int, end: int, key: bytes, expected: int) -> Com
         at, end: The start and end offsets in ``body`` of the branch's length-prefixed operation.
         expected: The mod revision that the transaction's compare requires.
     """
-    op_size, at = _length(body, at)
+    op_size, at = _read_length(body, at)
     if at + op_size != end or body[at] != 0x12:
         return None
-    put_size, at = _length(body, at + 1)
+    put_size, at = _read_length(body, at + 1)
     value_at = at + 2 + len(key)
     if at + put_size != end or value_at >= end or body[value_at] != 0x12:
         return None
     if body[at:value_at] != b"\x0a%c%b" % (len(key), key):
         return None
-    value_size, value_at = _length(body, value_at + 1)
+    value_size, value_at = _read_length(body, value_at + 1)
     value_end = value_at + value_size
     if value_end == end:
         return CompareAndPut(body, key, expected, body[value_at:end], 0)
-    lease = _number(body, value_end + 1, end) if value_end < end and body[value_end] == 0x18 else None
+    lease = _read_exact_varint(body, value_end + 1, end) if value_end < end and body[value_end] == 0x18 else None
     return None if lease is None else CompareAndPut(body, key, expected, body[value_at:value_end], lease)
 
 
-def _length(body: bytes, at: int) -> tuple[int, int]:
+def _read_length(body: bytes, at: int) -> tuple[int, int]:
     """Decode the one-byte or two-byte varint at offset ``at``, and return its value and the offset that follows.
 
     If the varint has more than two bytes, the returned value is _TOO_LONG.
@@ -153,7 +153,7 @@ def _length(body: bytes, at: int) -> tuple[int, int]:
     return (low & 0x7F | high << 7, at + 2) if high < 0x80 else (_TOO_LONG, at)
 
 
-def _number(body: bytes, at: int, end: int) -> int | None:
+def _read_exact_varint(body: bytes, at: int, end: int) -> int | None:
     """Decode ``body[at:end]`` as exactly one varint, or return None if the bytes are not one varint.
 
     Also return None for a varint of more than nine bytes, because such a varint may encode a negative number.

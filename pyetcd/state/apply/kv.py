@@ -16,7 +16,7 @@ from pyetcd.state.mvcc.range_types import Query, RangeResult
 from pyetcd.state.mvcc.store import Store
 
 
-def query(r: rpc.RangeRequest) -> Query:
+def to_query(r: rpc.RangeRequest) -> Query:
     """Convert a RangeRequest to a Query for the store."""
     return Query(
         key=r.key,
@@ -43,7 +43,7 @@ def range_tail(result: RangeResult) -> bytes:
     return b"\x18\x01" + tail if result.more else tail
 
 
-def split(framed: bytes) -> list[bytes]:
+def split_key_values(framed: bytes) -> list[bytes]:
     """Split concatenated, length-delimited KeyValue fields into a list with one item per KeyValue."""
     entries, at = [], 0
     while at < len(framed):
@@ -63,7 +63,7 @@ def compact(store: Store, r: rpc.CompactionRequest) -> ApplyResult:
     return ApplyResult(store.revision, compaction=compaction)
 
 
-class Operations:
+class OperationCounters:
     """The counters of store operations for the metrics. Each operation in a transaction is also counted."""
 
     __slots__ = ("deletes", "put_bytes", "puts", "ranges", "txns")
@@ -83,7 +83,7 @@ class KVApplier:
     def __init__(self, store: Store, lessor: Lessor) -> None:
         self.store = store
         self.lessor = lessor
-        self.operations = Operations()
+        self.operations = OperationCounters()
 
     def put(self, r: Put) -> ApplyResult:
         """Put one key.
@@ -124,7 +124,7 @@ class KVApplier:
         changes = self.store.delete_range(r.key, r.range_end)
         self.operations.deletes += 1
         self.detach(changes.keys)
-        return ApplyResult(self.store.revision, deleted_body(changes, r.prev_kv), changes)
+        return ApplyResult(self.store.revision, encode_delete_response(changes, r.prev_kv), changes)
 
     def detach(self, keys: Sequence[bytes]) -> None:
         """Detach deleted keys from their leases."""
@@ -158,7 +158,7 @@ def resolve_ignored(r: Put, previous: bytes | None) -> tuple[bytes, int]:
     return value, lease
 
 
-def deleted_body(changes: Deletions, with_prev: bool) -> bytes:
+def encode_delete_response(changes: Deletions, with_prev: bool) -> bytes:
     """Encode the ``deleted`` and ``prev_kvs`` fields of a DeleteRangeResponse."""
     if not changes:
         return b""

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
-from pyetcd.state.apply.result import ApplyResult, LongApplyResult, SlicedWork
+from pyetcd.state.apply.result import ApplyResult, LargeApplyResult, SlicedWork
 from pyetcd.state.mvcc import bulk_delete
 from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.incremental_write import RevisionDraft, free_tree
@@ -23,45 +23,46 @@ from pyetcd.state.mvcc.range import exclusive_end
 if TYPE_CHECKING:
     from pyetcd.state.apply.kv import KVApplier
 
-AT_ONCE: Final = 1000
+MAX_SINGLE_STEP_KEYS: Final = 1000
 """The maximum number of keys that are deleted in one step."""
-DETACHED: Final = 2000
+KEYS_PER_SLICE: Final = 2000
 """The number of keys that are detached from their leases, or freed from memory, in one time slice."""
-SHOWN: Final = 16
+PREV_KVS_PER_CHUNK: Final = 16
 """The number of previous values (prev_kvs) that are encoded at a time. The values may be large."""
 
 
-def delete_range(writes: KVApplier, r: rpc.DeleteRangeRequest) -> SlicedWork | None:
+def delete_range(applier: KVApplier, r: rpc.DeleteRangeRequest) -> SlicedWork | None:
     """Return a SlicedWork that applies a large DeleteRange request over several event loop iterations.
 
-    Return None if the request deletes at most AT_ONCE keys, because such a request can be applied in one step.
+    Return None if the request deletes at most MAX_SINGLE_STEP_KEYS keys, because such a request can be applied in one
+    step.
     """
-    store = writes.store
-    if not r.range_end or store.live.count_between(r.key, exclusive_end(r.key, r.range_end)) <= AT_ONCE:
+    store = applier.store
+    if not r.range_end or store.live.count_between(r.key, exclusive_end(r.key, r.range_end)) <= MAX_SINGLE_STEP_KEYS:
         return None
-    return SlicedWork(partial(_delete_range, writes, r))
+    return SlicedWork(partial(_delete_range, applier, r))
 
 
-def _delete_range(writes: KVApplier, r: rpc.DeleteRangeRequest, work: SlicedWork) -> Iterator[ApplyResult | None]:
-    draft = RevisionDraft(writes.store)
+def _delete_range(applier: KVApplier, r: rpc.DeleteRangeRequest, work: SlicedWork) -> Iterator[ApplyResult | None]:
+    draft = RevisionDraft(applier.store)
     changes = Deletions(draft.store.revision + 1)
-    yield from paced(draft, bulk_delete.erase_steps(draft.store, r.key, r.range_end, 0, changes))
-    yield from detach(writes, changes.keys)
-    writes.operations.deletes += 1
+    yield from with_backpressure(draft, bulk_delete.erase_steps(draft.store, r.key, r.range_end, 0, changes))
+    yield from detach(applier, changes.keys)
+    applier.operations.deletes += 1
     body = b"\x10" + varint(len(changes))
     if not r.prev_kv:
-        yield _accepted(draft, changes, body, work)
+        yield _publish_deletion(draft, changes, body, work)
         return
     size = yield from total_size(changes.prevs)
-    applied = _accepted(draft, changes, body, work, with_prev=True)
-    yield LongApplyResult(applied.revision, body, changes, size, encode_prev_kvs(changes.prevs))
+    applied = _publish_deletion(draft, changes, body, work, with_prev=True)
+    yield LargeApplyResult(applied.revision, body, changes, size, encode_prev_kvs(changes.prevs))
 
 
 def total_size(entries: list[bytes]) -> Generator[None, None, int]:
     """Add up the sizes of the entries, yielding periodically. The generator's return value is the total in bytes."""
     size = 0
-    for at in range(0, len(entries), DETACHED):
-        size += sum(map(len, entries[at : at + DETACHED]))
+    for at in range(0, len(entries), KEYS_PER_SLICE):
+        size += sum(map(len, entries[at : at + KEYS_PER_SLICE]))
         yield
     return size
 
@@ -71,35 +72,35 @@ def encode_prev_kvs(prevs: list[bytes]) -> Iterator[bytes]:
 
     To free memory, the function replaces each item of ``prevs`` with empty bytes when it encodes that item.
     """
-    for at in range(0, len(prevs), SHOWN):
-        part = prevs[at : at + SHOWN]
-        prevs[at : at + SHOWN] = [b""] * len(part)
+    for at in range(0, len(prevs), PREV_KVS_PER_CHUNK):
+        part = prevs[at : at + PREV_KVS_PER_CHUNK]
+        prevs[at : at + PREV_KVS_PER_CHUNK] = [b""] * len(part)
         yield b"".join([b"\x1a" + prev[1:] for prev in part])
 
 
-def revoke(writes: KVApplier, lease_id: int) -> SlicedWork | None:
+def revoke(applier: KVApplier, lease_id: int) -> SlicedWork | None:
     """Return a SlicedWork that revokes a lease and deletes its keys over several event loop iterations.
 
-    Return None if the lease has at most AT_ONCE keys, because such a lease can be revoked in one step.
+    Return None if the lease has at most MAX_SINGLE_STEP_KEYS keys, because such a lease can be revoked in one step.
     """
-    keys = writes.lessor.keys_of(lease_id)
-    if len(keys) <= AT_ONCE:
+    keys = applier.lessor.keys_view(lease_id)
+    if len(keys) <= MAX_SINGLE_STEP_KEYS:
         return None
-    return SlicedWork(partial(_revoke, writes, lease_id))
+    return SlicedWork(partial(_revoke, applier, lease_id))
 
 
-def _revoke(writes: KVApplier, lease_id: int, work: SlicedWork) -> Iterator[ApplyResult | None]:
-    draft = RevisionDraft(writes.store)
+def _revoke(applier: KVApplier, lease_id: int, work: SlicedWork) -> Iterator[ApplyResult | None]:
+    draft = RevisionDraft(applier.store)
     changes = Deletions(draft.store.revision + 1)
-    keys = writes.lessor.keys_of(lease_id)
-    yield from paced(draft, bulk_delete.erase_keys_steps(draft.store, keys, changes))
-    yield from detach(writes, changes.keys)
-    writes.lessor.revoke(lease_id)
-    writes.count_revoked(len(changes))
-    yield _accepted(draft, changes, b"", work)
+    keys = applier.lessor.keys_view(lease_id)
+    yield from with_backpressure(draft, bulk_delete.erase_keys_steps(draft.store, keys, changes))
+    yield from detach(applier, changes.keys)
+    applier.lessor.revoke(lease_id)
+    applier.count_revoked(len(changes))
+    yield _publish_deletion(draft, changes, b"", work)
 
 
-def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
+def with_backpressure(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
     """Advance the iterator ``steps`` no faster than the backend can write.
 
     ``draft`` is the unfinished revision to which each step writes its changes. After each step, this generator yields
@@ -107,21 +108,21 @@ def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
     """
     for _ in steps:
         yield
-        while not draft.early.write():
+        while not draft.batch.write():
             yield
 
 
-def detach(writes: KVApplier, keys: Sequence[bytes]) -> Iterator[None]:
+def detach(applier: KVApplier, keys: Sequence[bytes]) -> Iterator[None]:
     """Detach ``keys`` from their leases, yielding periodically.
 
     To match etcd, the caller must detach the keys just before their deletion becomes visible to readers.
     """
-    for at in range(0, len(keys), DETACHED):
-        writes.detach(keys[at : at + DETACHED])
+    for at in range(0, len(keys), KEYS_PER_SLICE):
+        applier.detach(keys[at : at + KEYS_PER_SLICE])
         yield
 
 
-def _accepted(
+def _publish_deletion(
     draft: RevisionDraft, changes: Deletions, body: bytes, work: SlicedWork, *, with_prev: bool = False
 ) -> ApplyResult:
     """Make the large deletion in ``draft`` visible to readers, and return the result of the request.
@@ -130,14 +131,14 @@ def _accepted(
     """
     draft.store.revision += 1
     # The old key tree and the lists of deleted data are too large to free at once, so later steps free them.
-    work.rest += (free_tree(draft.accept()), free_list(changes.keys))
+    work.cleanup += (free_tree(draft.publish()), free_list(changes.keys))
     if not with_prev:
-        work.rest.append(free_list(changes.prevs))
+        work.cleanup.append(free_list(changes.prevs))
     return ApplyResult(draft.base.revision, body, changes)
 
 
 def free_list(entries: list[Any]) -> Iterator[None]:
     """Empty the list ``entries`` a few items at a time, and yield after each step so that other work can run."""
     while entries:
-        del entries[-DETACHED:]
+        del entries[-KEYS_PER_SLICE:]
         yield

@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING, Final
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply import large_requests, txn
-from pyetcd.state.apply.kv import query, range_tail
+from pyetcd.state.apply.kv import range_tail, to_query
 from pyetcd.state.apply.requests import Txn
-from pyetcd.state.apply.result import ApplyResult, LongApplyResult, SlicedWork
+from pyetcd.state.apply.result import ApplyResult, LargeApplyResult, SlicedWork
 from pyetcd.state.mvcc import bulk_delete
 from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.incremental_write import RevisionDraft, free_tree
@@ -32,13 +32,13 @@ if TYPE_CHECKING:
     from pyetcd.state.apply.kv import KVApplier
     from pyetcd.state.mvcc.store import Store
 
-NOTED: Final = 500
+DELETIONS_PER_SLICE: Final = 500
 """The number of deleted keys that a transaction records in one time slice."""
 
 Path = list[bool]
 
 
-class Body:
+class ChunkedBody:
     """An encoded response body that is too large to join in one step.
 
     ``pieces`` is a list of iterators that yield the body's byte strings in order. ``size`` is the total size in bytes.
@@ -52,45 +52,49 @@ class Body:
         self.size += size
         self.pieces.append(pieces)
 
-    def add_tagged(self, tag: bytes, body: Body) -> None:
-        """Append another Body as a length-delimited protobuf field that starts with the encoded tag ``tag``."""
+    def add_tagged(self, tag: bytes, body: ChunkedBody) -> None:
+        """Append another ChunkedBody as a length-delimited protobuf field that starts with the encoded tag ``tag``."""
         head = tag + varint(body.size)
         self.add(len(head), iter((head,)))
         self.size += body.size
         self.pieces += body.pieces
 
 
-def write(writes: KVApplier, r: Txn) -> SlicedWork:
+def write(applier: KVApplier, r: Txn) -> SlicedWork:
     """Return a SlicedWork that executes the transaction ``r`` over several event loop iterations.
 
     Use this function if ``txn.write`` has found the transaction too large to execute in one step.
     """
-    return SlicedWork(partial(_write, writes, r))
+    return SlicedWork(partial(_write, applier, r))
 
 
-def _write(writes: KVApplier, r: Txn, work: SlicedWork) -> Iterator[ApplyResult | None]:
-    store, operations = writes.store, writes.operations
+def _write(applier: KVApplier, r: Txn, work: SlicedWork) -> Iterator[ApplyResult | None]:
+    store, operations = applier.store, applier.operations
     path = yield from _choose_path(store, r)
-    yield from _check(writes, r, iter(path))
+    yield from _check(applier, r, iter(path))
     operations.ranges += len(r.compare)
     before = operations.total
-    execution = LongExecution(writes, RevisionDraft(store))
-    body = yield from execution.body_steps(r, iter(path))
+    execution = LargeTxnExecutor(applier, RevisionDraft(store))
+    body = yield from execution.execute_branch_steps(r, iter(path))
     changes = execution.txn.end()
     operations.txns += operations.total - before > 1
-    work.rest += (free_tree(execution.draft.accept()), large_requests.free_list(changes), execution.txn.free_memory())
-    yield LongApplyResult(store.revision, b"", changes, body.size, chain.from_iterable(body.pieces))
+    work.cleanup += (
+        free_tree(execution.draft.publish()),
+        large_requests.free_list(changes),
+        execution.txn.free_memory(),
+    )
+    yield LargeApplyResult(store.revision, b"", changes, body.size, chain.from_iterable(body.pieces))
 
 
 def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
-    taken = yield from txn.all_hold(r.compare, [txn.compared_entries(store, c) for c in r.compare])
-    path = [taken]
-    for inner in txn.transactions_in(r, taken):
+    succeeded = yield from txn.compare_steps(r.compare, [txn.compared_entries(store, c) for c in r.compare])
+    path = [succeeded]
+    for inner in txn.nested_txns(r, succeeded):
         path += yield from _choose_path(store, inner)
     return path
 
 
-def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
+def _check(applier: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
     """Raise the error that the transaction ``r`` would fail with, if any, without changing the store.
 
     This generator does the same checks as ``txn.check``, but yields periodically so that other requests can run.
@@ -98,33 +102,33 @@ def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
     ``path`` is an iterator with one boolean for ``r``, followed by one for each nested transaction that runs. True
     selects the success branch, and False selects the failure branch. Only the selected branches are checked.
     """
-    store = writes.store
+    store = applier.store
     for at, op in enumerate(txn.next_branch(r, path), start=1):
         kind = op.WhichOneof("request")
         if kind == "request_range":
             txn.check_revision(store, op.request_range.revision)
             if 0 < op.request_range.revision < store.revision:
-                for _ in store.range_steps(query(op.request_range)):
+                for _ in store.range_steps(to_query(op.request_range)):
                     yield
         elif kind == "request_put":
-            writes.put_operands(op.request_put)
+            applier.put_operands(op.request_put)
         elif kind == "request_txn":
-            yield from _check(writes, op.request_txn, path)
-        if not at % txn.OPERATIONS:
+            yield from _check(applier, op.request_txn, path)
+        if not at % txn.OPS_PER_SLICE:
             yield
 
 
-class LongExecution(txn.Execution):
+class LargeTxnExecutor(txn.TxnExecutor):
     """Executes a large transaction in short steps.
 
     The changes go to ``draft``, an unfinished revision that readers cannot see yet (mvcc/incremental_write.py).
     """
 
-    def __init__(self, writes: KVApplier, draft: RevisionDraft) -> None:
-        super().__init__(writes, WriteTxn(draft.store))
+    def __init__(self, applier: KVApplier, draft: RevisionDraft) -> None:
+        super().__init__(applier, WriteTxn(draft.store))
         self.draft = draft
 
-    def body_steps(self, r: Txn, path: Iterator[bool]) -> Generator[None, None, Body]:
+    def execute_branch_steps(self, r: Txn, path: Iterator[bool]) -> Generator[None, None, ChunkedBody]:
         """Execute the transaction ``r``, and yield periodically so that other requests can run.
 
         ``path`` is an iterator with one boolean for ``r``, followed by one for each nested transaction that runs. True
@@ -132,56 +136,56 @@ class LongExecution(txn.Execution):
 
         The generator's return value is the encoded TxnResponse without its header field.
         """
-        taken = next(path)
-        body = Body(b"\x10\x01") if taken else Body()
-        for at, op in enumerate(r.success if taken else r.failure, start=1):
-            response = yield from self._response(op, path)
+        succeeded = next(path)
+        body = ChunkedBody(b"\x10\x01") if succeeded else ChunkedBody()
+        for at, op in enumerate(r.success if succeeded else r.failure, start=1):
+            response = yield from self._execute_op_steps(op, path)
             body.add_tagged(b"\x1a", response)
-            if not at % txn.OPERATIONS:
+            if not at % txn.OPS_PER_SLICE:
                 yield
-            while not self.draft.early.write():
+            while not self.draft.batch.write():
                 yield
         return body
 
-    def _response(self, op: rpc.RequestOp, path: Iterator[bool]) -> Generator[None, None, Body]:
+    def _execute_op_steps(self, op: rpc.RequestOp, path: Iterator[bool]) -> Generator[None, None, ChunkedBody]:
         """Execute one operation, yielding periodically. The generator's return value is the encoded ResponseOp."""
-        kind, response = op.WhichOneof("request"), Body()
+        kind, response = op.WhichOneof("request"), ChunkedBody()
         if kind == "request_range":
             response.add_tagged(b"\x0a", (yield from self._range(op.request_range)))
         elif kind == "request_put":
-            response.add_tagged(b"\x12", Body(self.put(op.request_put)))
+            response.add_tagged(b"\x12", ChunkedBody(self.put(op.request_put)))
         elif kind == "request_delete_range":
             response.add_tagged(b"\x1a", (yield from self._delete_range(op.request_delete_range)))
         else:
-            inner = Body(txn.EMPTY_HEADER)
-            rest = yield from self.body_steps(op.request_txn, path)
+            inner = ChunkedBody(txn.EMPTY_HEADER)
+            rest = yield from self.execute_branch_steps(op.request_txn, path)
             inner.add(rest.size, chain.from_iterable(rest.pieces))
             response.add_tagged(b"\x22", inner)
         return response
 
-    def _range(self, r: rpc.RangeRequest) -> Generator[None, None, Body]:
-        for result in range_steps(self.draft.store, query(r), self.txn.revision):
+    def _range(self, r: rpc.RangeRequest) -> Generator[None, None, ChunkedBody]:
+        for result in range_steps(self.draft.store, to_query(r), self.txn.revision):
             if result is not None:
                 break
             yield
         assert result is not None
-        self.writes.operations.ranges += 1
-        body = Body(self.header())
+        self.applier.operations.ranges += 1
+        body = ChunkedBody(self.header())
         body.add(result.kvs.size, result.kvs.pieces())
         tail = range_tail(result)
         body.add(len(tail), iter((tail,)))
         return body
 
-    def _delete_range(self, r: rpc.DeleteRangeRequest) -> Generator[None, None, Body]:
+    def _delete_range(self, r: rpc.DeleteRangeRequest) -> Generator[None, None, ChunkedBody]:
         changes, write_txn = Deletions(self.draft.store.revision + 1), self.txn
         steps = bulk_delete.erase_steps(self.draft.store, r.key, r.range_end, len(write_txn.changes), changes)
-        yield from large_requests.paced(self.draft, steps)
-        for at in range(0, len(changes), NOTED):
-            write_txn.add_all(changes[at : at + NOTED])
+        yield from large_requests.with_backpressure(self.draft, steps)
+        for at in range(0, len(changes), DELETIONS_PER_SLICE):
+            write_txn.add_all(changes[at : at + DELETIONS_PER_SLICE])
             yield
-        yield from large_requests.detach(self.writes, changes.keys)
-        self.writes.operations.deletes += 1
-        body = Body(self.header(), b"\x10" + varint(len(changes)) if changes else b"")
+        yield from large_requests.detach(self.applier, changes.keys)
+        self.applier.operations.deletes += 1
+        body = ChunkedBody(self.header(), b"\x10" + varint(len(changes)) if changes else b"")
         yield from large_requests.free_list(changes.keys)
         if r.prev_kv:
             body.add(

@@ -29,10 +29,10 @@ The real TTL replaces this value when the migration next polls the other cluster
 class MirrorApplier:
     """Applies MirrorRequest entries (mirror.proto), which carry changes replicated from another cluster."""
 
-    def __init__(self, writes: KVApplier, auth: AuthStore) -> None:
-        self.store = writes.store
-        self.lessor = writes.lessor
-        self.writes = writes
+    def __init__(self, applier: KVApplier, auth: AuthStore) -> None:
+        self.store = applier.store
+        self.lessor = applier.lessor
+        self.applier = applier
         self.auth = auth
 
     def apply(self, r: MirrorRequest, now: float) -> ApplyResult | SlicedWork:
@@ -48,37 +48,39 @@ class MirrorApplier:
         for lease in r.leases:
             self.lessor.mirror(lease.ID, lease.TTL, now)
         changes: list[Change] = []
-        different: list[bytes] = []
+        diverged: list[bytes] = []
         if r.revision > self.store.revision:
-            if len(r.events) > large_requests.AT_ONCE:
-                return SlicedWork(partial(self._steps, r, now))
-            changes, different = replay_revision(self.store, r.revision, r.events)
+            if len(r.events) > large_requests.MAX_SINGLE_STEP_KEYS:
+                return SlicedWork(partial(self._apply_steps, r, now))
+            changes, diverged = replay_revision(self.store, r.revision, r.events)
             self._attach(r.events, now)
-        return self._end(r, changes, different)
+        return self._finish(r, changes, diverged)
 
-    def _steps(self, r: MirrorRequest, now: float, work: SlicedWork) -> Iterator[ApplyResult | None]:
+    def _apply_steps(self, r: MirrorRequest, now: float, work: SlicedWork) -> Iterator[ApplyResult | None]:
         """Apply a large transaction from the mirrored cluster, yielding periodically so that other requests can run."""
         draft = RevisionDraft(self.store)
         changes: list[Change] = []
-        different: list[bytes] = []
-        yield from large_requests.paced(draft, replay_steps(draft.store, r.revision, r.events, changes, different))
-        for at in range(0, len(r.events), large_requests.DETACHED):
-            self._attach(r.events[at : at + large_requests.DETACHED], now)
+        diverged: list[bytes] = []
+        yield from large_requests.with_backpressure(
+            draft, replay_steps(draft.store, r.revision, r.events, changes, diverged)
+        )
+        for at in range(0, len(r.events), large_requests.KEYS_PER_SLICE):
+            self._attach(r.events[at : at + large_requests.KEYS_PER_SLICE], now)
             yield None
-        work.rest += (free_tree(draft.accept()), large_requests.free_list(changes))
-        yield self._end(r, changes, different)
+        work.cleanup += (free_tree(draft.publish()), large_requests.free_list(changes))
+        yield self._finish(r, changes, diverged)
 
-    def _end(self, r: MirrorRequest, changes: list[Change], different: list[bytes]) -> ApplyResult:
+    def _finish(self, r: MirrorRequest, changes: list[Change], diverged: list[bytes]) -> ApplyResult:
         for lease_id in r.ended_leases:
             if lease_id in self.lessor and not self.lessor.keys(lease_id):
                 self.lessor.revoke(lease_id)
         if r.HasField("auth"):
             self.auth.replace(r.auth)
-        return ApplyResult(self.store.revision, b"\n".join(key.hex().encode() for key in different), changes)
+        return ApplyResult(self.store.revision, b"\n".join(key.hex().encode() for key in diverged), changes)
 
     def _attach(self, events: Iterable[Event], now: float) -> None:
         for event in events:
             lease = event.kv.lease  # 0 in a delete
             if lease and lease not in self.lessor:
                 self.lessor.mirror(lease, PROVISIONAL_TTL, now)
-            self.writes.attach(event.kv.key, lease)
+            self.applier.attach(event.kv.key, lease)

@@ -23,30 +23,30 @@ Size = Callable[[], int]
 class Quota:
     """The limit on the size of the database.
 
-    The attribute ``near`` is True if the database is so close to the limit that a request might not fit. While that
-    attribute is False, requests need no quota check. The caller must call ``refresh`` whenever the database size may
-    have changed.
+    The attribute ``near_limit`` is True if the database is so close to the limit that a request might not fit. While
+    that attribute is False, requests need no quota check. The caller must call ``refresh`` whenever the database size
+    may have changed.
     """
 
-    __slots__ = ("_limit", "_margin", "_size", "near")
+    __slots__ = ("_limit", "_margin", "_size", "near_limit")
 
-    def __init__(self, size: Size, flag: int, largest_request: int) -> None:
+    def __init__(self, size: Size, quota_bytes: int, max_request_bytes: int) -> None:
         """Create a quota.
 
         Args:
             size: Returns the size of the database file in bytes. The file never shrinks.
-            flag: The value of --quota-backend-bytes. 0 means 2 GiB, and a negative value disables the quota.
-            largest_request: The maximum request size in bytes that the server accepts.
+            quota_bytes: The value of --quota-backend-bytes. 0 means 2 GiB, and a negative value disables the quota.
+            max_request_bytes: The maximum request size in bytes that the server accepts.
         """
         self._size = size
-        self._limit = DEFAULT_BYTES if flag == 0 else max(flag, 0)
-        self._margin = largest_request * _COST_PER_REQUEST_BYTE
-        self.near = False
+        self._limit = DEFAULT_BYTES if quota_bytes == 0 else max(quota_bytes, 0)
+        self._margin = max_request_bytes * _COST_PER_REQUEST_BYTE
+        self.near_limit = False
         self.refresh()
 
     def refresh(self) -> None:
-        """Update the attribute ``near``, which tells whether the next request might exceed the quota."""
-        self.near = self._limit > 0 and self._size() + self._margin >= self._limit
+        """Update the attribute ``near_limit``, which tells whether the next request might exceed the quota."""
+        self.near_limit = self._limit > 0 and self._size() + self._margin >= self._limit
 
     def fits(self, cost: int) -> bool:
         """Return whether a request that adds ``cost`` bytes fits in the quota.
@@ -78,14 +78,14 @@ def txn_cost(r: Txn) -> int:
 
     The function is iterative, because transactions may be nested 5,000 levels deep.
     """
-    outer = [_Transaction(r, 0)]
+    outer = [_TxnCost(r, 0)]
     while True:
         innermost = outer[-1]
         for branch, op in innermost.ops:
             if op.HasField("request_put"):
                 innermost.costs[branch] += put_cost(op.request_put)
             elif op.HasField("request_txn"):
-                outer.append(_Transaction(op.request_txn, branch))
+                outer.append(_TxnCost(op.request_txn, branch))
                 break
         else:
             outer.pop()
@@ -95,7 +95,7 @@ def txn_cost(r: Txn) -> int:
             outer[-1].costs[innermost.branch] += max_cost
 
 
-class _Transaction:
+class _TxnCost:
     """The running total of the quota cost of one top-level or nested transaction.
 
     For a nested transaction, ``branch`` says which branch of the parent contains the transaction: 0 for the success

@@ -17,11 +17,11 @@ class ApplyResult:
         body: The encoded response without its header field.
         changes: The changes for watchers, in sub-revision order. All changes belong to the same revision.
         compaction: The background work that removes old revisions, if the request started a compaction.
-        fits: False if the request was applied but must return an error, because it exceeded the quota.
+        within_quota: False if the request was applied but must return an error, because it exceeded the quota.
         returned: The number of keys that each Range operation returned. Set only for a read-only transaction.
     """
 
-    __slots__ = ("body", "changes", "compaction", "fits", "returned", "revision")
+    __slots__ = ("body", "changes", "compaction", "returned", "revision", "within_quota")
 
     returned: list[int]
 
@@ -32,7 +32,7 @@ class ApplyResult:
         self.body = body
         self.changes = changes
         self.compaction = compaction
-        self.fits = True
+        self.within_quota = True
 
 
 class MembershipResult(ApplyResult):
@@ -45,7 +45,7 @@ class MembershipResult(ApplyResult):
         self.members = members
 
 
-class LongApplyResult(ApplyResult):
+class LargeApplyResult(ApplyResult):
     """The result of an applied request whose response is too large to assemble in one step.
 
     The attribute ``body`` holds only the start of the response.
@@ -72,19 +72,19 @@ class SlicedWork:
         steps: A generator that applies the request. It yields None after each step, and finally yields the result.
             While the request is incomplete, reads see the previous state, and the caller must not apply another log
             entry. If the generator raises EtcdError, nothing has changed.
-        rest: Cleanup iterators that free the request's memory step by step. The caller must run them after it has
+        cleanup: Cleanup iterators that free the request's memory step by step. The caller must run them after it has
             handled the result.
-        fits: Whether the request fits in the storage quota. As in etcd, a request that does not fit is still applied,
-            but the client receives an error.
+        within_quota: Whether the request fits in the storage quota. As in etcd, a request that does not fit is still
+            applied, but the client receives an error.
     """
 
-    __slots__ = ("fits", "rest", "steps")
+    __slots__ = ("cleanup", "steps", "within_quota")
 
     def __init__(self, work: Callable[[SlicedWork], Iterator[ApplyResult | None]]) -> None:
         """Create the generator that applies the request by calling the function ``work``.
 
-        The function receives this object, so that the generator can append cleanup iterators to ``self.rest``.
+        The function receives this object, so that the generator can append cleanup iterators to ``self.cleanup``.
         """
-        self.rest: list[Iterator[None]] = []
-        self.fits = True
+        self.cleanup: list[Iterator[None]] = []
+        self.within_quota = True
         self.steps = work(self)

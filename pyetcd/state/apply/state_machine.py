@@ -17,7 +17,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply import large_requests, large_txn, txn
 from pyetcd.state.apply.auth import AuthApplier, PermissionChecks
-from pyetcd.state.apply.kv import KVApplier, compact, query, range_tail
+from pyetcd.state.apply.kv import KVApplier, compact, range_tail, to_query
 from pyetcd.state.apply.mirrored_changes import MirrorApplier
 from pyetcd.state.apply.quota import NO_QUOTA, Quota, cost
 from pyetcd.state.apply.requests import Put, Txn
@@ -57,9 +57,9 @@ class StateMachine:
         self.membership = membership
         self.auth = auth
         self.quota = quota
-        self.permits = PermissionChecks(auth, lessor.keys)
+        self.permissions = PermissionChecks(auth, lessor.keys)
         self._auth_entries = AuthApplier(auth, store)
-        self.writes = KVApplier(store, lessor)
+        self.kv_applier = KVApplier(store, lessor)
         self._handlers: dict[str, Handler] = {
             "range": self._range,
             "put": self._put,
@@ -74,7 +74,7 @@ class StateMachine:
             "cluster_member_attr_set": self._cluster_member_attr_set,
             "downgrade_info_set": self._downgrade_info_set,
             **self._auth_entries.handlers(),
-            "mirror": MirrorApplier(self.writes, auth).apply,
+            "mirror": MirrorApplier(self.kv_applier, auth).apply,
         }
 
     def apply(
@@ -99,22 +99,22 @@ class StateMachine:
             if self.alarms.active:
                 self._check_alarms(field, request)
             if self.auth.enabled:
-                self.permits.check(field, request, caller or ANONYMOUS)
-            if self.quota.near:
-                return self._weighed(handler, field, request, now)
+                self.permissions.check(field, request, caller or ANONYMOUS)
+            if self.quota.near_limit:
+                return self._apply_with_quota(handler, field, request, now)
             return handler(request, now)
         except EtcdError as error:
             error.__traceback__ = error.__context__ = None  # A traceback would keep the entire batch in a cycle.
             return error
 
-    def _weighed(self, handler: Handler, field: str, request: Any, now: float) -> ApplyResult | SlicedWork:
+    def _apply_with_quota(self, handler: Handler, field: str, request: Any, now: float) -> ApplyResult | SlicedWork:
         """Apply a request, and record in the result's ``fits`` attribute whether the request was within the quota.
 
         As in etcd, a request that exceeds the quota is still applied, but the client receives an error.
         """
         fits = self.quota.fits(cost(field, request))
         applied = handler(request, now)
-        applied.fits = fits
+        applied.within_quota = fits
         return applied
 
     def read_txn(self, request: Txn) -> Iterator[ApplyResult | None]:
@@ -123,7 +123,7 @@ class StateMachine:
         The iterator yields None between the steps, and yields the result last. The iterator raises an EtcdError if a
         Range in the chosen branch fails, for example because its revision has been compacted.
         """
-        return txn.read(self.writes, request)
+        return txn.read(self.kv_applier, request)
 
     def apply_conf_change(self, change: ConfChange) -> MembershipResult | EtcdError:
         """Apply a committed membership change. A change that is no longer valid returns an error and has no effect."""
@@ -137,24 +137,24 @@ class StateMachine:
     # -- requests -----------------------------------------------------------------------------------------------
 
     def _range(self, r: rpc.RangeRequest, now: float) -> ApplyResult:
-        result = self.store.range(query(r))
+        result = self.store.range(to_query(r))
         return ApplyResult(self.store.revision, result.kvs.join() + range_tail(result))
 
     def _put(self, r: Put, now: float) -> ApplyResult:
-        return self.writes.put(r)
+        return self.kv_applier.put(r)
 
     def _delete_range(self, r: rpc.DeleteRangeRequest, now: float) -> ApplyResult | SlicedWork:
-        return large_requests.delete_range(self.writes, r) or self.writes.delete_range(r)
+        return large_requests.delete_range(self.kv_applier, r) or self.kv_applier.delete_range(r)
 
     def _txn(self, r: Txn, now: float) -> ApplyResult | SlicedWork:
         try:
-            return txn.write(self.writes, r)
+            return txn.write(self.kv_applier, r)
         except txn.NeedsSlices:
-            return large_txn.write(self.writes, r)
+            return large_txn.write(self.kv_applier, r)
 
     def _compaction(self, r: rpc.CompactionRequest, now: float) -> ApplyResult:
         applied = compact(self.store, r)
-        self.writes.operations.ranges += 1  # etcd counts the read that gets the revision for its response
+        self.kv_applier.operations.ranges += 1  # etcd counts the read that gets the revision for its response
         return applied
 
     def _lease_grant(self, r: rpc.LeaseGrantRequest, now: float) -> ApplyResult:
@@ -163,7 +163,7 @@ class StateMachine:
         return ApplyResult(self.store.revision, body)
 
     def _lease_revoke(self, r: rpc.LeaseRevokeRequest, now: float) -> ApplyResult | SlicedWork:
-        return large_requests.revoke(self.writes, r.ID) or self.writes.revoke(r.ID)
+        return large_requests.revoke(self.kv_applier, r.ID) or self.kv_applier.revoke(r.ID)
 
     def _lease_checkpoint(self, r: rpc.LeaseCheckpointRequest, now: float) -> ApplyResult:
         for point in r.checkpoints:

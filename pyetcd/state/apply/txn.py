@@ -22,7 +22,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.bulk_put import plain_puts, put_all
 from pyetcd.state.apply.compare_and_put import CompareAndPut
-from pyetcd.state.apply.kv import KVApplier, query, range_tail, resolve_ignored, split
+from pyetcd.state.apply.kv import KVApplier, range_tail, resolve_ignored, split_key_values, to_query
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.mvcc import key_value_codec
@@ -55,13 +55,13 @@ _READERS: Final = {
     LEASE: key_value_codec.lease_of,
 }
 EMPTY_HEADER: Final = b"\x0a\x00"
-AT_ONCE: Final = 1000
+MAX_SINGLE_STEP_COST: Final = 1000
 """The maximum number of keys and operations in a write transaction that runs in one step."""
-COMPARED: Final = 500
+COMPARED_KEYS_PER_SLICE: Final = 500
 """The number of keys that one time slice compares."""
-OPERATIONS: Final = 100
+OPS_PER_SLICE: Final = 100
 """The number of small operations that one time slice checks or executes."""
-_ANSWER_SLICE: Final = 1 << 20
+_RESPONSE_BYTES_PER_SLICE: Final = 1 << 20
 """The number of response bytes that one time slice assembles."""
 
 Path = Iterator[bool]
@@ -84,7 +84,7 @@ class TxnBudget:
     __slots__ = ("left",)
 
     def __init__(self) -> None:
-        self.left = AT_ONCE
+        self.left = MAX_SINGLE_STEP_COST
 
     def add(self, keys: int) -> None:
         """Charge the budget for a number of keys or operations. Raises NeedsSlices if the budget is exceeded."""
@@ -103,29 +103,29 @@ class TxnBudget:
 # -- compares ---------------------------------------------------------------------------------------------------
 
 
-def choose_path(store: Store, r: Txn, weight: TxnBudget | None = None) -> list[bool]:
+def choose_path(store: Store, r: Txn, budget: TxnBudget | None = None) -> list[bool]:
     """Evaluate the compares to choose a branch for the transaction ``r`` and for each nested transaction that runs.
 
     Return one boolean per transaction, in execution order: True for the success branch, and False for the failure
     branch. All compares see the state before the transaction.
     """
-    taken = all(compare(store, c, weight) for c in r.compare)
-    path = [taken]
-    for inner in transactions_in(r, taken):
-        path += choose_path(store, inner, weight)
+    succeeded = all(compare(store, c, budget) for c in r.compare)
+    path = [succeeded]
+    for inner in nested_txns(r, succeeded):
+        path += choose_path(store, inner, budget)
     return path
 
 
-def transactions_in(r: Txn, taken: bool) -> list[rpc.TxnRequest]:
-    """Return the nested transactions of the success branch if ``taken`` is true, or else of the failure branch."""
-    operations = r.success if taken else r.failure
+def nested_txns(r: Txn, succeeded: bool) -> list[rpc.TxnRequest]:
+    """Return the nested transactions of the success branch if ``succeeded`` is true, or else of the failure branch."""
+    operations = r.success if succeeded else r.failure
     return [op.request_txn for op in operations if op.WhichOneof("request") == "request_txn"]
 
 
-def compare(store: Store, c: rpc.Compare, weight: TxnBudget | None = None) -> bool:
+def compare(store: Store, c: rpc.Compare, budget: TxnBudget | None = None) -> bool:
     """Return whether one compare is true. With a range_end, the compare must be true for every key in the range."""
-    if c.range_end and weight is not None:
-        weight.add_range(store, c)
+    if c.range_end and budget is not None:
+        budget.add_range(store, c)
     found = compared_entries(store, c)
     return all(compare_all(c, chunk) for chunk in found) if found else compare_missing_key(c)
 
@@ -141,7 +141,7 @@ def compared_entries(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
     return () if newest is None else ((newest,),)
 
 
-def all_hold(
+def compare_steps(
     compares: Sequence[rpc.Compare], found: Sequence[Sequence[Sequence[bytes]]]
 ) -> Generator[None, None, bool]:
     """Evaluate the comparisons, yielding periodically. The generator's return value is True if all of them hold.
@@ -156,7 +156,7 @@ def all_hold(
             if not compare_all(c, chunk):
                 return False
             compared += len(chunk)
-            if compared > COMPARED:
+            if compared > COMPARED_KEYS_PER_SLICE:
                 compared = 0
                 yield
     return True
@@ -225,37 +225,37 @@ def is_serializable(r: Txn) -> bool:
     return all(op.request_range.serializable for branch in (r.success, r.failure) for op in branch)
 
 
-def read(writes: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
+def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
     """Execute a read-only transaction on the current state. Yield None periodically, and finally the result.
 
     Raises Compacted if a Range in the chosen branch requests a compacted revision, and FutureRevision if the requested
     revision does not exist yet.
     """
-    store = writes.store
+    store = applier.store
     revision = store.revision
     try:
-        taken = choose_path(store, r, TxnBudget())[0]
-        begun = _begin(writes, r, taken)
+        succeeded = choose_path(store, r, TxnBudget())[0]
+        begun = _start_ranges(applier, r, succeeded)
     except NeedsSlices:
         # Capture the compared entries and start both branches now, before another request can write.
         compared = [compared_entries(store, c) for c in r.compare]
-        branches = [_begin(writes, r, either) for either in (False, True)]
-        taken = yield from all_hold(r.compare, compared)
-        begun = branches[taken]
+        branches = [_start_ranges(applier, r, either) for either in (False, True)]
+        succeeded = yield from compare_steps(r.compare, compared)
+        begun = branches[succeeded]
     if isinstance(begun, EtcdError):
         raise begun
     ranges, results = begun
-    operations = writes.operations
+    operations = applier.operations
     operations.ranges += len(r.compare) + len(ranges)
     operations.txns += len(r.compare) + len(ranges) > 1
     header = encode_header(revision)
-    pieces, size = [b"\x10\x01"] if taken else [], 0
+    pieces, size = [b"\x10\x01"] if succeeded else [], 0
     returned: list[int] = []
     for steps, result in zip(ranges, results, strict=True):
         while result is None:
             yield None
             result = next(steps)
-        if size > _ANSWER_SLICE:
+        if size > _RESPONSE_BYTES_PER_SLICE:
             yield None
             size = 0
         response = tagged(b"\x0a", header + result.kvs.join() + range_tail(result))
@@ -270,11 +270,13 @@ def read(writes: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
 Steps = Iterator[RangeResult | None]
 
 
-def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[RangeResult | None]] | EtcdError:
+def _start_ranges(
+    applier: KVApplier, r: Txn, succeeded: bool
+) -> tuple[list[Steps], list[RangeResult | None]] | EtcdError:
     """Start all Range operations in one branch of the read-only transaction ``r``, so that they read the same state.
 
     Args:
-        taken: True to run the success branch, and False to run the failure branch.
+        succeeded: True to run the success branch, and False to run the failure branch.
 
     Returns:
         ``(generators, results)``, two lists with one item per Range. If a result is None, that Range is unfinished, and
@@ -282,37 +284,37 @@ def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[Ra
         the two lists.
     """
     try:
-        asked = [op.request_range for op in (r.success if taken else r.failure)]
-        for each in asked:
-            check_revision(writes.store, each.revision)
-        ranges = [writes.store.range_steps(query(each)) for each in asked]
+        requests = [op.request_range for op in (r.success if succeeded else r.failure)]
+        for each in requests:
+            check_revision(applier.store, each.revision)
+        ranges = [applier.store.range_steps(to_query(each)) for each in requests]
         # The first step of a generator fixes the revision that it reads, so later writes cannot affect the result.
         return ranges, [next(steps) for steps in ranges]
     except EtcdError as error:
         return error
 
 
-def write(writes: KVApplier, r: Txn) -> ApplyResult:
+def write(applier: KVApplier, r: Txn) -> ApplyResult:
     """Execute a transaction that may write. Any error is raised before anything changes.
 
     Raises NeedsSlices if the transaction is too large to run in one step.
     """
     if type(r) is CompareAndPut:
-        return r.write(writes)
-    store, weight = writes.store, TxnBudget()
-    path = choose_path(store, r, weight)
-    check(writes, r, iter(path), weight)
-    operations = writes.operations
+        return r.write(applier)
+    store, budget = applier.store, TxnBudget()
+    path = choose_path(store, r, budget)
+    check(applier, r, iter(path), budget)
+    operations = applier.operations
     operations.ranges += len(r.compare)
     before = operations.total
     txn = store.begin()
-    body = Execution(writes, txn).body(r, iter(path))
+    body = TxnExecutor(applier, txn).execute_branch(r, iter(path))
     changes: list[Change] = txn.end()
     operations.txns += operations.total - before > 1
     return ApplyResult(store.revision, body, changes)
 
 
-def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
+def check(applier: KVApplier, r: Txn, path: Path, budget: TxnBudget) -> None:
     """Raise the error that the transaction ``r`` would fail with, if any, without changing the store.
 
     A Range must ask for an available revision. A Put's lease must exist. If a Put sets ignore_value or ignore_lease,
@@ -321,29 +323,29 @@ def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
     Args:
         path: An iterator with one boolean for ``r`` and for each nested transaction, from ``choose_path``. True means
             check the success branch, and False means check the failure branch.
-        weight: The limit on the number of operations and keys. If the transaction exceeds the limit, this function
+        budget: The limit on the number of operations and keys. If the transaction exceeds the limit, this function
             raises NeedsSlices.
     """
     # large_txn.py has a copy of this function that yields periodically. Using one generator for both small and large
     # transactions would make transactions 5% slower.
-    store, operations = writes.store, next_branch(r, path)
-    weight.add(len(operations))
+    store, operations = applier.store, next_branch(r, path)
+    budget.add(len(operations))
     for op in operations:
         kind = op.WhichOneof("request")
         if kind == "request_range":
-            asked = op.request_range
-            check_revision(store, asked.revision)
-            if asked.range_end:
-                weight.add_range(store, asked)
-            if 0 < asked.revision < store.revision:
+            request = op.request_range
+            check_revision(store, request.revision)
+            if request.range_end:
+                budget.add_range(store, request)
+            if 0 < request.revision < store.revision:
                 # An old revision is read from disk. This trial read detects corrupt data before the first write.
-                store.range(query(asked))
+                store.range(to_query(request))
         elif kind == "request_put":
-            writes.put_operands(op.request_put)
+            applier.put_operands(op.request_put)
         elif kind == "request_txn":
-            check(writes, op.request_txn, path, weight)
+            check(applier, op.request_txn, path, budget)
         elif kind == "request_delete_range" and op.request_delete_range.range_end:
-            weight.add_range(store, op.request_delete_range)
+            budget.add_range(store, op.request_delete_range)
 
 
 def next_branch(r: Txn, path: Path) -> Sequence[rpc.RequestOp]:
@@ -366,28 +368,28 @@ def check_revision(store: Store, revision: int) -> None:
         raise Compacted
 
 
-class Execution:
+class TxnExecutor:
     """Executes the chosen branches of a transaction and encodes the responses."""
 
-    def __init__(self, writes: KVApplier, txn: WriteTxn) -> None:
-        self.writes = writes
+    def __init__(self, applier: KVApplier, txn: WriteTxn) -> None:
+        self.applier = applier
         self.txn = txn
 
-    def body(self, r: Txn, path: Path) -> bytes:
+    def execute_branch(self, r: Txn, path: Path) -> bytes:
         """Execute the chosen branch, and return the encoded TxnResponse without its header field."""
-        taken = next(path)
-        pieces = [b"\x10\x01"] if taken else []
-        operations = r.success if taken else r.failure
+        succeeded = next(path)
+        pieces = [b"\x10\x01"] if succeeded else []
+        operations = r.success if succeeded else r.failure
         if puts := plain_puts(operations):
-            put_all(self.writes, self.txn, puts)
+            put_all(self.applier, self.txn, puts)
             pieces.append(tagged(b"\x1a", tagged(b"\x12", self.header())) * len(puts))
             return b"".join(pieces)
         for op in operations:
-            response = self.response(op, path)
+            response = self.execute_op(op, path)
             pieces.append(b"\x1a" + varint(len(response)) + response)
         return b"".join(pieces)
 
-    def response(self, op: rpc.RequestOp, path: Path) -> bytes:
+    def execute_op(self, op: rpc.RequestOp, path: Path) -> bytes:
         """Execute one operation, and return its encoded ResponseOp."""
         kind = op.WhichOneof("request")
         if kind == "request_range":
@@ -396,38 +398,38 @@ class Execution:
             return tagged(b"\x12", self.put(op.request_put))
         if kind == "request_delete_range":
             return tagged(b"\x1a", self.delete_range(op.request_delete_range))
-        return tagged(b"\x22", EMPTY_HEADER + self.body(op.request_txn, path))
+        return tagged(b"\x22", EMPTY_HEADER + self.execute_branch(op.request_txn, path))
 
     def range(self, r: rpc.RangeRequest) -> bytes:
-        result = self.txn.range(query(r))
-        self.writes.operations.ranges += 1
+        result = self.txn.range(to_query(r))
+        self.applier.operations.ranges += 1
         return self.header() + result.kvs.join() + range_tail(result)
 
     def put(self, r: Put) -> bytes:
         value, lease = r.value, r.lease
         prev: bytes | None = None
         if r.prev_kv or r.ignore_value or r.ignore_lease:
-            prev = self.newest(r.key)
+            prev = self.current_kv(r.key)
             # The key is missing only if an earlier from-key delete in this transaction removed it, which the
             # duplicate-key check does not catch. etcd crashes in that case. pyetcd uses the request's own fields.
             if prev is not None and (r.ignore_value or r.ignore_lease):
                 value, lease = resolve_ignored(r, prev)
         self.txn.put(r.key, value, lease)
-        self.writes.operations.puts += 1
-        self.writes.operations.put_bytes += len(r.key) + len(value)
-        self.writes.attach(r.key, lease)
+        self.applier.operations.puts += 1
+        self.applier.operations.put_bytes += len(r.key) + len(value)
+        self.applier.attach(r.key, lease)
         return self.header() + (prev if prev is not None and r.prev_kv else b"")
 
     def delete_range(self, r: rpc.DeleteRangeRequest) -> bytes:
         # Change.prev has the state before the transaction, but the response needs the state before this operation.
         previous = self.txn.range(Query(key=r.key, end=r.range_end)).kvs.join() if r.prev_kv else b""
         changes = self.txn.delete_range(r.key, r.range_end)
-        self.writes.operations.deletes += 1
-        self.writes.detach([change.key for change in changes])
+        self.applier.operations.deletes += 1
+        self.applier.detach([change.key for change in changes])
         deleted = b"\x10" + varint(len(changes)) if changes else b""
-        return self.header() + deleted + b"".join(b"\x1a" + kv[1:] for kv in split(previous))
+        return self.header() + deleted + b"".join(b"\x1a" + kv[1:] for kv in split_key_values(previous))
 
-    def newest(self, key: bytes) -> bytes | None:
+    def current_kv(self, key: bytes) -> bytes | None:
         """Return the encoded KeyValue of ``key``, or None if the key does not exist.
 
         The result reflects the writes that this transaction has made so far.

@@ -15,12 +15,12 @@ _End = tuple[bool, bytes]  # an open end sorts after every other end
 
 
 class _Node:
-    __slots__ = ("end", "furthest", "left", "parent", "red", "right", "start")
+    __slots__ = ("end", "left", "max_end", "parent", "red", "right", "start")
 
     def __init__(self, start: bytes, end: _End, parent: _Node | None) -> None:
         self.start = start
         self.end = end
-        self.furthest = end  # the greatest end in this subtree, once the tree is complete
+        self.max_end = end  # the greatest end in this subtree, once the tree is complete
         self.parent = parent
         self.left: _Node | None = None
         self.right: _Node | None = None
@@ -68,7 +68,7 @@ class GrantTree:
 
     def _complete(self) -> None:
         if self._root is not None:
-            _reach(self._root)
+            _update_max_end(self._root)
 
     def _recolor(self, node: _Node) -> None:
         while (parent := node.parent) is not None and parent.red:
@@ -115,13 +115,13 @@ def as_end(end: bytes | None) -> _End:
     return (end is None, end or b"")
 
 
-def _reach(node: _Node) -> _End:
-    """Set the attribute ``furthest`` of ``node`` and of all its descendants, and return ``node.furthest``.
+def _update_max_end(node: _Node) -> _End:
+    """Set the attribute ``max_end`` of ``node`` and of all its descendants, and return ``node.max_end``.
 
-    A node's ``furthest`` is the highest range end in that node's subtree.
+    A node's ``max_end`` is the highest range end in that node's subtree.
     """
-    node.furthest = max([node.end, *(_reach(child) for child in (node.left, node.right) if child is not None)])
-    return node.furthest
+    node.max_end = max([node.end, *(_update_max_end(child) for child in (node.left, node.right) if child is not None)])
+    return node.max_end
 
 
 def _walk(node: _Node | None, key: bytes, end: bytes) -> Iterator[_Node]:
@@ -132,7 +132,7 @@ def _walk(node: _Node | None, key: bytes, end: bytes) -> Iterator[_Node]:
         yield from _walk(node.left, key, end)
     elif as_end(key) >= node.end:
         # This pruning is correct for ordinary ranges, but not for inverted ranges.
-        if node.start < end and (node.start >= key or node.furthest > as_end(key)):
+        if node.start < end and (node.start >= key or node.max_end > as_end(key)):
             yield from _walk(node.left, key, end)
             yield from _walk(node.right, key, end)
     else:

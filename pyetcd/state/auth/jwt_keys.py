@@ -71,7 +71,7 @@ class Signer:
         return True
 
 
-def signer(method: str, public: bytes, private: bytes) -> Signer:
+def create_signer(method: str, public: bytes, private: bytes) -> Signer:
     """Return the Signer for the JWT options of --auth-token.
 
     Args:
@@ -117,7 +117,7 @@ def _load(kind: str, public: bytes, private: bytes) -> tuple[Any, Any]:
 def _load_private(kind: str, pem: bytes) -> Any:
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-    return _checked(kind, "Private", lambda: load_pem_private_key(_normalize_pem(pem), None))
+    return _load_and_check(kind, "Private", lambda: load_pem_private_key(_normalize_pem(pem), None))
 
 
 def _load_public(kind: str, pem: bytes) -> Any:
@@ -130,7 +130,7 @@ def _load_public(kind: str, pem: bytes) -> Any:
             return load_pem_x509_certificate(_normalize_pem(pem)).public_key()
         return load_pem_public_key(_normalize_pem(pem))
 
-    return _checked(kind, "Public", load)
+    return _load_and_check(kind, "Public", load)
 
 
 def _normalize_pem(pem: bytes) -> bytes:
@@ -140,7 +140,7 @@ def _normalize_pem(pem: bytes) -> bytes:
     return b"".join(text for _, text in blocks(pem)) or pem
 
 
-def _checked(kind: str, half: str, load: Callable[[], Any]) -> Any:
+def _load_and_check(kind: str, half: str, load: Callable[[], Any]) -> Any:
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 

@@ -19,24 +19,24 @@ from pyetcd.errors import VerifyOnly
 from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.jwt_keys import Signer
 
-KNOWN_TOKENS: Final = 4096
+MAX_CACHED_TOKENS: Final = 4096
 _SEGMENT: Final = re.compile(rb"[A-Za-z0-9_-]*")
 _MASK64: Final = (1 << 64) - 1
 
 
-class SignedTokens:
+class JWTTokens:
     """Issues and verifies JSON Web Tokens with one key and one method.
 
     Args:
         ttl: Seconds for which a token is valid.
-        wall: Returns the current Unix time.
+        wall_clock: Returns the current Unix time.
     """
 
-    def __init__(self, method: str, signer: Signer, ttl: float, wall: Callable[[], float]) -> None:
+    def __init__(self, method: str, signer: Signer, ttl: float, wall_clock: Callable[[], float]) -> None:
         self._method = method
         self._signer = signer
         self._ttl = ttl
-        self._wall = wall
+        self._wall_clock = wall_clock
         self._known: dict[bytes, tuple[Caller, float, float]] = {}
 
     def enable(self) -> None:
@@ -51,7 +51,7 @@ class SignedTokens:
     def prefix(self) -> str:
         return ""
 
-    def forget_user(self, username: str) -> None:
+    def invalidate_user(self, username: str) -> None:
         """Do nothing, because this provider stores no tokens to invalidate.
 
         Deleting a user or changing a password increments the auth revision, which already makes every existing token
@@ -61,26 +61,26 @@ class SignedTokens:
     def assign(self, username: str, revision: int, prefix: str, index: int) -> str:
         if not self._signer.can_sign:
             raise VerifyOnly
-        claims = {"exp": floor(self._wall() + self._ttl), "revision": revision, "username": username}
+        claims = {"exp": floor(self._wall_clock() + self._ttl), "revision": revision, "username": username}
         data = encode({"alg": self._method, "typ": "JWT"}) + b"." + encode(claims)
         return (data + b"." + to_base64(self._signer.sign(data))).decode()
 
     def find(self, token: bytes, revision: int) -> Caller | None:
         known = self._known.get(token)
         if known is None:
-            known = self._read(token)
+            known = self._verify(token)
             if known is None:
                 return None
-            if len(self._known) >= KNOWN_TOKENS:
+            if len(self._known) >= MAX_CACHED_TOKENS:
                 self._known.clear()
             self._known[token] = known
         caller, since, until = known
-        if since <= self._wall() < until:
+        if since <= self._wall_clock() < until:
             return caller
         self._known.pop(token, None)
         return None
 
-    def _read(self, token: bytes) -> tuple[Caller, float, float] | None:
+    def _verify(self, token: bytes) -> tuple[Caller, float, float] | None:
         """Verify a token, and return its user and the start and end of its validity period.
 
         Return None if the token is malformed or has an invalid signature.

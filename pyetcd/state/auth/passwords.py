@@ -16,7 +16,7 @@ from pyetcd.errors import NoPasswordUser, PasswordTooLong
 MIN_COST: Final = 4
 MAX_COST: Final = 31
 DEFAULT_COST: Final = 10
-LONGEST: Final = 72
+MAX_PASSWORD_BYTES: Final = 72
 SALT_BYTES: Final = 16
 
 _STANDARD: Final = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
@@ -36,13 +36,13 @@ def hash_password(password: bytes, cost: int, salt: bytes) -> bytes:
     """
     import bcrypt
 
-    if len(password) > LONGEST:
+    if len(password) > MAX_PASSWORD_BYTES:
         raise PasswordTooLong
     text = base64.b64encode(salt).rstrip(b"=").translate(_TO_BCRYPT)
     return bcrypt.hashpw(password, b"$2a$%02d$" % cost + text)
 
 
-def is_password(password: bytes, stored: bytes) -> bool:
+def verify_password(password: bytes, stored: bytes) -> bool:
     """Return whether ``password`` matches the hash ``stored``. Return False if ``stored`` is not a bcrypt hash.
 
     As in Go, only the first 72 bytes of ``password`` are compared, because bcrypt uses at most 72 bytes.
@@ -50,12 +50,12 @@ def is_password(password: bytes, stored: bytes) -> bool:
     import bcrypt
 
     try:
-        return bcrypt.checkpw(password[:LONGEST], stored)
+        return bcrypt.checkpw(password[:MAX_PASSWORD_BYTES], stored)
     except ValueError:
         return False
 
 
-def stored_password(r: Any) -> bytes:
+def hash_from_request(r: Any) -> bytes:
     """Return the bcrypt hash from the base64 field ``hashedPassword`` of an add-user or change-password request.
 
     Raises NoPasswordUser if the field is not valid base64, as in etcd. Raises LookupError if the request has only a

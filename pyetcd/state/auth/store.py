@@ -28,10 +28,10 @@ from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.auth.caller_identity import Caller
-from pyetcd.state.auth.passwords import stored_password
+from pyetcd.state.auth.passwords import hash_from_request
 from pyetcd.state.auth.permissions import EVERYTHING, Permissions, check_grant, grant, revoke
 from pyetcd.state.auth.records import ENABLED_KEY, AuthRecords
-from pyetcd.state.auth.tokens import Tokens
+from pyetcd.state.auth.tokens import TokenProvider
 from pyetcd.state.mvcc.backend import Backend, Bucket
 
 ROOT: Final = "root"
@@ -46,7 +46,7 @@ class AuthStore(AuthRecords):
 
     __slots__ = ("enabled", "root_without_permissions", "tokens")
 
-    def __init__(self, backend: Backend, tokens: Tokens) -> None:
+    def __init__(self, backend: Backend, tokens: TokenProvider) -> None:
         super().__init__(backend)
         self.root_without_permissions = False  # if set, RoleGet reports the root role as etcd did before 3.6
         self.tokens = tokens
@@ -94,14 +94,14 @@ class AuthStore(AuthRecords):
     def check_read(self, caller: Caller, key: bytes, range_end: bytes = b"") -> None:
         """Raise UserEmpty, AuthOldRevision or PermissionDenied unless all of [key, range_end) may be read."""
         if self.enabled:
-            permissions = self._current(caller)
+            permissions = self._caller_permissions(caller)
             if not permissions.is_root and not permissions.read.covers(key, range_end):
                 raise PermissionDenied
 
     def check_write(self, caller: Caller, key: bytes, range_end: bytes = b"") -> None:
         """Raise UserEmpty, AuthOldRevision or PermissionDenied unless all of [key, range_end) may be written."""
         if self.enabled:
-            permissions = self._current(caller)
+            permissions = self._caller_permissions(caller)
             if not permissions.is_root and not permissions.write.covers(key, range_end):
                 raise PermissionDenied
 
@@ -119,7 +119,7 @@ class AuthStore(AuthRecords):
             self._permissions[username] = found
         return found
 
-    def _current(self, caller: Caller) -> Permissions:
+    def _caller_permissions(self, caller: Caller) -> Permissions:
         """Return the caller's permissions.
 
         Raises UserEmpty if the caller is not authenticated, AuthOldRevision if users or roles have changed since the
@@ -182,7 +182,7 @@ class AuthStore(AuthRecords):
 
     # -- authentication -----------------------------------------------------------------------------------------------
 
-    def stored_password(self, name: str) -> bytes:
+    def password_hash(self, name: str) -> bytes:
         """Return the password hash of a user.
 
         Raises AuthNotEnabled if authentication is disabled, AuthFailed if the user does not exist, and NoPasswordUser
@@ -218,7 +218,7 @@ class AuthStore(AuthRecords):
         user.options.CopyFrom(r.options)
         user.options.SetInParent()  # the field is present even if no option is set
         if not r.options.no_password:
-            user.password = stored_password(r)
+            user.password = hash_from_request(r)
         self._put_user(user)
         self._commit()
 
@@ -230,15 +230,15 @@ class AuthStore(AuthRecords):
         del self.users[name]
         self._backend.delete(Bucket.AUTH_USERS, name.encode())
         self._commit()
-        self.tokens.forget_user(name)
+        self.tokens.invalidate_user(name)
 
     def change_password(self, r: rpc.AuthUserChangePasswordRequest) -> None:
         """Change a password. A user that was created with no_password remains without a password."""
         user = self._user(r.name)
-        user.password = b"" if user.options.no_password else stored_password(r)
+        user.password = b"" if user.options.no_password else hash_from_request(r)
         self._put_user(user)
         self._commit()
-        self.tokens.forget_user(r.name)
+        self.tokens.invalidate_user(r.name)
 
     def grant_role(self, name: str, role: str) -> None:
         """Grant a role to a user. The ``root`` role does not have to exist, and a repeated grant has no effect."""

@@ -19,7 +19,7 @@ Clock = Callable[[], float]
 RandomBytes = Callable[[int], bytes]
 
 
-class Tokens(Protocol):
+class TokenProvider(Protocol):
     """The interface of a token provider, which issues and validates auth tokens."""
 
     def enable(self) -> None:
@@ -41,7 +41,7 @@ class Tokens(Protocol):
 
         Args:
             revision: The current auth revision.
-            prefix: The random part of a simple token, as returned by ``Tokens.prefix``.
+            prefix: The random part of a simple token, as returned by ``TokenProvider.prefix``.
             index: The Raft log index for a simple token. This is the index just before the Authenticate request.
 
         Raises:
@@ -56,7 +56,7 @@ class Tokens(Protocol):
         the current auth revision.
         """
 
-    def forget_user(self, username: str) -> None:
+    def invalidate_user(self, username: str) -> None:
         """Invalidate the tokens of a user who has a new password or was deleted."""
 
 
@@ -76,7 +76,7 @@ class NoTokens:
     def find(self, token: bytes, revision: int) -> Caller | None:
         return None
 
-    def forget_user(self, username: str) -> None: ...
+    def invalidate_user(self, username: str) -> None: ...
 
 
 class SimpleTokens:
@@ -114,7 +114,7 @@ class SimpleTokens:
     def assign(self, username: str, revision: int, prefix: str, index: int) -> str:
         token = f"{prefix}.{index}"
         if self._enabled:
-            self._drop_ended()
+            self._drop_expired()
             self._tokens[token.encode()] = (username, self._now() + self.ttl)
         return token
 
@@ -129,11 +129,11 @@ class SimpleTokens:
         self._tokens[token] = (username, now + self.ttl)
         return Caller(username, revision)
 
-    def forget_user(self, username: str) -> None:
+    def invalidate_user(self, username: str) -> None:
         for token in [token for token, (name, _) in self._tokens.items() if name == username]:
             del self._tokens[token]
 
-    def _drop_ended(self) -> None:
+    def _drop_expired(self) -> None:
         now = self._now()
         while self._tokens:
             oldest = next(iter(self._tokens))

@@ -17,7 +17,7 @@ NOSPACE: Final = 1
 CORRUPT: Final = 2
 
 
-def activation(member: int, alarm: int) -> rpc.AlarmRequest:
+def activation_request(member: int, alarm: int) -> rpc.AlarmRequest:
     """Return the AlarmRequest that activates an alarm of the type ``alarm`` for the member ID ``member``."""
     return rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=member, alarm=alarm)  # type: ignore[arg-type]
 
@@ -28,7 +28,7 @@ class Alarms:
 
     backend: Backend
     active: dict[int, dict[int, bytes]] = field(default_factory=dict)  # alarm type → member ID → marshalled AlarmMember
-    balance: Counter[tuple[int, int]] = field(default_factory=Counter)
+    net_activations: Counter[tuple[int, int]] = field(default_factory=Counter)
     """The number of activations minus deactivations since startup, by member ID and alarm type."""
 
     def load(self) -> None:
@@ -50,7 +50,7 @@ class Alarms:
         if row is None:
             row = members[member_id] = marshal(member_id, alarm)
             self.backend.put(Bucket.ALARM, row, b"")
-        self.balance[member_id, alarm] += 1
+        self.net_activations[member_id, alarm] += 1
         return row
 
     def deactivate(self, member_id: int, alarm: int) -> bytes | None:
@@ -58,7 +58,7 @@ class Alarms:
         row = self.active.get(alarm, {}).pop(member_id, None)
         if row is not None:
             self.backend.delete(Bucket.ALARM, row)
-            self.balance[member_id, alarm] -= 1
+            self.net_activations[member_id, alarm] -= 1
         return row
 
 

@@ -67,7 +67,7 @@ def member_key(member_id: int) -> bytes:
     return f"{member_id:x}".encode()
 
 
-def keep_members(backend: Backend, known: Container[int]) -> None:
+def prune_members(backend: Backend, known: Container[int]) -> None:
     """Delete the stored record of every member whose ID is not in ``known``.
 
     Use this function to clean up a database from etcd 3.5, which can still have records of removed members.
@@ -87,7 +87,7 @@ class Membership:
     backend: Backend
     cluster_id: int
     max_learners: int = 1
-    alone: bool = True  # the Raft engine does not support a second voter
+    single_voter_only: bool = True  # the Raft engine does not support a second voter
     members: dict[int, MemberInfo] = field(default_factory=dict)
     removed: set[int] = field(default_factory=set)
     version: str = ""

@@ -69,7 +69,7 @@ def check(membership: Membership, change: ConfChange) -> None:
     if change.type in ADDING:
         if not known.is_learner:
             raise MemberNotLearner
-        if membership.alone:
+        if membership.single_voter_only:
             raise SingleVoterOnly
     elif change.type == ConfChangeType.UPDATE_NODE:
         _check_urls(membership, MemberInfo.from_json(change.context))
@@ -84,7 +84,7 @@ def _check_addition(membership: Membership, change: ConfChange, known: MemberInf
     _check_urls(membership, new)
     others = membership.members.values()
     if change.type == ConfChangeType.ADD_NODE:
-        if membership.alone and not all(member.is_learner for member in others):
+        if membership.single_voter_only and not all(member.is_learner for member in others):
             raise SingleVoterOnly
     elif new.is_learner and sum(member.is_learner for member in others) >= membership.max_learners:
         raise TooManyLearners

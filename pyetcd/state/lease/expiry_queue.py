@@ -30,14 +30,14 @@ class DueQueue:
         if len(self._heap) > 64 + 2 * len(self._due):
             self._compact()
 
-    def forget(self, id: int) -> None:
+    def discard(self, id: int) -> None:
         self._due.pop(id, None)
 
     def clear(self) -> None:
         self._heap.clear()
         self._due.clear()
 
-    def take(self, now: float) -> int | None:
+    def pop_due(self, now: float) -> int | None:
         """Remove and return the ID that is due first, or return None if nothing is due at ``now``."""
         heap, live = self._heap, self._due
         while heap and heap[0][0] <= now:

@@ -68,7 +68,7 @@ class Lease:
         self.waiters: list[Callable[[], object]] = []
 
     @property
-    def full(self) -> int:
+    def restart_ttl(self) -> int:
         """The TTL in seconds from which a new leader restarts this lease's timer.
 
         If a leader has saved the lease's remaining TTL (a checkpoint), this is the saved TTL. Otherwise, this is the
@@ -77,7 +77,7 @@ class Lease:
         return self.checkpointed or self.ttl
 
     def restart(self, now: float, extend: float = 0.0) -> None:
-        self.deadline = now + extend + self.full
+        self.deadline = now + extend + self.restart_ttl
 
     def state(self, now: float) -> LeaseState:
         if self.deadline == inf:
@@ -94,7 +94,7 @@ class Lease:
         left = self.deadline - now
         return ceil(left) - 1 if left > 0 else int(left)
 
-    def settle(self) -> None:
+    def wake_waiters(self) -> None:
         """Wake the renewal requests that arrived after this lease had expired.
 
         Such a request is not answered until the lease has been revoked or the leader has changed.
@@ -103,7 +103,7 @@ class Lease:
         for wake in waiters:
             wake()
 
-    def record(self) -> bytes:
+    def to_record(self) -> bytes:
         """Return the encoded leasepb.Lease for the ``lease`` bucket."""
         return LeaseRecord(ID=self.id, TTL=self.ttl, RemainingTTL=self.checkpointed).SerializeToString()
 

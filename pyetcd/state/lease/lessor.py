@@ -47,10 +47,10 @@ class Lessor:
         "expired_count",
         "granted_count",
         "granted_seconds",
-        "granted_sizes",
+        "granted_ttl_buckets",
         "min_ttl",
         "primary",
-        "read_until",
+        "renewals_read_until",
         "renewed_count",
         "revoked_count",
     )
@@ -62,11 +62,11 @@ class Lessor:
         self.checkpoint_serial = 0
         """The number of checkpoints that ``due_checkpoints`` has returned."""
         self.primary = False
-        self.read_until = inf
+        self.renewals_read_until = inf
         """The time up to which all incoming renewals have been read. The member updates this value."""
         self.granted_count = self.renewed_count = self.revoked_count = self.expired_count = 0  # for the metrics
         self.granted_seconds = 0
-        self.granted_sizes = [0] * (MAX_TTL.bit_length() + 1)
+        self.granted_ttl_buckets = [0] * (MAX_TTL.bit_length() + 1)
         """The numbers of leases granted with a TTL of at most 1, 2, 4, 8... seconds."""
         self.changed_ids: set[int] | None = None
         """If this attribute is a set, the lessor adds the ID of each lease that is granted, changed or removed."""
@@ -90,11 +90,11 @@ class Lessor:
         if id in self._leases:
             raise LeaseExists
         lease = self._leases[id] = Lease(id, max(ttl, self.min_ttl))
-        self._backend.put(Bucket.LEASE, record_key(id), lease.record())
-        self._note_change(id)
+        self._backend.put(Bucket.LEASE, record_key(id), lease.to_record())
+        self._record_change(id)
         self.granted_count += 1
         self.granted_seconds += lease.ttl
-        self.granted_sizes[(lease.ttl - 1).bit_length()] += 1
+        self.granted_ttl_buckets[(lease.ttl - 1).bit_length()] += 1
         if self.primary:
             self._start(lease, now)
         return lease.ttl
@@ -107,14 +107,14 @@ class Lessor:
         lease = self._leases.pop(id, None)
         if lease is None:
             raise LeaseNotFound
-        self._note_change(id)
+        self._record_change(id)
         self.revoked_count += 1
         self._backend.delete(Bucket.LEASE, record_key(id))
-        self._expiries.forget(id)
-        self._checkpoints.forget(id)
+        self._expiries.discard(id)
+        self._checkpoints.discard(id)
         for key in lease.keys:
             del self._lease_of[key]
-        lease.settle()
+        lease.wake_waiters()
         return sorted(lease.keys)
 
     def attach(self, id: int, key: bytes) -> None:
@@ -147,7 +147,7 @@ class Lessor:
         if lease is None:
             return
         lease.checkpointed = remaining
-        self._backend.put(Bucket.LEASE, record_key(id), lease.record())
+        self._backend.put(Bucket.LEASE, record_key(id), lease.to_record())
         if self.primary:
             self._schedule_checkpoint(lease, now)
 
@@ -158,8 +158,8 @@ class Lessor:
             self.grant(id, ttl, now)
         elif lease.ttl != ttl:
             lease.ttl, lease.checkpointed = ttl, 0
-            self._note_change(id)
-            self._backend.put(Bucket.LEASE, record_key(id), lease.record())
+            self._record_change(id)
+            self._backend.put(Bucket.LEASE, record_key(id), lease.to_record())
 
     # -- queries ----------------------------------------------------------------------------------------------
 
@@ -180,7 +180,7 @@ class Lessor:
         lease = self._leases.get(id)
         return list(lease.keys) if lease is not None else []
 
-    def keys_of(self, id: int) -> Collection[bytes]:
+    def keys_view(self, id: int) -> Collection[bytes]:
         """Return the keys that are attached to the lease ``id``. An unknown lease has no keys.
 
         The result is the lease's own collection and not a copy, so use the result only until the lease changes.
@@ -228,7 +228,7 @@ class Lessor:
             - The lease's TTL in seconds, if the lease was renewed.
             - None, if the lease does not exist.
             - 0, if the lease has expired but is not revoked yet. The caller must then delay its response until the
-              lease is revoked (see ``when_settled``).
+              lease is revoked (see ``add_revoke_waiter``).
         """
         if not self.primary:
             raise NotPrimaryLessor
@@ -237,7 +237,7 @@ class Lessor:
             return None
         # A renewal that arrived in time must succeed, even if it then waited in a socket until after the deadline. The
         # lease therefore counts as expired only once all requests from before its deadline have been read.
-        if now >= lease.deadline <= self.read_until:
+        if now >= lease.deadline <= self.renewals_read_until:
             return 0
         lease.deadline = now + (lease.checkpointed or lease.ttl)
         if lease.checkpointed:  # the deadline may have moved earlier
@@ -272,7 +272,7 @@ class Lessor:
         lease = self._leases.get(id)
         return self.primary and lease is not None and (lease.checkpointed > 0 or lease.proposed_checkpoint > 0)
 
-    def checkpoints_overwritten(self, id: int, serial: int) -> None:
+    def clear_proposed_checkpoint(self, id: int, serial: int) -> None:
         """Forget that the leader has proposed a checkpoint (a saved remaining TTL) for the lease ``id``.
 
         Before renewing a lease, the leader clears the lease's checkpoint through the Raft log, so that a new leader
@@ -286,7 +286,7 @@ class Lessor:
         if lease is not None and lease.proposed_checkpoint <= serial:
             lease.proposed_checkpoint = 0
 
-    def when_settled(self, id: int, wake: Callable[[], object]) -> None:
+    def add_revoke_waiter(self, id: int, wake: Callable[[], object]) -> None:
         """Register ``wake`` as a one-time callback for the lease ``id``, which has expired but is not yet revoked.
 
         The callback runs when the lease is revoked or when this member loses leadership.
@@ -299,7 +299,7 @@ class Lessor:
         If a returned lease still exists RETRY_SECONDS later, this method returns its ID again.
         """
         due: list[int] = []
-        while len(due) < limit and (id := self._expiries.take(now)) is not None:
+        while len(due) < limit and (id := self._expiries.pop_due(now)) is not None:
             deadline = self._leases[id].deadline
             if deadline > now:
                 self._expiries.schedule(id, deadline)
@@ -315,7 +315,7 @@ class Lessor:
         The TTLs are in seconds, rounded up. The caller proposes the result as one LeaseCheckpointRequest.
         """
         due: list[tuple[int, int]] = []
-        while len(due) < limit and (id := self._checkpoints.take(now)) is not None:
+        while len(due) < limit and (id := self._checkpoints.pop_due(now)) is not None:
             lease = self._leases[id]
             remaining = ceil(lease.deadline - now)
             if 0 < remaining < lease.ttl:
@@ -357,7 +357,7 @@ class Lessor:
         self._checkpoints.clear()
         for lease in list(self._leases.values()):
             lease.deadline = inf
-            lease.settle()
+            lease.wake_waiters()
 
     # -- restart ----------------------------------------------------------------------------------------------
 
@@ -383,11 +383,11 @@ class Lessor:
         if self.changed_ids is not None:
             self.changed_ids.update(old_leases, self._leases)
         for lease in old_leases.values():
-            lease.settle()
+            lease.wake_waiters()
 
     # -- internals --------------------------------------------------------------------------------------------
 
-    def _note_change(self, id: int) -> None:
+    def _record_change(self, id: int) -> None:
         if self.changed_ids is not None:
             self.changed_ids.add(id)
 
@@ -398,7 +398,7 @@ class Lessor:
 
     def _schedule_checkpoint(self, lease: Lease, now: float) -> None:
         interval = self.checkpoint_interval
-        if interval is not None and lease.full > interval:
+        if interval is not None and lease.restart_ttl > interval:
             self._checkpoints.schedule(lease.id, now + interval)
 
     def check(self) -> None:
@@ -410,4 +410,4 @@ class Lessor:
         assert len(self._expiries) == (len(self._leases) if self.primary else 0)
         assert all((lease.deadline < inf) == self.primary for lease in self._leases.values())
         records = self._backend.scan(Bucket.LEASE, b"", None)
-        assert dict(records) == {record_key(id): lease.record() for id, lease in self._leases.items()}
+        assert dict(records) == {record_key(id): lease.to_record() for id, lease in self._leases.items()}

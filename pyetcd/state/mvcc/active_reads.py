@@ -3,31 +3,31 @@
 from __future__ import annotations
 
 
-class Readers:
+class ActiveReads:
     """A registry of the reads in progress, which are numbered in the order in which they began.
 
     A compaction waits only for the reads that began before the compaction. A later read cannot request a revision that
     the compaction removes.
     """
 
-    __slots__ = ("_active", "begun")
+    __slots__ = ("_active", "started_count")
 
     def __init__(self) -> None:
-        self.begun = 0
+        self.started_count = 0
         self._active: dict[int, None] = {}
 
-    def one_more(self) -> Reader:
+    def register(self) -> ActiveRead:
         """Register a read, and return a context manager that unregisters the read on exit."""
-        self.begun += 1
-        self._active[self.begun] = None
-        return Reader(self.begun, self._active)
+        self.started_count += 1
+        self._active[self.started_count] = None
+        return ActiveRead(self.started_count, self._active)
 
-    def any_up_to(self, number: int) -> bool:
+    def any_active_up_to(self, number: int) -> bool:
         """Return whether any read with a sequence number of at most ``number`` is still in progress."""
         return next(iter(self._active), number + 1) <= number
 
 
-class Reader:
+class ActiveRead:
     """A context manager that represents one read in progress.
 
     The read is unregistered when the ``with`` block exits, or when this object is garbage collected.

@@ -33,14 +33,14 @@ class Bucket(StrEnum):
     MEMBERS_REMOVED = "members_removed"
 
 
-class EarlyBatch(Protocol):
+class StagedBatch(Protocol):
     """The interface of a batch of new revisions that is too large to write to the backend in one step.
 
     The rows belong to the ``key`` bucket. Use the batch in this order:
 
-    1. Create the batch with ``Backend.early_batch``.
+    1. Create the batch with ``Backend.begin_staged_batch``.
     2. Repeatedly add some rows and call ``write``. The written rows are staged, and backend reads do not see them.
-    3. Call ``join``, which makes the rows visible and adds them to the backend's next commit.
+    3. Call ``publish``, which makes the rows visible and adds them to the backend's next commit.
     """
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
@@ -58,7 +58,7 @@ class EarlyBatch(Protocol):
         If the backend cannot accept more rows at the moment, return False. The caller must then try again later.
         """
 
-    def join(self) -> None:
+    def publish(self) -> None:
         """Add all rows of this batch to the backend's next commit, which makes the rows part of the database."""
 
 
@@ -116,13 +116,13 @@ class Backend(Protocol):
     def commit_eventually(self) -> None:
         """Commit the pending changes. If they are few and small, the backend may leave them all for a later commit."""
 
-    def early_batch(self, start: bytes) -> EarlyBatch:
+    def begin_staged_batch(self, start: bytes) -> StagedBatch:
         """Begin a batch of new revisions that is too large for one write.
 
         The argument ``start`` is the backend key of the batch's first row. No row with that key may exist yet.
 
-        The batch's ``join`` method adds the rows to the backend's next commit. Until then, backend reads do not see the
-        rows, and a crash discards them. Other commits in the meantime do not include the rows.
+        The batch's ``publish`` method adds the rows to the backend's next commit. Until then, backend reads do not see
+        the rows, and a crash discards them. Other commits in the meantime do not include the rows.
         """
 
 

@@ -24,7 +24,7 @@ from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, tombstone_keys
 
 SLICE: Final = 500
 """The number of keys deleted per time slice, which takes about 2 ms."""
-SORTED: Final = 3000
+GROUPED_KEYS_PER_SLICE: Final = 3000
 """The number of keys that are grouped by tree leaf in one time slice."""
 
 
@@ -84,13 +84,13 @@ def erase_steps(index: Index, key: bytes, end: bytes, sub: int, deleted: Deletio
     for n in range(start[0], stop[0] + 1):
         leaf = live.leaves[n]
         part = slice(start[1] if n == start[0] else 0, stop[1] if n == stop[0] else None)
-        if names := leaf.keys[part]:
-            _write_tombstones(index, names, leaf.revs[part], leaf.framed[part], sub, deleted)
+        if keys := leaf.keys[part]:
+            _write_tombstones(index, keys, leaf.revs[part], leaf.framed[part], sub, deleted)
         if len(deleted) >= mark:
             mark = len(deleted) + SLICE
             yield
     if deleted:
-        live.cut(start, stop)
+        live.remove_range(start, stop)
 
 
 def erase_keys(index: Index, keys: Iterable[bytes], main: int) -> Deletions:
@@ -112,26 +112,26 @@ def erase_keys_steps(index: Index, keys: Iterable[bytes], deleted: Deletions) ->
     by_leaf: defaultdict[int, list[bytes]] = defaultdict(list)
     for at, key in enumerate(keys, start=1):
         by_leaf[bisect_right(firsts, key)].append(key)
-        if not at % SORTED:
+        if not at % GROUPED_KEYS_PER_SLICE:
             yield
     mark = SLICE
     for leaf_index in sorted(by_leaf):
-        _erase_names(index, sorted(by_leaf.pop(leaf_index)), deleted)
+        _erase_in_leaf(index, sorted(by_leaf.pop(leaf_index)), deleted)
         if len(deleted) >= mark:
             mark = len(deleted) + SLICE
             yield
 
 
-def _erase_names(index: Index, names: list[bytes], deleted: Deletions) -> None:
-    """Delete the keys ``names``, which must be sorted and must all be in the same tree leaf."""
+def _erase_in_leaf(index: Index, keys: list[bytes], deleted: Deletions) -> None:
+    """Delete the keys ``keys``, which must be sorted and must all be in the same tree leaf."""
     live = index.live
-    i, a = live.position(names[0])
-    leaf, b = live.leaves[i], a + len(names)
-    if leaf.keys[a:b] == names:
+    i, a = live.position(keys[0])
+    leaf, b = live.leaves[i], a + len(keys)
+    if leaf.keys[a:b] == keys:
         _write_tombstones(index, leaf.keys[a:b], leaf.revs[a:b], leaf.framed[a:b], 0, deleted)
-        live.cut((i, a), (i, b))
+        live.remove_range((i, a), (i, b))
         return
-    chosen = set(names)
+    chosen = set(keys)
     is_deleted = [key in chosen for key in leaf.keys]
     revs, prevs = list(compress(leaf.revs, is_deleted)), list(compress(leaf.framed, is_deleted))
     _write_tombstones(index, list(compress(leaf.keys, is_deleted)), revs, prevs, 0, deleted)
@@ -153,7 +153,7 @@ def _write_tombstones(
     first = main << MAIN_SHIFT | sub << 1 | TOMBSTONE
     tombstones = range(first, first + 2 * count, 2)
     history.add_tombstones(keys, revs, tombstones)
-    history.dead.add_all(keys)
+    history.deleted_keys.add_all(keys)
     history.changed_revs += tombstones
     history.changed_keys += keys
     index.backend.put_all(Bucket.KEY, tombstone_keys(main, sub, count), encode_tombstones(keys))

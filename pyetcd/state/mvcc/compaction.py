@@ -22,9 +22,9 @@ from typing import Final
 from pyetcd.errors import Compacted, FutureRevision
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction_key_set import RevisionKeySet
-from pyetcd.state.mvcc.hashes import HashCache, Hasher, HashResult, live_at
+from pyetcd.state.mvcc.hashes import HashCache, Hasher, HashResult, any_unchanged_since
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.revision import after, from_key, main_key
+from pyetcd.state.mvcc.revision import from_key, main_key, packed_after
 
 SCHEDULED: Final = b"scheduledCompactRev"
 FINISHED: Final = b"finishedCompactRev"
@@ -91,11 +91,11 @@ class Compaction:
         # overlaps the previous one, and a compaction that is resumed after a restart.
         self.is_cached = read_meta(index, SCHEDULED) == read_meta(index, FINISHED)
         self._previous = previous
-        self._readers = index.readers.begun
+        self._readers = index.readers.started_count
         self._position = index.history.trimmed
         self._cursor = bytes(17)
         self._drop = RevisionKeySet()
-        index.dropping.append(self._drop)
+        index.pending_removals.append(self._drop)
         self._search: Generator[None, None, bool] | None = None
         self._hasher: Hasher | None = None
         self.deleted = 0
@@ -121,7 +121,7 @@ class Compaction:
         - A large write that is applied in several steps (incremental_write.py).
         """
         # An unfinished write has already added its changes to the history, so the history must not be compacted yet.
-        if self._index.drafting:
+        if self._index.has_draft:
             return False
         if self._previous is not None:
             later, oldest = self, self._previous
@@ -130,7 +130,7 @@ class Compaction:
             if oldest.step(batch_limit):
                 later._previous = None
             return False
-        if not self.done and not self._index.readers.any_up_to(self._readers):
+        if not self.done and not self._index.readers.any_active_up_to(self._readers):
             if self._hasher is None:
                 self._index_step()
             else:
@@ -166,9 +166,9 @@ class Compaction:
 
         This generator yields periodically, and the result is the generator's return value.
         """
-        if (yield from live_at(self._index, self.revision)):
+        if (yield from any_unchanged_since(self._index, self.revision)):
             return True
-        history, bound = self._index.history, after(self.revision)
+        history, bound = self._index.history, packed_after(self.revision)
         at = history.position_after(self.revision - 1)
         while changed := history.changed_between(at, at + INDEX_SLICE):
             if any((revs := history.revs.get(key)) and revs[0] < bound for key in changed):
@@ -189,7 +189,7 @@ class Compaction:
         if following is None:
             self._finish(hasher)
         else:
-            drop.forget([key for key, _ in dropped], following[:-1])
+            drop.release([key for key, _ in dropped], following[:-1])
             self._cursor = following
 
     def _finish(self, hasher: Hasher) -> None:
@@ -197,5 +197,5 @@ class Compaction:
         self.hash = HashResult(hasher.crc, self.previous_revision, self.revision)
         if self.is_cached:
             self._cache.add(self.hash)
-        self._index.dropping.remove(self._drop)
+        self._index.pending_removals.remove(self._drop)
         self.done = True

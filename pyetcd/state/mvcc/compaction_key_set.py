@@ -20,31 +20,31 @@ class RevisionKeySet:
     built-in set of 600,000 keys takes 17 ms (`make micro`).
     """
 
-    __slots__ = ("_parts",)
+    __slots__ = ("_shards",)
 
     def __init__(self) -> None:
         # Each shard is a dict instead of a set, because the garbage collector skips a dict that holds only bytes and
         # None. Half a million keys in sets would add 8 ms to each garbage collection (`make micro`).
-        self._parts: defaultdict[bytes, dict[bytes, None]] = defaultdict(dict)
+        self._shards: defaultdict[bytes, dict[bytes, None]] = defaultdict(dict)
 
     def update(self, keys: Iterable[bytes]) -> None:
         """Add ``keys``."""
-        parts = self._parts
+        shards = self._shards
         for key in keys:
-            parts[key[:_SHARED_PREFIX_BYTES]][key] = None
+            shards[key[:_SHARED_PREFIX_BYTES]][key] = None
 
     def __bool__(self) -> bool:
-        return bool(self._parts)
+        return bool(self._shards)
 
     def __contains__(self, key: bytes) -> bool:
-        part = self._parts.get(key[:_SHARED_PREFIX_BYTES])
-        return part is not None and key in part
+        shard = self._shards.get(key[:_SHARED_PREFIX_BYTES])
+        return shard is not None and key in shard
 
     def __iter__(self) -> Iterator[bytes]:
-        for part in self._parts.values():
-            yield from part
+        for shard in self._shards.values():
+            yield from shard
 
-    def forget(self, keys: Iterable[bytes], last: bytes) -> None:
+    def release(self, keys: Iterable[bytes], last: bytes) -> None:
         """Drop keys from this set to free memory, after a compaction has deleted their rows from the backend.
 
         A key may remain in the set until a later call.
@@ -57,4 +57,4 @@ class RevisionKeySet:
         # kept, because it may contain keys that have not been deleted yet.
         for start in {key[:_SHARED_PREFIX_BYTES] for key in keys}:
             if start < last[:_SHARED_PREFIX_BYTES]:
-                self._parts.pop(start, None)
+                self._shards.pop(start, None)

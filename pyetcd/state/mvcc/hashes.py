@@ -16,7 +16,7 @@ from pyetcd.errors import Compacted, FutureRevision
 from pyetcd.state.mvcc.backend import Bucket, in_batches
 from pyetcd.state.mvcc.compaction_key_set import RevisionKeySet
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, main_key, to_key
+from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, main_key, packed_after, to_key
 
 BATCH: Final = 1000
 LEAVES: Final = 50  # the number of leaves searched per slice
@@ -90,38 +90,38 @@ class Hasher:
     def feed(self, entries: Entries) -> None:
         """Add backend entries to the checksum. The entries must not be newer than the hashed revision."""
         if entries and entries[0][0] < self._lower:
-            entries = [entry for entry in entries if self._counts(entry[0])]
+            entries = [entry for entry in entries if self._is_included(entry[0])]
         self.crc = google_crc32c.extend(self.crc, b"".join(chain.from_iterable(entries)))
 
-    def _counts(self, key: bytes) -> bool:
+    def _is_included(self, key: bytes) -> bool:
         if key >= self._lower:
             return True
         return not any(key in each for each in self._skip) and not (len(key) == 18 and key.startswith(self._compacted))
 
 
-def hash_steps(index: Index, cache: HashCache, request: int) -> Iterator[HashResult | None]:
-    """Compute the HashKV checksum of the store. ``request`` is the revision to hash, or 0 for the current revision.
+def hash_steps(index: Index, cache: HashCache, revision: int) -> Iterator[HashResult | None]:
+    """Compute the HashKV checksum of the store. ``revision`` is the revision to hash, or 0 for the current revision.
 
     Yield None periodically so that other requests can run, and finally yield the result.
     """
     compacted = index.compact_revision
-    cached = cache.find(request)
+    cached = cache.find(revision)
     if cached is not None:
         yield cached
         return
-    if 0 < request < compacted:
+    if 0 < revision < compacted:
         raise Compacted
-    if request > index.revision:
+    if revision > index.revision:
         raise FutureRevision
-    with index.readers.one_more():
-        result = yield from _compute(index, request or index.revision, compacted)
+    with index.readers.register():
+        result = yield from _compute(index, revision or index.revision, compacted)
     yield result
 
 
 def _compute(index: Index, revision: int, compacted: int) -> Generator[None, None, HashResult]:
     if revision < 0:
         return HashResult(EMPTY_HASH, compacted, revision)
-    skip = yield from _skipped(index, revision, compacted)
+    skip = yield from _omitted_rows(index, revision, compacted)
     hasher = Hasher(compacted, skip)
     at, stop = bytes(17), main_key(revision + 1)
     while True:
@@ -133,7 +133,7 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
         yield
 
 
-def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
+def _omitted_rows(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
     """Find the backend rows that the HashKV checksum at ``revision`` omits, and yield periodically while searching.
 
     The argument ``compacted`` is the store's compact revision. Two kinds of rows are omitted:
@@ -147,7 +147,7 @@ def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, Non
     skip = RevisionKeySet()
     if compacted < 0:
         return []
-    history, bound = index.history, after(compacted)
+    history, bound = index.history, packed_after(compacted)
     start, stop = history.position_after(-1), history.position_after(revision)
     for at in range(start, stop, BATCH):
         for key in history.changed_between(at, min(at + BATCH, stop)):
@@ -157,18 +157,18 @@ def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, Non
             n = bisect_left(revs, bound)
             if n > 2 and (to_key(revs[0]) in skip or to_key(revs[1]) in skip):
                 continue  # this frequently changed key was already handled; at most one of its revisions is kept
-            keeps, old = kept(index, key, revision), revs[:n]
+            keeps, old = visible_revision(index, key, revision), revs[:n]
             for first in range(0, n, BATCH):
                 if first:
                     yield
                 skip.update(to_key(rev) for rev in old[first : first + BATCH] if rev != keeps)
         yield
-    if not (yield from anything_kept(index, revision)):
+    if not (yield from any_key_existed(index, revision)):
         return []
-    return [each for each in (skip, *index.dropping) if each]
+    return [each for each in (skip, *index.pending_removals) if each]
 
 
-def kept(index: Index, key: bytes, revision: int) -> int:
+def visible_revision(index: Index, key: bytes, revision: int) -> int:
     """Return the packed revision of the put that wrote the value of ``key`` as of ``revision``.
 
     Return 0 in two cases:
@@ -178,35 +178,35 @@ def kept(index: Index, key: bytes, revision: int) -> int:
     - The transaction at ``revision`` deleted the key and then put it again. etcd's HashKV treats such a key as missing.
     """
     rev = index.live.revision_of(key)
-    if not 0 < rev < after(revision):
-        rev = index.history.at(key, revision)
+    if not 0 < rev < packed_after(revision):
+        rev = index.history.revision_at(key, revision)
     if rev >> MAIN_SHIFT != revision:
         return rev
     revs = index.history.revs.get(key, ())
-    same = revs[bisect_left(revs, revision << MAIN_SHIFT) : bisect_left(revs, after(revision))]
+    same = revs[bisect_left(revs, revision << MAIN_SHIFT) : bisect_left(revs, packed_after(revision))]
     return 0 if any(each & TOMBSTONE for each in same) else rev
 
 
-def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
+def any_key_existed(index: Index, revision: int) -> Generator[None, None, bool]:
     """Return whether any key existed at ``revision``. This generator yields periodically before it returns the result.
 
     If the transaction at ``revision`` deleted a key and then put it again, that key counts as missing, as in etcd.
     """
-    if (yield from live_at(index, revision - 1)):
+    if (yield from any_unchanged_since(index, revision - 1)):
         return True
     history = index.history
     at = history.position_after(revision - 1)
     while changed := history.changed_between(at, at + BATCH):
-        if any(kept(index, key, revision) for key in changed):
+        if any(visible_revision(index, key, revision) for key in changed):
             return True
         at += BATCH
         yield
     return False
 
 
-def live_at(index: Index, revision: int) -> Generator[None, None, bool]:
+def any_unchanged_since(index: Index, revision: int) -> Generator[None, None, bool]:
     """Return whether any key that exists now has been unchanged since ``revision``, yielding periodically."""
-    bound, live, first = after(revision), index.live, b""
+    bound, live, first = packed_after(revision), index.live, b""
     while True:
         i, _ = live.position(first)
         if any(min(leaf.revs) < bound for leaf in live.leaves[i : i + LEAVES] if leaf.revs):

@@ -11,17 +11,17 @@ from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from typing import Final, overload
 
-from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, text, to_key
+from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, format_revision, packed_after, to_key
 from pyetcd.state.mvcc.sorted_keys import SortedKeys
 
-LONG: Final = 32  # above this many revisions, a key's tuple becomes a list that grows in place
+MAX_TUPLE_LENGTH: Final = 32  # above this many revisions, a key's tuple becomes a list that grows in place
 PARTS: Final = 256
 MASK: Final = PARTS - 1
 
 Revisions = Sequence[int]
 
 
-class Revs:
+class RevisionMap:
     """A mapping from each key to its earlier revisions.
 
     The mapping is split into many small dicts, so that the server never stalls to resize one large dict. Such a resize
@@ -84,11 +84,11 @@ class History:
             of a change is its list index plus this number, so a position stays valid after a compaction.
     """
 
-    __slots__ = ("changed_keys", "changed_revs", "dead", "revs", "trimmed")
+    __slots__ = ("changed_keys", "changed_revs", "deleted_keys", "revs", "trimmed")
 
     def __init__(self) -> None:
-        self.revs = Revs()
-        self.dead = SortedKeys()
+        self.revs = RevisionMap()
+        self.deleted_keys = SortedKeys()
         self.changed_revs: list[int] = []
         self.changed_keys: list[bytes] = []
         self.trimmed = 0
@@ -105,7 +105,7 @@ class History:
             part[key] = (rev,)
         elif isinstance(revs, list):
             revs.append(rev)
-        elif len(revs) < LONG:
+        elif len(revs) < MAX_TUPLE_LENGTH:
             part[key] = (*revs, rev)
         else:
             part[key] = [*revs, rev]
@@ -126,7 +126,7 @@ class History:
                 for rev in pair:
                     self.supersede(key, rev)
 
-    def draft(self) -> History:
+    def copy_on_write(self) -> History:
         """Return a History for a large write that readers must not see yet (incremental_write.py).
 
         The new History has its own copy-on-write set of deleted keys. It shares ``revs``, ``changed_revs`` and
@@ -134,12 +134,12 @@ class History:
         """
         draft = History.__new__(History)
         draft.revs, draft.changed_revs, draft.changed_keys = self.revs, self.changed_revs, self.changed_keys
-        draft.dead, draft.trimmed = self.dead.draft(), self.trimmed
+        draft.deleted_keys, draft.trimmed = self.deleted_keys.copy_on_write(), self.trimmed
         return draft
 
     # -- reading
 
-    def at(self, key: bytes, revision: int) -> int:
+    def revision_at(self, key: bytes, revision: int) -> int:
         """Return the packed revision of the last change to ``key`` at or before ``revision``.
 
         Return 0 if the key did not exist at ``revision``.
@@ -161,7 +161,7 @@ class History:
         The history numbers its changes consecutively, and a position is such a number. A position stays valid when a
         compaction removes older changes.
         """
-        return self.trimmed + bisect_left(self.changed_revs, after(revision))
+        return self.trimmed + bisect_left(self.changed_revs, packed_after(revision))
 
     def changed_between(self, start: int, stop: int) -> list[bytes]:
         """Return the key of each change whose position is in [start, stop), oldest first.
@@ -172,7 +172,7 @@ class History:
 
     # -- compaction
 
-    def compact_key(self, key: bytes, live: int, revision: int, limit: int) -> list[bytes]:
+    def compact_key(self, key: bytes, current_rev: int, revision: int, limit: int) -> list[bytes]:
         """Remove the revisions of ``key`` that a compaction at ``revision`` discards, and return their backend keys.
 
         The compaction keeps the key's last change at or before ``revision``, and discards all earlier changes. If that
@@ -180,14 +180,14 @@ class History:
         has puts at revisions 3, 5 and 9, a compaction at revision 7 discards only revision 3.
 
         Args:
-            live: The key's current revision as a packed integer (revision.py), or 0 if the key is deleted.
+            current_rev: The key's current revision as a packed integer (revision.py), or 0 if the key is deleted.
             limit: The maximum number of revisions to remove. If the limit is reached, call this method again.
         """
         revs = self.revs.get(key)
         if revs is None:
             return []
-        n = bisect_left(revs, after(revision))
-        if n and not 0 < live < after(revision):
+        n = bisect_left(revs, packed_after(revision))
+        if n and not 0 < current_rev < packed_after(revision):
             newest = revs[n - 1]
             if not newest & TOMBSTONE or newest >> MAIN_SHIFT == revision:
                 n -= 1
@@ -197,7 +197,7 @@ class History:
         dropped = [to_key(rev) for rev in revs[:n]]
         if n == len(revs):
             del self.revs[key]
-            self.dead.discard(key)
+            self.deleted_keys.discard(key)
         else:
             self.revs[key] = revs[n:]
         return dropped
@@ -217,15 +217,15 @@ class History:
 
     # -- debugging
 
-    def describe(self, key: bytes, live: int) -> str:
+    def describe(self, key: bytes, current_rev: int) -> str:
         """Return the revisions of a key as text, oldest first, such as ``{2.0, 3.0(t)} {5.0}``.
 
         Each pair of braces is one generation, which lasts from the key's creation to its deletion. ``(t)`` marks a
         tombstone.
         """
         generations: list[list[str]] = [[]]
-        for rev in [*self.revs.get(key, ()), *([live] if live else [])]:
-            generations[-1].append(text(rev))
+        for rev in [*self.revs.get(key, ()), *([current_rev] if current_rev else [])]:
+            generations[-1].append(format_revision(rev))
             if rev & TOMBSTONE:
                 generations.append([])
         return " ".join("{" + ", ".join(revs) + "}" for revs in generations if revs)

@@ -3,13 +3,13 @@
 The unfinished revision is called a draft. The write goes to the draft's own Store (``RevisionDraft.store``), while
 readers keep using the real store (``RevisionDraft.base``). The two stores are related as follows:
 
-- The draft has its own copies of the key tree and of the set of deleted keys (``History.dead``). Both copies are
-  copy-on-write, so only the parts that the draft modifies are duplicated.
+- The draft has its own copies of the key tree and of the set of deleted keys (``History.deleted_keys``). Both copies
+  are copy-on-write, so only the parts that the draft modifies are duplicated.
 - The stores share the rest of the History: the earlier revisions of each key, and the ordered list of all changes.
   Sharing is safe, because no read can request the draft's revision yet, and compactions wait for the draft to finish.
-- The draft writes its backend rows to an EarlyBatch (backend.py), which backend reads do not see.
+- The draft writes its backend rows to an StagedBatch (backend.py), which backend reads do not see.
 
-``RevisionDraft.accept`` finishes the draft. The draft's copies replace the originals, its rows join the backend's next
+``RevisionDraft.publish`` finishes the draft. The draft's copies replace the originals, its rows join the backend's next
 commit, and its revision becomes the current revision.
 """
 
@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from typing import Final, cast
 
 from pyetcd.state.mvcc.backend import Backend
-from pyetcd.state.mvcc.key_tree import LiveTree
+from pyetcd.state.mvcc.key_tree import KeyTree
 from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.store import Store
 
@@ -30,40 +30,40 @@ LEAVES: Final = 4
 class RevisionDraft:
     """An unfinished revision of the Store ``base``. Readers cannot see the revision yet.
 
-    Do not write to ``base`` until this draft's ``accept`` method has been called.
+    Do not write to ``base`` until this draft's ``publish`` method has been called.
     """
 
     def __init__(self, base: Store) -> None:
-        assert not base.drafting
+        assert not base.has_draft
         self.base = base
-        self.early = base.backend.early_batch(main_key(base.revision + 1))
-        self.store = store = Store(cast("Backend", self.early))  # has all the methods that writes need
-        store.live, store.history = base.live.draft(), base.history.draft()
+        self.batch = base.backend.begin_staged_batch(main_key(base.revision + 1))
+        self.store = store = Store(cast("Backend", self.batch))  # has all the methods that writes need
+        store.live, store.history = base.live.copy_on_write(), base.history.copy_on_write()
         store.hashes, store.compact_revision = base.hashes, base.compact_revision
         store.keys_only_shows_lease = base.keys_only_shows_lease
         store.revision = base.revision
-        base.drafting = True
+        base.has_draft = True
 
-    def accept(self) -> LiveTree:
+    def publish(self) -> KeyTree:
         """Make the draft's changes visible to readers, and add the draft's rows to the backend's next commit.
 
         Return the store's old key tree, which the caller must pass to ``free_tree``.
         """
         base, store = self.base, self.store
-        before, base.live = base.live, store.live
-        base.history.dead = store.history.dead
-        base.history.dead.borrowed = None
+        old_tree, base.live = base.live, store.live
+        base.history.deleted_keys = store.history.deleted_keys
+        base.history.deleted_keys.shared_chunks = None
         base.revision = store.revision
-        base.drafting = False
-        self.early.join()
-        return before
+        base.has_draft = False
+        self.batch.publish()
+        return old_tree
 
 
-def free_tree(before: LiveTree) -> Iterator[None]:
+def free_tree(old_tree: KeyTree) -> Iterator[None]:
     """Free a key tree that is no longer in use, and yield after every few leaves.
 
     Freeing a million entries in one step would block the event loop for 0.1 seconds.
     """
-    while before.leaves:
-        del before.leaves[-LEAVES:]
+    while old_tree.leaves:
+        del old_tree.leaves[-LEAVES:]
         yield

@@ -9,13 +9,13 @@ from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from pyetcd.errors import Compacted, DamagedState, FutureRevision
-from pyetcd.state.mvcc.active_reads import Readers
+from pyetcd.state.mvcc.active_reads import ActiveReads
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.mvcc.compaction_key_set import RevisionKeySet
 from pyetcd.state.mvcc.history import History
-from pyetcd.state.mvcc.key_tree import LiveTree
+from pyetcd.state.mvcc.key_tree import KeyTree
 from pyetcd.state.mvcc.key_value_codec import frame
-from pyetcd.state.mvcc.revision import text, to_key
+from pyetcd.state.mvcc.revision import format_revision, to_key
 
 T = TypeVar("T")
 
@@ -26,39 +26,47 @@ class Index:
     Attributes:
         revision: The store's current revision, which is the revision of the last change, or 1 for an empty store.
         compact_revision: The revision of the last compaction, or -1 if there was none.
-        dropping: One set for each running compaction, oldest first. Each set has the backend keys of the rows that are
-            already gone from the index but are still in the backend.
-        drafting: True while a large write is being applied over several event loop iterations (incremental_write.py).
+        pending_removals: One set for each running compaction, oldest first. Each set has the backend keys of the rows
+            that are already gone from the index but are still in the backend.
+        has_draft: True while a large write is being applied over several event loop iterations (incremental_write.py).
             No other write is allowed during that time.
         generation: The number of times that a snapshot has replaced the contents.
         keys_only_shows_lease: Whether keys_only responses include the lease, as in etcd before 3.7.
     """
 
     __slots__ = (
-        "backend", "compact_revision", "drafting", "dropping", "generation", "history", "keys_only_shows_lease", "live",
-        "readers", "revision",
+        "backend",
+        "compact_revision",
+        "generation",
+        "has_draft",
+        "history",
+        "keys_only_shows_lease",
+        "live",
+        "pending_removals",
+        "readers",
+        "revision",
     )  # fmt: skip
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
         self.revision = 1
         self.compact_revision = -1
-        self.live = LiveTree()
+        self.live = KeyTree()
         self.history = History()
-        self.readers = Readers()
-        self.dropping: list[RevisionKeySet] = []
-        self.drafting = False
+        self.readers = ActiveReads()
+        self.pending_removals: list[RevisionKeySet] = []
+        self.has_draft = False
         self.generation = 0
         self.keys_only_shows_lease = False
 
-    def take_over(self, other: Index) -> None:
+    def replace_contents(self, other: Index) -> None:
         """Replace the contents of this index with the contents of ``other`` in one step.
 
         This index keeps its backend, which must already contain the rows that ``other`` refers to.
         """
         self.revision, self.compact_revision = other.revision, other.compact_revision
         self.live, self.history = other.live, other.history
-        self.readers, self.dropping, self.drafting = other.readers, other.dropping, False
+        self.readers, self.pending_removals, self.has_draft = other.readers, other.pending_removals, False
         self.generation += 1
 
     def restart_if_replaced(self, begin: Callable[[], Iterator[T | None]]) -> Iterator[T | None]:
@@ -100,5 +108,5 @@ class Index:
         """
         body = self.backend.get(Bucket.KEY, to_key(rev))
         if body is None:
-            raise DamagedState(f"revision {text(rev)} is in the key index, but is missing from the database")
+            raise DamagedState(f"revision {format_revision(rev)} is in the key index, but is missing from the database")
         return frame(body)

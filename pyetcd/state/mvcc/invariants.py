@@ -14,13 +14,13 @@ from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, from_key, to_key
 def check(index: Index) -> None:
     """Assert every invariant."""
     index.live.check()
-    index.history.dead.check()
+    index.history.deleted_keys.check()
     assert index.revision >= 1 and index.compact_revision <= index.revision
     assert max(read_meta(index, SCHEDULED) or 0, -1) == max(index.compact_revision, 0)
     _check_live(index)
     _check_history(index)
     _check_changes(index)
-    if not index.dropping:
+    if not index.pending_removals:
         _check_backend(index)
 
 
@@ -36,11 +36,11 @@ def _check_history(index: Index) -> None:
     for key, revs in history.revs.items():
         assert revs and all(a < b for a, b in itertools.pairwise(revs))
         live = index.live.revision_of(key)
-        assert (live > revs[-1]) if live else (revs[-1] & TOMBSTONE and key in history.dead)
-        assert not live or key not in history.dead
+        assert (live > revs[-1]) if live else (revs[-1] & TOMBSTONE and key in history.deleted_keys)
+        assert not live or key not in history.deleted_keys
         for a, b in itertools.pairwise(revs):
             assert not (a & b & TOMBSTONE), "two tombstones without a put between them"
-    assert all(key in history.revs for key in history.dead)
+    assert all(key in history.revs for key in history.deleted_keys)
 
 
 def _check_changes(index: Index) -> None:

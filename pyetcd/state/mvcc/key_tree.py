@@ -17,8 +17,8 @@ from typing import Final
 
 from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
 
-FULL: Final = 800  # a leaf with more keys is split
-LOADED: Final = 500  # keys per leaf after a load
+MAX_LEAF_KEYS: Final = 800  # a leaf with more keys is split
+INITIAL_LEAF_KEYS: Final = 500  # keys per leaf after a load
 SPARSE: Final = 120  # a smaller leaf is merged with a neighbor if both fit in half a leaf
 # Bit flags for Leaf.shared.
 BY_ROPE: Final = 1
@@ -32,7 +32,7 @@ class Leaf:
     """A leaf of the key tree. Three parallel lists hold its sorted keys, their encoded KeyValues and their revisions.
 
     If the attribute ``shared`` is nonzero, a query result or another tree also uses the leaf's data. Before modifying
-    such a leaf, the caller must get a private copy from ``LiveTree.own``.
+    such a leaf, the caller must get a private copy from ``KeyTree.unshare_leaf``.
     """
 
     __slots__ = ("framed", "keys", "revs", "shared")
@@ -44,7 +44,7 @@ class Leaf:
         self.shared = 0
 
 
-class LiveTree:
+class KeyTree:
     """An ordered map from each existing key to its encoded KeyValue and its mod revision.
 
     The KeyValues are length-delimited protobuf fields (key_value_codec.py), and the revisions are packed integers
@@ -154,16 +154,16 @@ class LiveTree:
 
     # -- writing (Store.write replaces an existing entry in place, without these methods)
 
-    def draft(self) -> LiveTree:
+    def copy_on_write(self) -> KeyTree:
         """Return a copy-on-write copy. The original must not be modified while the copy is in use."""
-        draft = LiveTree()
+        draft = KeyTree()
         draft.firsts, draft.leaves = self.firsts.copy(), self.leaves.copy()
         draft.counts, draft.sizes = self.counts.copy(), self.sizes.copy()
         for leaf in draft.leaves:
             leaf.shared |= BY_TREE
         return draft
 
-    def own(self, i: int) -> Leaf:
+    def unshare_leaf(self, i: int) -> Leaf:
         """Return leaf ``i`` in a form that is safe to modify.
 
         A leaf can share its data with another tree or with a query result. This method gives the leaf its own copy of
@@ -181,40 +181,40 @@ class LiveTree:
         """Insert a new key at index ``j`` of leaf ``i``."""
         leaf = self.leaves[i]
         if leaf.shared:
-            leaf = self.own(i)
+            leaf = self.unshare_leaf(i)
         leaf.keys.insert(j, key)
         leaf.framed.insert(j, framed)
         leaf.revs.insert(j, rev)
         self.sizes[i] += len(framed)
         self.counts[i] += 1
-        if self.counts[i] > FULL:
+        if self.counts[i] > MAX_LEAF_KEYS:
             self._split(i, j)
 
-    def gap(self, first: bytes, last: bytes) -> Position | None:
+    def insertion_point(self, first: bytes, last: bytes) -> Position | None:
         """Return the position at which new keys from ``first`` to ``last`` can be inserted together.
 
         Return None if the tree already has a key in that range, or if the range spans more than one leaf.
         """
-        place = i, j = self.position(first)
+        position = i, j = self.position(first)
         keys = self.leaves[i].keys
-        return place if self.position(last) == place and (j == len(keys) or keys[j] != last) else None
+        return position if self.position(last) == position and (j == len(keys) or keys[j] != last) else None
 
-    def insert_all(self, place: Position, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
+    def insert_all(self, position: Position, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
         """Insert new keys into one leaf. The keys must be sorted, and no existing key may lie between them.
 
-        The argument ``place`` is the insertion point, as ``(leaf index, index within the leaf)``. The caller must pass
-        at most ``FULL // 2`` keys (half a leaf), because this method splits the leaf at most once.
+        The argument ``position`` is the insertion point, as ``(leaf index, index within the leaf)``. The caller must
+        pass at most ``MAX_LEAF_KEYS // 2`` keys (half a leaf), because this method splits the leaf at most once.
         """
-        i, j = place
+        i, j = position
         leaf = self.leaves[i]
         if leaf.shared:
-            leaf = self.own(i)
+            leaf = self.unshare_leaf(i)
         leaf.keys[j:j] = keys
         leaf.framed[j:j] = framed
         leaf.revs[j:j] = revs
         self.sizes[i] += sum(map(len, framed))
         self.counts[i] += len(keys)
-        if self.counts[i] > FULL:
+        if self.counts[i] > MAX_LEAF_KEYS:
             self._split(i, j + len(keys) - 1)
 
     def _split(self, i: int, j: int) -> None:
@@ -222,7 +222,7 @@ class LiveTree:
         leaf, count = self.leaves[i], self.counts[i]
         # Normally, split in half. If the new key is the last key of the tree, keep more than half in the left leaf.
         # Otherwise, inserting keys in ascending order would leave every leaf half empty.
-        at = LOADED if j == count - 1 and i == len(self.leaves) - 1 else count // 2
+        at = INITIAL_LEAF_KEYS if j == count - 1 and i == len(self.leaves) - 1 else count // 2
         right = Leaf(leaf.keys[at:], leaf.framed[at:], leaf.revs[at:])
         left = Leaf(leaf.keys[:at], leaf.framed[:at], leaf.revs[:at])
         right_size = sum(map(len, right.framed))
@@ -233,24 +233,24 @@ class LiveTree:
 
     def delete(self, i: int, j: int) -> None:
         """Remove the key at index ``j`` of leaf ``i``."""
-        self.cut((i, j), (i, j + 1))
+        self.remove_range((i, j), (i, j + 1))
 
-    def cut(self, start: Position, stop: Position) -> None:
+    def remove_range(self, start: Position, stop: Position) -> None:
         """Remove the keys from the tree position ``start`` up to, but not including, the position ``stop``."""
         (first, begin), (last, end) = start, stop
         if first == last:
-            self._cut_leaf(first, begin, end)
+            self._remove_from_leaf(first, begin, end)
         else:
-            self._cut_leaf(last, 0, end)
+            self._remove_from_leaf(last, 0, end)
             self._drop_leaves(first + 1, last)
-            self._cut_leaf(first, begin, self.counts[first])
+            self._remove_from_leaf(first, begin, self.counts[first])
             self._merge_if_sparse(first + 1)
         self._merge_if_sparse(first)
 
-    def _cut_leaf(self, i: int, begin: int, end: int) -> None:
+    def _remove_from_leaf(self, i: int, begin: int, end: int) -> None:
         leaf = self.leaves[i]
         if leaf.shared:
-            leaf = self.own(i)
+            leaf = self.unshare_leaf(i)
         self.sizes[i] -= sum(map(len, leaf.framed[begin:end]))
         self.counts[i] -= end - begin
         del leaf.keys[begin:end], leaf.framed[begin:end], leaf.revs[begin:end]
@@ -278,10 +278,10 @@ class LiveTree:
         if counts[i] >= SPARSE or len(counts) == 1:
             return
         left = i - 1 if i and (i + 1 == len(counts) or counts[i - 1] < counts[i + 1]) else i
-        if not counts[i] or counts[left] + counts[left + 1] <= FULL // 2:
-            self._join(left)
+        if not counts[i] or counts[left] + counts[left + 1] <= MAX_LEAF_KEYS // 2:
+            self._merge_leaves(left)
 
-    def _join(self, i: int) -> None:
+    def _merge_leaves(self, i: int) -> None:
         left, right = self.leaves[i], self.leaves[i + 1]
         joined = Leaf(left.keys + right.keys, left.framed + right.framed, left.revs + right.revs)
         self.leaves[i : i + 2] = [joined]
@@ -294,8 +294,11 @@ class LiveTree:
 
         This method is used when the store is loaded.
         """
-        starts = range(0, len(keys), LOADED) if keys else range(1)
-        self.leaves = [Leaf(keys[s : s + LOADED], framed[s : s + LOADED], revs[s : s + LOADED]) for s in starts]
+        starts = range(0, len(keys), INITIAL_LEAF_KEYS) if keys else range(1)
+        self.leaves = [
+            Leaf(keys[s : s + INITIAL_LEAF_KEYS], framed[s : s + INITIAL_LEAF_KEYS], revs[s : s + INITIAL_LEAF_KEYS])
+            for s in starts
+        ]
         self.firsts = [b"" if s == 0 else keys[s] for s in starts]
         self.counts = [len(leaf.keys) for leaf in self.leaves]
         self.sizes = [sum(map(len, leaf.framed)) for leaf in self.leaves]
@@ -308,7 +311,7 @@ class LiveTree:
         assert len(self.firsts) == len(self.leaves) == len(self.counts) == len(self.sizes)
         previous = None
         for i, leaf in enumerate(self.leaves):
-            assert len(leaf.keys) == len(leaf.framed) == len(leaf.revs) == self.counts[i] <= FULL
+            assert len(leaf.keys) == len(leaf.framed) == len(leaf.revs) == self.counts[i] <= MAX_LEAF_KEYS
             assert sum(map(len, leaf.framed)) == self.sizes[i]
             assert leaf.keys or len(self.leaves) == 1
             for key in leaf.keys:

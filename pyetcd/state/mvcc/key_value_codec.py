@@ -69,7 +69,7 @@ def _body_start(framed: bytes) -> int:
     return at + 1
 
 
-def _tail(value: bytes, lease: int) -> bytes:
+def _encode_value_and_lease(value: bytes, lease: int) -> bytes:
     """Encode the ``value`` and ``lease`` fields of a KeyValue."""
     if lease:
         lease_field = _LEASE + varint(lease)
@@ -124,7 +124,7 @@ def encode_next_version(framed: bytes, key_size: int, main: int, value: bytes, l
     size = len(value)
     if size and not lease:
         return b"".join((head, numbers, _VALUE, varint(size), value))
-    return head + numbers + _tail(value, lease)
+    return head + numbers + _encode_value_and_lease(value, lease)
 
 
 def encode_first_version(key: bytes, main: int, value: bytes, lease: int) -> bytes:
@@ -138,7 +138,9 @@ def encode_first_version(key: bytes, main: int, value: bytes, lease: int) -> byt
     if value and not lease:
         value_head = _FIRST_VERSION_AND_VALUE + varint(len(value))
         return b"".join((head, key, _CREATE, revision, _MOD, revision, value_head, value))
-    return b"".join((head, key, _CREATE, revision, _MOD, revision, _FIRST_VERSION, _tail(value, lease)))
+    return b"".join(
+        (head, key, _CREATE, revision, _MOD, revision, _FIRST_VERSION, _encode_value_and_lease(value, lease))
+    )
 
 
 # -- reading ----------------------------------------------------------------------------------------------------

@@ -24,10 +24,10 @@ class _Table:
 
     def put(self, key: bytes, value: bytes) -> None:
         if key not in self.values:
-            self._place(key)
+            self._insert_sorted(key)
         self.values[key] = value
 
-    def _place(self, key: bytes) -> None:
+    def _insert_sorted(self, key: bytes) -> None:
         order = self.order
         if not order or key > order[-1]:
             order.append(key)
@@ -54,10 +54,10 @@ class _Table:
         return found
 
 
-class _EarlyBatch:
-    """Collects the rows of a large write, and adds them to the MemoryBackend only when ``join`` is called.
+class _MemoryStagedBatch:
+    """Collects the rows of a large write, and adds them to the MemoryBackend only when ``publish`` is called.
 
-    This class implements the interface ``backend.EarlyBatch``.
+    This class implements the interface ``backend.StagedBatch``.
     """
 
     def __init__(self, backend: MemoryBackend) -> None:
@@ -78,7 +78,7 @@ class _EarlyBatch:
     def write(self) -> bool:
         return True
 
-    def join(self) -> None:
+    def publish(self) -> None:
         self._backend.put_all(Bucket.KEY, [*self._rows], [*self._rows.values()])
 
 
@@ -131,8 +131,8 @@ class MemoryBackend:
     def commit_eventually(self) -> None:
         self.commit()
 
-    def early_batch(self, start: bytes) -> _EarlyBatch:
-        return _EarlyBatch(self)
+    def begin_staged_batch(self, start: bytes) -> _MemoryStagedBatch:
+        return _MemoryStagedBatch(self)
 
     def flush(self) -> None:
         """Commit, and make every commit so far survive any crash."""
@@ -160,7 +160,7 @@ class MemoryBackend:
         other.flush()
         return other
 
-    def take_over(self, other: MemoryBackend) -> None:
+    def replace_contents(self, other: MemoryBackend) -> None:
         """Replace all rows of this backend with the rows of ``other``. A simulated crash does not undo this."""
         self._tables = other._tables
         self._open = []

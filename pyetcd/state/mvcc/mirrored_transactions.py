@@ -35,14 +35,14 @@ def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[l
         ValueError: If ``main`` is not after the current revision of ``store``.
     """
     changes: list[Change] = []
-    different: list[bytes] = []
-    for _ in replay_steps(store, main, events, changes, different):
+    diverged: list[bytes] = []
+    for _ in replay_steps(store, main, events, changes, diverged):
         pass
-    return changes, different
+    return changes, diverged
 
 
 def replay_steps(
-    store: Store, main: int, events: Iterable[Event], changes: list[Change], different: list[bytes]
+    store: Store, main: int, events: Iterable[Event], changes: list[Change], diverged: list[bytes]
 ) -> Iterator[None]:
     """Apply one revision of another store (the source), and yield periodically so that other requests can run.
 
@@ -53,19 +53,19 @@ def replay_steps(
         events: The revision's events in the source.
         changes: A list to which this function appends each applied Change. If a key changes twice, the ``prev``
             attribute of both changes holds the key's state before the revision.
-        different: A list to which this function appends each key that has diverged from the source. A key has diverged
+        diverged: A list to which this function appends each key that has diverged from the source. A key has diverged
             if a put produces a different KeyValue, or if a delete does not find the key.
     """
     if main <= store.revision:
         raise ValueError(f"cannot replay revision {main}: it is not after the current revision {store.revision}")
     before: dict[bytes, bytes | None] = {}
     for event in events:
-        change = _repeat(store, main, len(changes), event)
+        change = _replay_event(store, main, len(changes), event)
         if change is None:
-            different.append(event.kv.key)
+            diverged.append(event.kv.key)
             continue
         if not change.deleted and body_of(change.kv) != event.kv.SerializeToString():
-            different.append(event.kv.key)
+            diverged.append(event.kv.key)
         change.prev = before.setdefault(change.key, change.prev)
         changes.append(change)
         if not len(changes) % SLICE:
@@ -73,7 +73,7 @@ def replay_steps(
     store.revision = main
 
 
-def _repeat(store: Store, main: int, sub: int, event: Event) -> Change | None:
+def _replay_event(store: Store, main: int, sub: int, event: Event) -> Change | None:
     """Apply one event, and return the resulting Change. Return None if the event deletes a key that does not exist."""
     kv = event.kv
     if event.type != DELETE:

@@ -20,16 +20,16 @@ from typing import Final
 from pyetcd.errors import Compacted
 from pyetcd.state.mvcc.backend import BATCH_BYTES
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.key_tree import LiveTree
+from pyetcd.state.mvcc.key_tree import KeyTree
 from pyetcd.state.mvcc.key_value_codec import key_of, without_value
 from pyetcd.state.mvcc.range_sorting import filter_by_revision, sort_steps
 from pyetcd.state.mvcc.range_types import TARGET_KEY, TARGET_VALUE, Query, RangeResult
 from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
-from pyetcd.state.mvcc.revision import TOMBSTONE, after
+from pyetcd.state.mvcc.revision import TOMBSTONE, packed_after
 
-PIECE: Final = 256  # the number of keys read per slice
+BATCH_KEYS: Final = 256  # the number of keys read per slice
 SLICE: Final = 400  # the number of entries processed per slice
-IDLE: Final = 50  # the work of reading an empty part, in entries
+BATCH_OVERHEAD: Final = 50  # the work of reading an empty part, in entries
 ENTRY_BYTES: Final = 4096  # reading this many bytes from the backend is as much work as one entry
 
 Entry = bytes | int  # a framed KeyValue that is in memory, or the packed revision of one in the backend
@@ -48,7 +48,7 @@ def range_at(index: Index, q: Query, current: int) -> RangeResult:
     # and 87 µs through range_steps (`make micro`).
     if q.plain and (q.revision <= 0 or q.revision == current):
         if q.end:
-            return _interval(index.live, q, current)
+            return _plain_range(index.live, q, current)
         framed = index.live.get(q.key)
         if framed is None:
             return RangeResult(EMPTY, 0, False, 0, current)
@@ -58,7 +58,7 @@ def range_at(index: Index, q: Query, current: int) -> RangeResult:
     return next(result for result in range_steps(index, q, current) if result is not None)
 
 
-def _interval(live: LiveTree, q: Query, current: int) -> RangeResult:
+def _plain_range(live: KeyTree, q: Query, current: int) -> RangeResult:
     """Execute a range query that has no filters, uses key order and reads the current revision.
 
     The result refers to slices of the in-memory tree, so the entries do not have to be examined one by one.
@@ -84,7 +84,7 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
     if q.plain and revision == current:
         yield range_at(index, q, current)
         return
-    with index.readers.one_more():
+    with index.readers.register():
         if q.count_only:
             result = RangeResult(EMPTY, 0, False, (yield from _count(index, q, revision, current)), current)
         else:
@@ -104,17 +104,19 @@ def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[N
     key, end = q.key, exclusive_end(q.key, q.end)
     # This reproduces a quirk of etcd. If a query has a sort target but no sort order and no filter, etcd reads only the
     # first limit + 1 keys, and then sorts only those keys.
-    wanted = 0 if q.explicit_order or q.filtered or q.limit <= 0 else q.limit + 1
+    max_entries = 0 if q.explicit_order or q.filtered or q.limit <= 0 else q.limit + 1
     if revision == current:
         count = index.live.count_between(key, end)
-        source: Iterable[Chunk] = _pinned(index.live, key, end, min(wanted or count, count))
+        source: Iterable[Chunk] = _current_chunks(index.live, key, end, min(max_entries or count, count))
     else:
         count = -1
-        source = _fetched(index, walk(index, key, end, revision, min(wanted or PIECE, PIECE)), wanted)
-    entries, seen = yield from _gather(q, source, wanted, is_fetched=revision != current)
+        source = _fetch_entries(
+            index, walk(index, key, end, revision, min(max_entries or BATCH_KEYS, BATCH_KEYS)), max_entries
+        )
+    entries, seen = yield from _gather(q, source, max_entries, is_fetched=revision != current)
     if count < 0:
         count = seen
-        if wanted and seen >= wanted:
+        if max_entries and seen >= max_entries:
             count = yield from count_steps(index, key, end, revision, max(current, index.revision))
     if q.explicit_order or q.target != TARGET_KEY:
         entries = yield from sort_steps(q, entries)
@@ -125,14 +127,14 @@ def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[N
     return RangeResult(kvs, returned, returned < len(entries), count, current)
 
 
-def _pinned(live: LiveTree, key: bytes, end: bytes | None, n: int) -> Iterable[Chunk]:
+def _current_chunks(live: KeyTree, key: bytes, end: bytes | None, n: int) -> Iterable[Chunk]:
     """Return the first ``n`` entries of the key range [key, end), in chunks. Later writes do not affect the result."""
     start = live.position(key)
     return live.rope(start, live.advance(start, n)).chunks
 
 
 def _gather(
-    q: Query, source: Iterable[Chunk], wanted: int, *, is_fetched: bool
+    q: Query, source: Iterable[Chunk], max_entries: int, *, is_fetched: bool
 ) -> Generator[None, None, tuple[list[bytes], int]]:
     """Collect the entries from ``source`` that pass the query's filters, yielding periodically.
 
@@ -140,7 +142,7 @@ def _gather(
     filters.
 
     Args:
-        wanted: The number of entries after which to stop reading, or 0 to read all entries.
+        max_entries: The number of entries after which to stop reading, or 0 to read all entries.
         is_fetched: Whether the entries come from the backend. If so, the generator yields more often for large entries,
             because they take longer to read.
     """
@@ -149,9 +151,9 @@ def _gather(
     for part in source:
         seen += len(part)
         entries += filter_by_revision(q, list(part)) if q.filtered else part
-        if wanted and seen >= wanted:
-            return entries[:wanted], seen
-        work += len(part) + IDLE + (sum(map(len, part)) // ENTRY_BYTES if is_fetched else 0)
+        if max_entries and seen >= max_entries:
+            return entries[:max_entries], seen
+        work += len(part) + BATCH_OVERHEAD + (sum(map(len, part)) // ENTRY_BYTES if is_fetched else 0)
         if work > SLICE:
             yield
             work = 0
@@ -183,67 +185,69 @@ def exclusive_end(key: bytes, end: bytes) -> bytes | None:
     return None if end == b"\0" else end
 
 
-def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int = PIECE) -> Iterator[list[Entry]]:
+def walk(
+    index: Index, key: bytes, end: bytes | None, revision: int, batch_size: int = BATCH_KEYS
+) -> Iterator[list[Entry]]:
     """Yield one entry for each key that existed in [key, end) at ``revision``, in key order and in batches.
 
     An entry is either the key's encoded KeyValue (bytes), or the packed revision (int) at which to look up that
     KeyValue in the backend. A batch may be empty.
 
     Args:
-        piece: The size of the first batch. Pass a small number for a query with a small limit.
+        batch_size: The size of the first batch. Pass a small number for a query with a small limit.
     """
     while end is None or key < end:
-        live, dead = index.live, index.history.dead
+        live, dead = index.live, index.history.deleted_keys
         i, a = live.position(key)
         keys = live.leaves[i].keys
-        b = min(a + piece, len(keys))
+        b = min(a + batch_size, len(keys))
         stop = keys[b] if b < len(keys) else live.firsts[i + 1] if i + 1 < len(live.firsts) else None
         if end is not None and (stop is None or stop >= end):
             stop, b = end, bisect_left(keys, end, a, b)
-        dead_keys = dead.slice(key, stop, piece)
-        if len(dead_keys) == piece:
-            stop = dead_keys[-1] + b"\0"
+        deleted_keys = dead.slice(key, stop, batch_size)
+        if len(deleted_keys) == batch_size:
+            stop = deleted_keys[-1] + b"\0"
             b = bisect_left(keys, stop, a, b)
-        yield _piece(index, i, a, b, dead_keys, revision)
+        yield _lookup_batch(index, i, a, b, deleted_keys, revision)
         if stop is None:
             return
         # The batches grow, so that a long run of deleted keys takes only a few batches.
-        key, piece = stop, min(2 * piece, PIECE)
+        key, batch_size = stop, min(2 * batch_size, BATCH_KEYS)
 
 
-def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revision: int) -> list[Entry]:
+def _lookup_batch(index: Index, i: int, a: int, b: int, deleted_keys: list[bytes], revision: int) -> list[Entry]:
     """Look up a small group of keys as of ``revision``, and return one entry per key, in key order.
 
-    The group consists of the keys at the indexes [a, b) of tree leaf ``i``, plus the deleted keys in ``dead_keys``.
+    The group consists of the keys at the indexes [a, b) of tree leaf ``i``, plus the deleted keys in ``deleted_keys``.
     Keys that did not exist at ``revision`` are omitted. An entry is either an encoded KeyValue, or the packed revision
     at which to look up that KeyValue in the backend.
     """
-    leaf, bound, at = index.live.leaves[i], after(revision), index.history.at
+    leaf, bound, at = index.live.leaves[i], packed_after(revision), index.history.revision_at
     keys = leaf.keys[a:b]
     entries: list[Entry] = [
         framed if rev < bound else at(key, revision)
         for key, framed, rev in zip(keys, leaf.framed[a:b], leaf.revs[a:b], strict=True)
     ]
-    deleted_entries = [(key, rev) for key in dead_keys if (rev := at(key, revision))]
+    deleted_entries = [(key, rev) for key in deleted_keys if (rev := at(key, revision))]
     if deleted_entries:
         merged = sorted([*zip(keys, entries, strict=True), *deleted_entries], key=lambda pair: pair[0])
         entries = [entry for _, entry in merged]
     return [entry for entry in entries if entry]
 
 
-def _fetched(index: Index, batches: Iterator[list[Entry]], wanted: int) -> Iterator[list[bytes]]:
+def _fetch_entries(index: Index, batches: Iterator[list[Entry]], max_entries: int) -> Iterator[list[bytes]]:
     """Yield lists of encoded KeyValues for the entries in ``batches``, reading from the backend where necessary.
 
     An entry of type bytes is already an encoded KeyValue. An entry of type int is the revision under which the backend
     stores the KeyValue. Each yielded list contains at most about BATCH_BYTES of data from the backend.
 
-    The generator stops after ``wanted`` KeyValues. Pass 0 for no limit.
+    The generator stops after ``max_entries`` KeyValues. Pass 0 for no limit.
     """
     count = 0
     for entries in batches:
         part: list[bytes] = []
         size = 0
-        for entry in entries[: wanted - count] if wanted else entries:
+        for entry in entries[: max_entries - count] if max_entries else entries:
             if isinstance(entry, bytes):
                 part.append(entry)
                 continue
@@ -255,7 +259,7 @@ def _fetched(index: Index, batches: Iterator[list[Entry]], wanted: int) -> Itera
             size += len(framed)
         yield part
         count += len(entries)
-        if wanted and count >= wanted:
+        if max_entries and count >= max_entries:
             return
 
 
@@ -269,14 +273,14 @@ def count_steps(index: Index, key: bytes, end: bytes | None, revision: int, curr
     start, stop = history.position_after(revision), history.position_after(current)
     # There are two ways to count. Either examine every key in the range, or take the current count and correct it for
     # the keys that were created or deleted after the requested revision. Choose the way that visits fewer items.
-    if stop - start > total + len(history.dead):
+    if stop - start > total + len(history.deleted_keys):
         return (yield from _count_by_walk(index, key, end, revision))
     seen: set[bytes] = set()
-    for at in range(start, stop, PIECE):
-        for name in history.changed_between(at, min(at + PIECE, stop)):
+    for at in range(start, stop, BATCH_KEYS):
+        for name in history.changed_between(at, min(at + BATCH_KEYS, stop)):
             if name >= key and (end is None or name < end) and name not in seen:
                 seen.add(name)
-                total += (history.at(name, revision) != 0) - _lived(index, name, current)
+                total += (history.revision_at(name, revision) != 0) - _existed_at(index, name, current)
         yield
     return total
 
@@ -302,15 +306,15 @@ def count(index: Index, key: bytes, end: bytes | None, revision: int) -> int:
             return int(done.value)
 
 
-def _lived(index: Index, key: bytes, revision: int) -> bool:
+def _existed_at(index: Index, key: bytes, revision: int) -> bool:
     """Return whether ``key`` existed at ``revision``.
 
     The history of earlier revisions is checked first. The key's current revision is looked up only if necessary.
     """
-    revs, bound = index.history.revs.get(key), after(revision)
+    revs, bound = index.history.revs.get(key), packed_after(revision)
     if revs is not None and revs[-1] < bound and not revs[-1] & TOMBSTONE:
         return True  # a put at or before the revision, followed by the live revision
-    return 0 < index.live.revision_of(key) < bound or index.history.at(key, revision) != 0
+    return 0 < index.live.revision_of(key) < bound or index.history.revision_at(key, revision) != 0
 
 
 class RangeStreamCursor:
@@ -342,9 +346,9 @@ class RangeStreamCursor:
         if self._index.compact_revision > self.revision:
             raise Compacted
         entries: list[bytes] = []
-        wanted = limit + 1 if limit > 0 else 0
-        batches = walk(self._index, self._next, self._end, self.revision, min(wanted or PIECE, PIECE))
-        for part in _fetched(self._index, batches, wanted):
+        max_entries = limit + 1 if limit > 0 else 0
+        batches = walk(self._index, self._next, self._end, self.revision, min(max_entries or BATCH_KEYS, BATCH_KEYS))
+        for part in _fetch_entries(self._index, batches, max_entries):
             entries += part
         more = 0 < limit < len(entries)
         if more:

@@ -20,7 +20,7 @@ from pyetcd.state.mvcc.range_types import (
 )
 
 RUN: Final = 1000  # the number of entries sorted or merged per slice
-LIKE_GO: Final = 5000  # up to this many entries, ties are ordered as by Go's sort
+MAX_GO_SORT_ENTRIES: Final = 5000  # up to this many entries, ties are ordered as by Go's sort
 
 SORT_KEYS: Final[dict[int, Callable[[bytes], Any]]] = {
     TARGET_KEY: key_of,
@@ -52,65 +52,67 @@ def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[byt
 
     If the query's sort order is ``NONE``, the entries are sorted in ascending order.
     """
-    of = SORT_KEYS[q.target]
-    down = q.order == ORDER_DESCEND
+    sort_key = SORT_KEYS[q.target]
+    descending = q.order == ORDER_DESCEND
     if q.limit == 1:
-        first = yield from _first_index(of, entries, down)
+        first = yield from _first_index(sort_key, entries, descending)
         if first is not None:
             return [entries[first], *entries[:first], *entries[first + 1 :]]
-    if len(entries) <= LIKE_GO and q.target != TARGET_KEY:
-        return (yield from _with_ties([of(entry) for entry in entries], entries, down))
+    if len(entries) <= MAX_GO_SORT_ENTRIES and q.target != TARGET_KEY:
+        return (yield from _sort_with_ties([sort_key(entry) for entry in entries], entries, descending))
     runs: list[list[tuple[Any, bytes]]] = []
     for at in range(0, len(entries), RUN):
-        run = [(of(entry), entry) for entry in entries[at : at + RUN]]
-        run.sort(key=_first, reverse=down)
+        run = [(sort_key(entry), entry) for entry in entries[at : at + RUN]]
+        run.sort(key=_first, reverse=descending)
         runs.append(run)
         if at:
             yield
     if len(runs) <= 1:
         return [entry for run in runs for _, entry in run]
     result: list[bytes] = []
-    merged = merge(*map(_draining, runs), key=_first, reverse=down)
+    merged = merge(*map(_draining, runs), key=_first, reverse=descending)
     while part := [entry for _, entry in islice(merged, RUN)]:
         result += part
         yield
     return result
 
 
-def _first_index(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -> Generator[None, None, int | None]:
+def _first_index(
+    sort_key: Callable[[bytes], Any], entries: list[bytes], descending: bool
+) -> Generator[None, None, int | None]:
     """Return the index of the entry that would sort first, without sorting the entries.
 
     If several entries tie for first place, return None. The caller must then sort all entries to break the tie as etcd
     does.
 
     Args:
-        of: A function that returns the sort key of an entry.
-        down: True for descending order.
+        sort_key: A function that returns the sort key of an entry.
+        descending: True for descending order.
     """
     # This shortcut serves sorted queries for one entry, such as a lock client's query for the oldest key. For 2,000
     # keys, it takes 0.7 ms, whereas sorting takes 0.9 ms (`make micro`). The gain is larger if some sort keys are
     # equal, because a full sort must then emulate Go's algorithm.
     best: Any = None
     where: int | None = None
-    alone = False
+    is_unique = False
     for at in range(0, len(entries), RUN):
         if at:
             yield
-        keys = list(map(of, entries[at : at + RUN]))
-        first = max(keys) if down else min(keys)
-        if best is None or (first > best if down else first < best):
-            best, where, alone = first, at + keys.index(first), keys.count(first) == 1
+        keys = list(map(sort_key, entries[at : at + RUN]))
+        first = max(keys) if descending else min(keys)
+        if best is None or (first > best if descending else first < best):
+            best, where, is_unique = first, at + keys.index(first), keys.count(first) == 1
         elif first == best:
-            alone = False
-    return where if alone else None
+            is_unique = False
+    return where if is_unique else None
 
 
-def _with_ties(keys: list[Any], entries: list[bytes], down: bool) -> Generator[None, None, list[bytes]]:
-    """Sort the entries by their sort keys ``keys``, in descending order if ``down`` is true.
+def _sort_with_ties(keys: list[Any], entries: list[bytes], descending: bool) -> Generator[None, None, list[bytes]]:
+    """Sort the entries by their sort keys ``keys``, in descending order if ``descending`` is true.
 
     Entries with equal sort keys end up in the same order as with Go's sort.
     """
-    ranks = {key: rank for rank, key in enumerate(sorted(set(keys), reverse=down))}
+    ranks = {key: rank for rank, key in enumerate(sorted(set(keys), reverse=descending))}
     pairs = [(ranks[key], entry) for key, entry in zip(keys, entries, strict=True)]
     if len(ranks) < len(pairs):
         yield from sort_like_go(pairs)

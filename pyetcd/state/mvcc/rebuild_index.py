@@ -36,10 +36,10 @@ def load(index: Index, columns: tuple[int, Iterator[Rows]] | None = None) -> int
     finished, scheduled = read_meta(index, FINISHED), read_meta(index, SCHEDULED)
     if finished is not None:
         index.compact_revision = finished
-    skip, batches = columns or index.backend.columns(Bucket.KEY, BATCH)
-    loader = _Loader(index.history, skip)
-    for raws, bodies in batches:
-        loader.feed(raws, bodies)
+    prefix_length, batches = columns or index.backend.columns(Bucket.KEY, BATCH)
+    loader = _Loader(index.history, prefix_length)
+    for backend_keys, bodies in batches:
+        loader.feed(backend_keys, bodies)
     last = loader.revs[-1] >> MAIN_SHIFT if loader.revs else 0
     index.revision = max(1, last, finished or 0, scheduled or 0)
     loader.fill(index)
@@ -55,7 +55,7 @@ class _Loader:
         revs: The packed revision of each row.
     """
 
-    def __init__(self, history: History, skip: int) -> None:
+    def __init__(self, history: History, prefix_length: int) -> None:
         self.keys: list[bytes] = []
         self.framed: list[bytes] = []
         self.revs: list[int] = []
@@ -65,50 +65,53 @@ class _Loader:
         self._seen: set[bytes] = set()
         self._newest: dict[bytes, int] | None = None
         self._history = history
-        self._skip = skip
+        self._prefix_length = prefix_length
 
-    def feed(self, raws: Sequence[bytes], bodies: Sequence[bytes]) -> None:
-        """Add one batch of backend rows. ``raws`` has the revision keys, and ``bodies`` has the encoded KeyValues."""
-        revs = revisions(raws, self._skip)
+    def feed(self, backend_keys: Sequence[bytes], bodies: Sequence[bytes]) -> None:
+        """Add one batch of backend rows.
+
+        ``backend_keys`` has the revision keys, and ``bodies`` has the encoded KeyValues.
+        """
+        revs = to_packed_revisions(backend_keys, self._prefix_length)
         try:
             keys = _keys(bodies)
         except IndexError:
-            self._feed_without_blanks(raws, bodies)
+            self._feed_without_blanks(backend_keys, bodies)
             return
         start = len(self.keys)
-        if self._newest is None and not self._all_new(keys, raws):
+        if self._newest is None and not self._all_new(keys, backend_keys):
             self._newest = dict(zip(self.keys, range(start), strict=True))
             self._seen = set()
         self.keys += keys
         self.framed += _framed(bodies)
         self.revs += revs
         if self._newest is not None:
-            self._place(self._newest, start, keys, revs)
+            self._track_newest(self._newest, start, keys, revs)
 
-    def _feed_without_blanks(self, raws: Sequence[bytes], bodies: Sequence[bytes]) -> None:
+    def _feed_without_blanks(self, backend_keys: Sequence[bytes], bodies: Sequence[bytes]) -> None:
         """Add a batch of rows, skipping any row with an empty value.
 
         Restoring a snapshot with --bump-revision writes such a row, which no request can read
         (docs/protocol/files.md#restore-and-etcdutl).
         """
-        rows = [(raw, body) for raw, body in zip(raws, bodies, strict=True) if body]
-        if len(rows) == len(raws):
+        rows = [(raw, body) for raw, body in zip(backend_keys, bodies, strict=True) if body]
+        if len(rows) == len(backend_keys):
             raise ValueError("a key-value record in the database is truncated")
         if rows:
             self.feed([raw for raw, _ in rows], [body for _, body in rows])
 
-    def _all_new(self, keys: list[bytes], raws: Sequence[bytes]) -> bool:
+    def _all_new(self, keys: list[bytes], backend_keys: Sequence[bytes]) -> bool:
         """Return whether every row in a batch puts a key that no earlier row has used.
 
-        For each row, ``keys`` has the client's key, and ``raws`` has the backend key.
+        For each row, ``keys`` has the client's key, and ``backend_keys`` has the backend key.
         """
-        if len(b"".join(raws)) > len(raws) * (self._skip + 17):
+        if len(b"".join(backend_keys)) > len(backend_keys) * (self._prefix_length + 17):
             return False
         seen = self._seen
         seen.update(keys)
         return len(seen) == len(self.keys) + len(keys)
 
-    def _place(self, newest: dict[bytes, int], start: int, keys: list[bytes], revs: list[int]) -> None:
+    def _track_newest(self, newest: dict[bytes, int], start: int, keys: list[bytes], revs: list[int]) -> None:
         positions = list(range(start, start + len(keys)))
         found = list(map(newest.setdefault, keys, positions))
         for key, at, old, rev in zip(keys, positions, found, revs, strict=True):
@@ -148,7 +151,7 @@ class _Loader:
         history, newest = self._history, self._newest
         positions = range(len(self.keys)) if newest is None else newest.values()
         if newest is not None:
-            history.dead.fill(sorted(key for key in history.revs if key not in newest))
+            history.deleted_keys.fill(sorted(key for key in history.revs if key not in newest))
         order = sorted(positions, key=self.keys.__getitem__)
         del positions, newest
         self._seen, self._newest = set(), None
@@ -177,22 +180,23 @@ def _framed(bodies: Sequence[bytes]) -> list[bytes]:
         return list(map(frame, bodies))
 
 
-def revisions(raws: Sequence[bytes], skip: int = 0) -> list[int]:
+def to_packed_revisions(backend_keys: Sequence[bytes], prefix_length: int = 0) -> list[int]:
     """Convert sorted backend keys to packed revisions (one integer each).
 
-    The argument ``skip`` is the number of prefix bytes to ignore in each key. Raises ValueError for an invalid key.
+    The argument ``prefix_length`` is the number of prefix bytes to ignore in each key. Raises ValueError for an invalid
+    key.
 
     Converting 2,000 keys takes 90 µs, compared with 840 µs for one ``revision.from_key`` call per key (`make micro`).
     """
-    count, row = len(raws), skip + 17
-    joined = b"".join(raws)
+    count, row = len(backend_keys), prefix_length + 17
+    joined = b"".join(backend_keys)
     # No tombstone, and every main revision fits in four bytes.
-    if len(joined) == count * row and raws[-1][skip : skip + 4] == bytes(4):
-        column = [joined[at::row] for at in range(skip, row)]
+    if len(joined) == count * row and backend_keys[-1][prefix_length : prefix_length + 4] == bytes(4):
+        column = [joined[at::row] for at in range(prefix_length, row)]
         no_large_sub = column[9] == column[10] == column[11] == column[12] == bytes(count) and column[13].isascii()
         if no_large_sub and column[8] == b"_" * count:
             return _from_columns(count, column)
-    return [from_key(raw[skip:]) for raw in raws]
+    return [from_key(raw[prefix_length:]) for raw in backend_keys]
 
 
 def _from_columns(count: int, column: list[bytes]) -> list[int]:

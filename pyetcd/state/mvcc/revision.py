@@ -29,10 +29,10 @@ def sub_revision(packed: int) -> int:
     return packed >> 1 & SUB_MASK
 
 
-def after(main: int) -> int:
+def packed_after(main: int) -> int:
     """Return the smallest packed revision whose main revision is greater than ``main``.
 
-    A change with the packed revision ``rev`` happened at or before ``main`` exactly if ``rev < after(main)``.
+    A change with the packed revision ``rev`` happened at or before ``main`` exactly if ``rev < packed_after(main)``.
     """
     return main + 1 << MAIN_SHIFT
 
@@ -74,6 +74,6 @@ def main_key(main: int) -> bytes:
     return main.to_bytes(8, "big") + SUB_ZERO
 
 
-def text(packed: int) -> str:
+def format_revision(packed: int) -> str:
     """Return a revision as text: ``3.0``, or ``3.0(t)`` for a tombstone."""
     return f"{packed >> MAIN_SHIFT}.{sub_revision(packed)}" + ("(t)" if packed & TOMBSTONE else "")

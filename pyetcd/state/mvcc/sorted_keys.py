@@ -7,41 +7,42 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import Final
 
-FULL: Final = 1000
-MANY: Final = 16  # merge at least this many keys at a time, unless the affected chunks have this many times more keys
+MAX_CHUNK_KEYS: Final = 1000
+# merge at least this many keys at a time, unless the affected chunks have this many times more keys
+MERGE_THRESHOLD: Final = 16
 
 
 class SortedKeys:
     """A sorted set of keys, stored as a list of chunks.
 
     Attributes:
-        chunks: Sorted lists of keys. The constant FULL limits their length.
+        chunks: Sorted lists of keys. The constant MAX_CHUNK_KEYS limits their length.
         firsts: The lower bound of the keys in each chunk. The first bound is b"".
-        borrowed: None, unless this set is a copy-on-write copy of another set. In a copy, this attribute holds the
+        shared_chunks: None, unless this set is a copy-on-write copy of another set. In a copy, this attribute holds the
             ``id()`` of each chunk that the two sets still share. A shared chunk must be copied before it is modified.
     """
 
-    __slots__ = ("borrowed", "chunks", "firsts")
+    __slots__ = ("chunks", "firsts", "shared_chunks")
 
     def __init__(self) -> None:
         self.chunks: list[list[bytes]] = [[]]
         self.firsts: list[bytes] = [b""]
-        self.borrowed: dict[int, None] | None = None
+        self.shared_chunks: dict[int, None] | None = None
 
-    def draft(self) -> SortedKeys:
+    def copy_on_write(self) -> SortedKeys:
         """Return a copy-on-write copy. The original must not be modified while the copy is in use."""
         draft = SortedKeys()
         draft.chunks, draft.firsts = self.chunks.copy(), self.firsts.copy()
-        draft.borrowed = dict.fromkeys(map(id, draft.chunks))
+        draft.shared_chunks = dict.fromkeys(map(id, draft.chunks))
         return draft
 
-    def _own(self, i: int) -> list[bytes]:
+    def _unshare_chunk(self, i: int) -> list[bytes]:
         """Return chunk ``i`` for writing.
 
         If the chunk is shared with another set, replace the chunk with a copy first.
         """
         chunk = self.chunks[i]
-        if self.borrowed is not None and id(chunk) in self.borrowed:
+        if self.shared_chunks is not None and id(chunk) in self.shared_chunks:
             chunk = self.chunks[i] = chunk.copy()
         return chunk
 
@@ -60,9 +61,9 @@ class SortedKeys:
     def add(self, key: bytes) -> None:
         """Add a key that is not in the set yet."""
         i = bisect_right(self.firsts, key) - 1
-        chunk = self.chunks[i] if self.borrowed is None else self._own(i)
+        chunk = self.chunks[i] if self.shared_chunks is None else self._unshare_chunk(i)
         chunk.insert(bisect_left(chunk, key), key)
-        if len(chunk) > FULL:
+        if len(chunk) > MAX_CHUNK_KEYS:
             self._split(i)
 
     def add_all(self, keys: list[bytes]) -> None:
@@ -71,10 +72,10 @@ class SortedKeys:
         A large batch is merged with the existing keys in its range. As measured by `make micro`, adding 2,000 keys
         takes 70 µs, compared with 490 µs one at a time.
         """
-        if len(keys) >= MANY:
+        if len(keys) >= MERGE_THRESHOLD:
             i, k = bisect_right(self.firsts, keys[0]) - 1, bisect_right(self.firsts, keys[-1])
             between = self.chunks[i:k]
-            if len(keys) * MANY >= sum(map(len, between)):
+            if len(keys) * MERGE_THRESHOLD >= sum(map(len, between)):
                 self._replace(
                     i, k, sorted(itertools.chain(keys, *between))
                 )  # both runs are sorted, so the sort only merges them
@@ -84,14 +85,14 @@ class SortedKeys:
 
     def _replace(self, i: int, k: int, keys: list[bytes]) -> None:
         """Replace the chunks ``i`` to ``k`` - 1 with ``keys``."""
-        starts = range(0, len(keys), FULL // 2)
-        self.chunks[i:k] = [keys[s : s + FULL // 2] for s in starts]
+        starts = range(0, len(keys), MAX_CHUNK_KEYS // 2)
+        self.chunks[i:k] = [keys[s : s + MAX_CHUNK_KEYS // 2] for s in starts]
         self.firsts[i + 1 : k] = [keys[s] for s in starts[1:]]
 
     def _split(self, i: int) -> None:
         chunk = self.chunks[i]
-        right = chunk[FULL // 2 :]
-        del chunk[FULL // 2 :]
+        right = chunk[MAX_CHUNK_KEYS // 2 :]
+        del chunk[MAX_CHUNK_KEYS // 2 :]
         self.chunks.insert(i + 1, right)
         self.firsts.insert(i + 1, right[0])
 
@@ -101,15 +102,15 @@ class SortedKeys:
         chunk = self.chunks[i]
         j = bisect_left(chunk, key)
         if j < len(chunk) and chunk[j] == key:
-            chunk = chunk if self.borrowed is None else self._own(i)
+            chunk = chunk if self.shared_chunks is None else self._unshare_chunk(i)
             del chunk[j]
             if not chunk and i:
                 del self.chunks[i], self.firsts[i]
 
     def fill(self, keys: list[bytes]) -> None:
         """Replace the contents of the set with ``keys``, which must be sorted and distinct."""
-        starts = range(0, len(keys), FULL // 2) if keys else range(1)
-        self.chunks = [keys[s : s + FULL // 2] for s in starts]
+        starts = range(0, len(keys), MAX_CHUNK_KEYS // 2) if keys else range(1)
+        self.chunks = [keys[s : s + MAX_CHUNK_KEYS // 2] for s in starts]
         self.firsts = [b"" if s == 0 else keys[s] for s in starts]
 
     def slice(self, start: bytes, stop: bytes | None, limit: int) -> list[bytes]:
@@ -131,5 +132,5 @@ class SortedKeys:
         keys = list(self)
         assert all(a < b for a, b in itertools.pairwise(keys))
         for i, chunk in enumerate(self.chunks):
-            assert len(chunk) <= FULL and all(key >= self.firsts[i] for key in chunk)
+            assert len(chunk) <= MAX_CHUNK_KEYS and all(key >= self.firsts[i] for key in chunk)
             assert i + 1 == len(self.firsts) or all(key < self.firsts[i + 1] for key in chunk)

@@ -49,9 +49,9 @@ class Store(Index):
         if unfinished is not None:
             self.compact(unfinished)
 
-    def take_over(self, other: Index) -> None:
+    def replace_contents(self, other: Index) -> None:
         """Replace the store's contents with the contents of ``other``, and abandon any running compaction."""
-        super().take_over(other)
+        super().replace_contents(other)
         self._compaction = None
 
     # -- reading
@@ -97,7 +97,7 @@ class Store(Index):
         return watch_history.changes(self, start, end, limit_revisions, with_prev)[0]
 
     def changes_in_parts(
-        self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, most: int
+        self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, max_changes: int
     ) -> tuple[list[tuple[int, list[Change]]], int]:
         """Return past changes from the revision range [start, end), stopping inside a revision if necessary.
 
@@ -112,9 +112,9 @@ class Store(Index):
             limit_revisions: The maximum number of revisions to return.
             with_prev: Whether to read each key's previous value into ``Change.prev``.
             sub: The first sub-revision to read in the revision ``start``.
-            most: The maximum number of changes to return. The read stops earlier if the values are large.
+            max_changes: The maximum number of changes to return. The read stops earlier if the values are large.
         """
-        return watch_history.changes(self, start, end, limit_revisions, with_prev, sub, most)
+        return watch_history.changes(self, start, end, limit_revisions, with_prev, sub, max_changes)
 
     # -- writing
 
@@ -151,7 +151,7 @@ class Store(Index):
         if j < len(keys) and keys[j] == key:
             key = keys[j]
             if leaf.shared:
-                leaf = live.own(i)
+                leaf = live.unshare_leaf(i)
             prev = leaf.framed[j]
             body = encode_next_version(prev, len(key), main, value, lease)
             framed = frame(body)
@@ -166,7 +166,7 @@ class Store(Index):
             framed = frame(body)
             live.insert(i, j, key, framed, rev)
             if key in history.revs:
-                history.dead.discard(key)
+                history.deleted_keys.discard(key)
             change = Change(False, key, framed, None, True)
         history.changed_revs.append(rev)
         history.changed_keys.append(key)

@@ -9,7 +9,16 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.key_value_codec import create_of, encode_deleted, frame, key_of_body
 from pyetcd.state.mvcc.range_types import Change
-from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, from_key, main_key, pack, sub_revision, to_key
+from pyetcd.state.mvcc.revision import (
+    MAIN_SHIFT,
+    TOMBSTONE,
+    from_key,
+    main_key,
+    pack,
+    packed_after,
+    sub_revision,
+    to_key,
+)
 
 BATCH: Final = 1000
 PART_BYTES: Final = 8 << 20
@@ -61,14 +70,14 @@ def changes(
 
 def _change(index: Index, rev: int, body: bytes, with_prev: bool) -> Change:
     key, main = key_of_body(body), rev >> MAIN_SHIFT
-    prev = before(index, key, main) if with_prev else None
+    prev = previous_kv(index, key, main) if with_prev else None
     if rev & TOMBSTONE:
         return Change(True, key, frame(encode_deleted(key, main)), prev, False)
     framed = frame(body)
     return Change(False, key, framed, prev, create_of(framed) == main)
 
 
-def before(index: Index, key: bytes, main: int) -> bytes | None:
+def previous_kv(index: Index, key: bytes, main: int) -> bytes | None:
     """Return the encoded KeyValue that ``key`` had just before revision ``main``.
 
     The result is a length-delimited protobuf field (key_value_codec.py). Return None if the key did not exist at
@@ -77,7 +86,7 @@ def before(index: Index, key: bytes, main: int) -> bytes | None:
     if main - 1 < index.compact_revision:
         return None
     rev = index.live.revision_of(key)
-    if 0 < rev < after(main - 1):
+    if 0 < rev < packed_after(main - 1):
         return index.live.get(key)
-    rev = index.history.at(key, main - 1)
+    rev = index.history.revision_at(key, main - 1)
     return index.fetch(rev) if rev else None

@@ -1,6 +1,6 @@
 """Lets watchers that are behind (unsynced watchers) catch up by reading the store's history.
 
-A scan of the history (a HistoryPass) serves up to 512 watchers. The scan runs in short steps, so that the event loop
+A scan of the history (a HistoryScan) serves up to 512 watchers. The scan runs in short steps, so that the event loop
 stays responsive. The scan continues until it reaches the store's current revision. Its watchers can then switch to live
 events without missing a revision.
 
@@ -15,11 +15,11 @@ from collections import deque
 from itertools import islice
 from typing import Final
 
-from pyetcd.state.watch.history_scan import HistoryPass
-from pyetcd.state.watch.registry import Registry
+from pyetcd.state.watch.history_scan import HistoryScan
+from pyetcd.state.watch.registry import WatchRegistry
 from pyetcd.state.watch.watcher import Watcher, WatcherState
 
-PASS_WATCHERS: Final = 512
+MAX_SCAN_WATCHERS: Final = 512
 PERIOD: Final = 0.1
 """Seconds between the starts of history scans, so that new watchers share a scan. The first scan starts immediately."""
 URGENT_PERIOD: Final = 0.01
@@ -27,23 +27,23 @@ URGENT_PERIOD: Final = 0.01
 
 This interval is short, because the client is then idle until the server sends more events.
 """
-NEAR: Final = 1000
+NEAR_REVISIONS: Final = 1000
 """The maximum number of revisions by which a watcher may lag and still count as nearly caught up."""
 
 
-class CatchUp:
-    """Schedules the scans of the revision history (HistoryPass objects) through which lagging watchers catch up.
+class CatchUpScheduler:
+    """Schedules the scans of the revision history (HistoryScan objects) through which lagging watchers catch up.
 
     At most two scans run at a time: one for watchers that are nearly caught up, and one for watchers that are far
     behind.
     """
 
-    __slots__ = ("_last_start", "_period", "_registry", "passes", "waiting")
+    __slots__ = ("_last_start", "_period", "_registry", "scans", "waiting")
 
-    def __init__(self, registry: Registry) -> None:
+    def __init__(self, registry: WatchRegistry) -> None:
         self._registry = registry
         self.waiting: dict[Watcher, None] = {}
-        self.passes: deque[HistoryPass] = deque()
+        self.scans: deque[HistoryScan] = deque()
         self._last_start = float("-inf")
         self._period = PERIOD
 
@@ -62,7 +62,7 @@ class CatchUp:
         if watcher in self.waiting:
             del self.waiting[watcher]
             return
-        for each in self.passes:
+        for each in self.scans:
             if watcher in each:
                 each.remove(watcher)
 
@@ -73,48 +73,48 @@ class CatchUp:
         """
         if self.waiting and now >= self._last_start + self._period:
             self._start(now)
-        if self.passes:
-            current = self.passes.popleft()
+        if self.scans:
+            current = self.scans.popleft()
             try:
                 if not current.step():
-                    self.passes.append(current)
+                    self.scans.append(current)
             except Exception as error:
-                self._fail_pass(current, error)
-        if self.passes:
+                self._fail_scan(current, error)
+        if self.scans:
             return 0.0
         return max(0.0, self._last_start + self._period - now) if self.waiting else None
 
-    def _fail_pass(self, failed: HistoryPass, error: Exception) -> None:
+    def _fail_scan(self, failed: HistoryScan, error: Exception) -> None:
         """Close the streams of all watchers in a history scan, because the scan has raised ``error``.
 
         Closing a stream removes its watchers from the scan.
         """
-        self.passes.append(failed)
-        self._registry.failed({watcher.stream for watcher in failed}, error)
+        self.scans.append(failed)
+        self._registry.on_failure({watcher.stream for watcher in failed}, error)
         if not len(failed):
-            self.passes.remove(failed)
+            self.scans.remove(failed)
 
     def _start(self, now: float) -> None:
-        near_from = self._registry.store.revision - NEAR
-        running = {each.near for each in self.passes}
+        near_from = self._registry.store.revision - NEAR_REVISIONS
+        running = {each.near for each in self.scans}
         for near in (True, False):
             if near not in running:
                 fitting = filter(lambda watcher: (watcher.next_revision > near_from) is near, self.waiting)
-                chosen = list(islice(fitting, PASS_WATCHERS))
+                chosen = list(islice(fitting, MAX_SCAN_WATCHERS))
                 if chosen:
-                    self.passes.append(HistoryPass(self._registry, chosen, near))
+                    self.scans.append(HistoryScan(self._registry, chosen, near))
                     for watcher in chosen:
                         del self.waiting[watcher]
         self._last_start = now
         # If enough watchers wait to fill another pass, start that pass as soon as this one finishes.
-        self._period = 0.0 if len(self.waiting) >= PASS_WATCHERS else PERIOD
+        self._period = 0.0 if len(self.waiting) >= MAX_SCAN_WATCHERS else PERIOD
 
     def __len__(self) -> int:
-        return len(self.waiting) + sum(map(len, self.passes))
+        return len(self.waiting) + sum(map(len, self.scans))
 
     def check(self) -> None:
-        all_watchers = [*self.waiting, *(watcher for each in self.passes for watcher in each)]
+        all_watchers = [*self.waiting, *(watcher for each in self.scans for watcher in each)]
         assert len(all_watchers) == len(set(all_watchers))
         assert all(watcher.state is WatcherState.UNSYNCED for watcher in all_watchers)
-        for each in self.passes:
+        for each in self.scans:
             each.check()

@@ -15,7 +15,7 @@ from typing import Final
 from pyetcd.errors import DamagedState
 from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.watch import responses
-from pyetcd.state.watch.registry import Registry
+from pyetcd.state.watch.registry import WatchRegistry
 from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.watcher import BACKLOGGED_HIGH_WATER, LargeResponse, Watcher, WatcherState
 from pyetcd.state.watch.watcher_group import WatcherGroup
@@ -56,11 +56,11 @@ class _Batch:
         self.size = 0
 
 
-class HistoryPass:
+class HistoryScan:
     """One scan of the revision history. The scan sends missed events to a group of lagging watchers.
 
     Attributes:
-        near: True if the watchers were at most ``catch_up.NEAR`` revisions behind when the scan started.
+        near: True if the watchers were at most ``catch_up.NEAR_REVISIONS`` revisions behind when the scan started.
     """
 
     __slots__ = (
@@ -78,7 +78,7 @@ class HistoryPass:
         "near",
     )  # fmt: skip
 
-    def __init__(self, registry: Registry, watchers: Iterable[Watcher], near: bool) -> None:
+    def __init__(self, registry: WatchRegistry, watchers: Iterable[Watcher], near: bool) -> None:
         self._registry = registry
         self._batches = {watcher: _Batch() for watcher in watchers}
         self._group = WatcherGroup()
@@ -103,7 +103,7 @@ class HistoryPass:
         if self._cursor < store.compact_revision:
             self._cancel_compacted(store.compact_revision)
         elif self._sub and self._compacted != store.compact_revision:
-            self._forget_part()  # the compaction may have removed part of the revision, so read it again
+            self._discard_partial_revision()  # the compaction may have removed part of the revision, so read it again
         self._compacted = store.compact_revision
         # Read twice as many revisions as were written since the last step, so that the pass catches up.
         revision_limit = max(self._slice, min(2 * (store.revision - self._seen), MAX_REVISIONS))
@@ -112,32 +112,32 @@ class HistoryPass:
         try:
             max_changes = max(revision_limit, SLICE_CHANGES)
             history, sub = store.changes_in_parts(
-                self._cursor, end, revision_limit, with_prev=self._with_prev, sub=self._sub, most=max_changes
+                self._cursor, end, revision_limit, with_prev=self._with_prev, sub=self._sub, max_changes=max_changes
             )
         except DamagedState as error:
             self._cancel_unreadable(error)
             return not self._batches
-        present = len(history) < revision_limit and not sub
+        caught_up = len(history) < revision_limit and not sub
         work, following = 0, history[-1][0] + 1 if history else self._cursor
         if self._sub:
-            self._read_on(history, sub)
+            self._continue_large_revision(history, sub)
         if sub and history:
             self._cursor, changes = history.pop()
             self._sub = sub
             self._add_to_large(self._cursor, changes)
         for revision, changes in history:
-            work += self._gather(revision, changes) + sum(len(change.kv) for change in changes) // 512
+            work += self._buffer_events(revision, changes) + sum(len(change.kv) for change in changes) // 512
             if self._size > BATCH_BYTES:
                 self._send_all()
-        self._adapt(work)
-        if present:
+        self._adjust_slice(work)
+        if caught_up:
             self._finish()
             return True
         if not self._sub:
             self._cursor = following
         return not self._batches
 
-    def _adapt(self, work: int) -> None:
+    def _adjust_slice(self, work: int) -> None:
         """Adjust how many revisions the scan reads at a time, so that the scan does not block the event loop.
 
         The argument ``work`` is the estimated cost of the previous read. Large values and many watchers raise the cost.
@@ -149,7 +149,7 @@ class HistoryPass:
 
     # -- a revision in parts ------------------------------------------------------------------------------------
 
-    def _read_on(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
+    def _continue_large_revision(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
         """Process the next part of a large revision, which the scan reads in several parts.
 
         After the last part, send each watcher one response with the revision's events.
@@ -180,10 +180,10 @@ class HistoryPass:
                 watcher.stream.send_large(watcher, self._registry.header(self._registry.store.revision), response)
 
     def _add_to_large(self, revision: int, changes: Sequence[Change]) -> None:
-        for watcher, events in self._wanted(revision, changes).items():
+        for watcher, events in self._events_by_watcher(revision, changes).items():
             self._large.setdefault(watcher, LargeResponse()).add(watcher, events)
 
-    def _forget_part(self) -> None:
+    def _discard_partial_revision(self) -> None:
         """Discard a partly read revision, so that the next read starts again at the beginning of that revision."""
         self._sub = 0
         self._large.clear()
@@ -195,23 +195,23 @@ class HistoryPass:
 
     # -- gathering --------------------------------------------------------------------------------------------
 
-    def _gather(self, revision: int, changes: Sequence[Change]) -> int:
+    def _buffer_events(self, revision: int, changes: Sequence[Change]) -> int:
         """Buffer one revision's events for the watchers of the changed keys. Return the number of those watchers."""
-        wanted = self._wanted(revision, changes)
+        wanted = self._events_by_watcher(revision, changes)
         for watcher, events in wanted.items():
-            self._add(watcher, revision, watcher.wanted(events))
+            self._add(watcher, revision, watcher.filter_events(events))
         return len(wanted)
 
-    def _wanted(self, revision: int, changes: Sequence[Change]) -> dict[Watcher, list[SharedEvent]]:
+    def _events_by_watcher(self, revision: int, changes: Sequence[Change]) -> dict[Watcher, list[SharedEvent]]:
         """Map each watcher to the events in ``changes`` that it must receive. All changes belong to ``revision``."""
         wanted: dict[Watcher, list[SharedEvent]] = {}
-        watching = self._group.watching
+        watching = self._group.watchers_of
         for change in changes:
             sets = watching(change.key)
             if sets:
                 event = SharedEvent(change)
-                for members in sets:
-                    for watcher in members:
+                for watcher_set in sets:
+                    for watcher in watcher_set:
                         if revision >= watcher.next_revision:
                             wanted.setdefault(watcher, []).append(event)
         return wanted
@@ -270,7 +270,7 @@ class HistoryPass:
 
     def _cancel_compacted(self, compact_revision: int) -> None:
         """Cancel the watchers whose next revision is compacted. Events that were already read are still sent."""
-        self._forget_part()
+        self._discard_partial_revision()
         for watcher in list(self._batches):
             self._send(watcher)
             if watcher in self._batches and max(watcher.next_revision, self._cursor) < compact_revision:
@@ -284,7 +284,7 @@ class HistoryPass:
 
         The scan continues for the watchers that start after that revision.
         """
-        self._forget_part()
+        self._discard_partial_revision()
         for watcher in list(self._batches):
             self._send(watcher)
             if watcher in self._batches and watcher.next_revision <= self._cursor:

@@ -12,14 +12,14 @@ from typing import Final, Protocol
 
 from pyetcd.state.mvcc.bulk_delete import changed_keys
 from pyetcd.state.mvcc.range_types import Change
-from pyetcd.state.watch.catch_up import CatchUp
+from pyetcd.state.watch.catch_up import CatchUpScheduler
 from pyetcd.state.watch.large_revision_delivery import notify_in_slices
-from pyetcd.state.watch.registry import FRAGMENT_LIMIT, Registry, WatchedStore
+from pyetcd.state.watch.registry import FRAGMENT_LIMIT, WatchedStore, WatchRegistry
 from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.watcher import ResponseStream, Watcher, WatcherState
-from pyetcd.state.watch.watcher_group import Members
+from pyetcd.state.watch.watcher_group import WatcherSet
 
-GATHER_LIMIT: Final = 4 << 20
+MAX_QUEUED_BYTES: Final = 4 << 20
 """The maximum size in bytes of the queued responses.
 
 Above this limit, notify() sends them without waiting for flush().
@@ -42,7 +42,7 @@ class ChangeListener(Protocol):
         """
 
 
-class WatchHub(Registry):
+class WatchHub(WatchRegistry):
     """Tracks all watchers of a member and delivers the store's changes to them.
 
     Attributes:
@@ -50,16 +50,16 @@ class WatchHub(Registry):
             that time, no progress notifications are sent.
     """
 
-    __slots__ = ("_gathered", "_touched", "catch_up", "listener", "notifying", "stream_count")
+    __slots__ = ("_queued_bytes", "_touched", "catch_up", "listener", "notifying", "stream_count")
 
     def __init__(self, store: WatchedStore, *, fragment_limit: int = FRAGMENT_LIMIT) -> None:
         super().__init__(store, fragment_limit=fragment_limit)
-        self.catch_up = CatchUp(self)
+        self.catch_up = CatchUpScheduler(self)
         self.listener: ChangeListener | None = None
         self.stream_count = 0
         self.notifying = False
         self._touched: list[ResponseStream] = []
-        self._gathered = 0
+        self._queued_bytes = 0
 
     # -- live -------------------------------------------------------------------------------------------------
 
@@ -76,7 +76,7 @@ class WatchHub(Registry):
         if synced.intervals.bounds:
             intervals = synced.intervals.covering(change.key)
             if intervals:
-                sets = [each.members for each in intervals]
+                sets = [each.watchers for each in intervals]
                 if exact is not None:
                     sets.append(exact)
                 self._deliver(revision, change, sets)
@@ -101,29 +101,29 @@ class WatchHub(Registry):
         if not self._touched:
             return 0
         touched, self._touched = self._touched, []
-        self._gathered = responses = 0
+        self._queued_bytes = responses = 0
         for stream in touched:
             responses += len(stream.outbox)
             stream.flush()
         return responses
 
-    def _deliver(self, revision: int, change: Change, sets: Sequence[Members]) -> None:
+    def _deliver(self, revision: int, change: Change, sets: Sequence[WatcherSet]) -> None:
         """Queue a response with a single event for each watcher. ``sets`` holds the watchers, grouped into sets."""
-        head = self.header(revision)
+        header = self.header(revision)
         shared = SharedEvent(change)
         tail = shared.encoded(False)
         tail_with_prev = b""  # built on first use
         count = 0
-        for members in sets:
-            count += len(members)
-        size = (len(head) + len(tail) + len(change.prev or b"")) * count
-        if self._gathered + size > GATHER_LIMIT:
-            self._offer_each([w for members in sets for w in members], revision, head, (shared,))
+        for watcher_set in sets:
+            count += len(watcher_set)
+        size = (len(header) + len(tail) + len(change.prev or b"")) * count
+        if self._queued_bytes + size > MAX_QUEUED_BYTES:
+            self._queue_for_each([w for watcher_set in sets for w in watcher_set], revision, header, (shared,))
             return
-        self._gathered += size
+        self._queued_bytes += size
         others: list[Watcher] = []
-        for members in sets:
-            for watcher in members:
+        for watcher_set in sets:
+            for watcher in watcher_set:
                 # Without filters or fragmentation, a response is a single concatenation. With this fast path, 1,000
                 # watchers take 0.11 ms instead of 0.66 ms (`make micro`).
                 if watcher.fast_path:
@@ -135,38 +135,38 @@ class WatchHub(Registry):
                         watcher.progress_due = False
                         if watcher.prev_kv:
                             tail_with_prev = tail_with_prev or shared.encoded(True)
-                            outbox.append(head + watcher.id_field + tail_with_prev)
+                            outbox.append(header + watcher.id_field + tail_with_prev)
                         else:
-                            outbox.append(head + watcher.id_field + tail)
+                            outbox.append(header + watcher.id_field + tail)
                         continue
                 others.append(watcher)
         self.event_count += count - len(others)
         if others:
-            self._offer_each(others, revision, head, (shared,))
+            self._queue_for_each(others, revision, header, (shared,))
 
-    def _offer_each(
-        self, watchers: Sequence[Watcher], revision: int, head: bytes, events: Sequence[SharedEvent]
+    def _queue_for_each(
+        self, watchers: Sequence[Watcher], revision: int, header: bytes, events: Sequence[SharedEvent]
     ) -> None:
         for watcher in watchers:
-            self._offer(watcher, revision, head, events)
+            self._queue_for_watcher(watcher, revision, header, events)
 
     def _notify_many(self, revision: int, changes: Sequence[Change]) -> None:
         """Queue the changes of one revision as one response per watcher, with the events in their original order."""
         wanted: dict[Watcher, list[SharedEvent]] = {}
-        watching = self.synced.watching
+        watching = self.synced.watchers_of
         for at, key in enumerate(changed_keys(changes) if len(self.synced) else ()):
             sets = watching(key)
             if sets:
                 event = SharedEvent(changes[at])
-                for members in sets:
-                    for watcher in members:
+                for watcher_set in sets:
+                    for watcher in watcher_set:
                         wanted.setdefault(watcher, []).append(event)
         if wanted:
-            head = self.header(revision)
+            header = self.header(revision)
             for watcher, events in wanted.items():
-                self._offer(watcher, revision, head, events)
+                self._queue_for_watcher(watcher, revision, header, events)
 
-    def _offer(self, watcher: Watcher, revision: int, head: bytes, events: Sequence[SharedEvent]) -> None:
+    def _queue_for_watcher(self, watcher: Watcher, revision: int, header: bytes, events: Sequence[SharedEvent]) -> None:
         """Queue a revision's events for a synced watcher, subject to the watcher's filters.
 
         If the watcher's stream is full, the watcher is paused instead (the VICTIM state). The watcher catches up from
@@ -175,7 +175,7 @@ class WatchHub(Registry):
         if revision < watcher.next_revision or watcher.state is not WatcherState.SYNCED:
             return
         watcher.fast_path = not watcher.has_options
-        wanted = watcher.wanted(events)
+        wanted = watcher.filter_events(events)
         if not wanted:
             return
         stream = watcher.stream
@@ -186,8 +186,8 @@ class WatchHub(Registry):
         if not stream.outbox:
             self._touched.append(stream)
         self.event_count += len(wanted)
-        self._gathered += stream.queue_events(watcher, head, wanted)
-        if self._gathered > GATHER_LIMIT:
+        self._queued_bytes += stream.queue_events(watcher, header, wanted)
+        if self._queued_bytes > MAX_QUEUED_BYTES:
             self.flush()
 
     # -- watcher states ---------------------------------------------------------------------------------------
@@ -201,17 +201,17 @@ class WatchHub(Registry):
         else:
             self.catch_up.add(watcher)
 
-    def replaced(self, known: int) -> None:
+    def on_store_replaced(self, last_revision: int) -> None:
         """Make the watchers catch up after a snapshot from the leader has replaced the store.
 
         The watchers read their missed events from the snapshot's history, so the snapshot must contain a later state of
         the same cluster. If ``notify_steps`` was still delivering a large revision, the caller must not resume it.
 
         Args:
-            known: The store's last revision before the snapshot was installed.
+            last_revision: The store's last revision before the snapshot was installed.
         """
         self.flush()
-        first = self._first_undelivered(known)
+        first = self._first_undelivered(last_revision)
         self.notifying = False
         # A watcher that starts at a future revision has missed nothing.
         for watcher in [watcher for watcher in self.synced if watcher.next_revision <= self.store.revision]:
@@ -219,12 +219,12 @@ class WatchHub(Registry):
             self.synced.remove(watcher)
             self.catch_up.add(watcher)
 
-    def _first_undelivered(self, known: int) -> int:
+    def _first_undelivered(self, last_revision: int) -> int:
         """Return the first revision that the hub has not completely delivered to the up-to-date watchers.
 
-        The argument ``known`` is the newest revision that the store has reported to the hub.
+        The argument ``last_revision`` is the newest revision that the store has reported to the hub.
         """
-        return known if self.notifying else known + 1
+        return last_revision if self.notifying else last_revision + 1
 
     def remove(self, watcher: Watcher) -> None:
         """Cancel a watcher in any state."""

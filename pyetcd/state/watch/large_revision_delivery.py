@@ -14,7 +14,7 @@ from typing import Final
 
 from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.range_types import Change
-from pyetcd.state.watch.registry import Registry
+from pyetcd.state.watch.registry import WatchRegistry
 from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.watcher import LargeResponse, Watcher, WatcherState
 
@@ -22,30 +22,32 @@ SLICE_WORK: Final = 1000
 """The work budget of one time slice, about 2 ms. One unit is a key lookup, an event for a watcher, or 512 bytes."""
 
 
-def notify_in_slices(registry: Registry, revision: int, changes: Sequence[Change]) -> Iterator[None]:
+def notify_in_slices(registry: WatchRegistry, revision: int, changes: Sequence[Change]) -> Iterator[None]:
     """Deliver a very large revision to the up-to-date watchers, and yield periodically so that other requests can run.
 
     The store must not change until the delivery is complete.
     """
     large: dict[Watcher, LargeResponse] = {}
-    for wanted in _wanted(registry, changes):
+    for wanted in _events_by_watcher(registry, changes):
         for watcher, events in wanted.items():
             if revision >= watcher.next_revision and watcher.state is WatcherState.SYNCED:
                 large.setdefault(watcher, LargeResponse()).add(watcher, events)
         yield
-    head = registry.header(revision)
+    header = registry.header(revision)
     sent = 0
     while large:
         watcher, response = large.popitem()
         if revision >= watcher.next_revision and watcher.state is WatcherState.SYNCED:
-            _send_response(registry, watcher, revision, head, response)
+            _send_response(registry, watcher, revision, header, response)
         sent += 1 + response.count // 100
         if sent > SLICE_WORK:
             sent = 0
             yield
 
 
-def _send_response(registry: Registry, watcher: Watcher, revision: int, head: bytes, response: LargeResponse) -> None:
+def _send_response(
+    registry: WatchRegistry, watcher: Watcher, revision: int, header: bytes, response: LargeResponse
+) -> None:
     """Send one watcher the response for a revision with very many changes.
 
     If the client has too many unread responses, pause the watcher instead. The watcher later reads the revision from
@@ -62,18 +64,20 @@ def _send_response(registry: Registry, watcher: Watcher, revision: int, head: by
         return
     try:
         registry.event_count += response.count
-        stream.send_large(watcher, head, response)
+        stream.send_large(watcher, header, response)
     except Exception as error:
-        registry.failed([stream], error)
+        registry.on_failure([stream], error)
 
 
-def _wanted(registry: Registry, changes: Sequence[Change]) -> Iterator[dict[Watcher, list[SharedEvent]]]:
+def _events_by_watcher(
+    registry: WatchRegistry, changes: Sequence[Change]
+) -> Iterator[dict[Watcher, list[SharedEvent]]]:
     """Find the watchers of each change, and yield dicts that map those watchers to their events.
 
     Each dict covers the next part of ``changes``. A part is small enough to process without blocking the event loop.
     """
     wanted: dict[Watcher, list[SharedEvent]] = {}
-    watching, work = registry.synced.watching, 0
+    watching, work = registry.synced.watchers_of, 0
     keys: Sequence[bytes] | None = changes.keys if type(changes) is Deletions else None
     for at in range(len(changes)):
         work += 1
@@ -81,9 +85,9 @@ def _wanted(registry: Registry, changes: Sequence[Change]) -> Iterator[dict[Watc
         if sets:
             event = SharedEvent(changes[at])
             work += (len(event.change.kv) + len(event.change.prev or b"")) // 512
-            for members in sets:
-                work += len(members)
-                for watcher in members:
+            for watcher_set in sets:
+                work += len(watcher_set)
+                for watcher in watcher_set:
                     wanted.setdefault(watcher, []).append(event)
         if work > SLICE_WORK:
             yield wanted

@@ -15,7 +15,7 @@ from pyetcd.errors import EtcdError
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.watch import responses
-from pyetcd.state.watch.watcher import Failed, ResponseStream, Watcher, WatcherState
+from pyetcd.state.watch.watcher import FailureCallback, ResponseStream, Watcher, WatcherState
 from pyetcd.state.watch.watcher_group import WatcherGroup
 
 FRAGMENT_LIMIT: Final = 1572864 + 512 * 1024
@@ -29,7 +29,7 @@ class WatchedStore(Protocol):
     compact_revision: int
 
     def changes_in_parts(
-        self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, most: int
+        self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, max_changes: int
     ) -> tuple[list[tuple[int, list[Change]]], int]:
         """Return the changes in the revision range [start, end), stopping inside a revision if necessary.
 
@@ -40,14 +40,15 @@ class WatchedStore(Protocol):
         Args:
             start: The first revision to read, which must not be before the compact revision.
             limit_revisions: The maximum number of revisions to return.
-            most: The maximum number of changes to return.
+            max_changes: The maximum number of changes to return.
         """
 
 
 def revision_header(revision: int) -> bytes:
     """Encode a response header that contains only the revision.
 
-    This is the default header encoder. The server passes its own encoder for complete headers to ``Registry.connect``.
+    This is the default header encoder. The server passes its own encoder for complete headers to
+    ``WatchRegistry.connect``.
     """
     body = b"\x18" + varint(revision) if revision else b""
     return b"\x0a" + varint(len(body)) + body
@@ -61,7 +62,7 @@ def _ignore() -> None:
     """Do nothing. This is the default ``wake`` callback."""
 
 
-class Registry:
+class WatchRegistry:
     """All watchers of a member and their progress.
 
     Attributes:
@@ -72,9 +73,9 @@ class Registry:
     __slots__ = (
         "error_text",
         "event_count",
-        "failed",
         "fragment_limit",
         "header",
+        "on_failure",
         "store",
         "synced",
         "wake",
@@ -95,7 +96,7 @@ class Registry:
         *,
         error_text: Callable[[EtcdError], str] = str,
         wake: Callable[[], object] = _ignore,
-        failed: Failed = _raise,
+        on_failure: FailureCallback = _raise,
     ) -> None:
         """Set the functions that the watch code uses to call the server. Call this before the first stream is created.
 
@@ -103,13 +104,13 @@ class Registry:
             header: Takes a revision, and returns the encoded ``header`` field of a response.
             error_text: Takes an error from reading the store's history, and returns the message for the client.
             wake: Called when lagging watchers need ``WatchHub.sync_step`` to run.
-            failed: Called as ``failed(streams, error)`` if events could not be delivered to some streams. This function
-                must close those streams and no others.
+            on_failure: Called as ``on_failure(streams, error)`` if events could not be delivered to some streams. This
+                function must close those streams and no others.
         """
         self.header = header
         self.error_text = error_text
         self.wake = wake
-        self.failed = failed
+        self.on_failure = on_failure
 
     def mark_synced(self, watcher: Watcher) -> None:
         """Record that a watcher has received all events up to the current revision."""
@@ -129,7 +130,7 @@ class Registry:
         """Cancel a watcher, and send ``reason`` to its client.
 
         The caller must first stop the delivery of events to the watcher. An up-to-date watcher must be removed from
-        ``self.synced``, and a lagging watcher must be removed from the HistoryPass that sends it past events.
+        ``self.synced``, and a lagging watcher must be removed from the HistoryScan that sends it past events.
         """
         del watcher.stream.watchers[watcher.id]
         watcher.state = WatcherState.CANCELED

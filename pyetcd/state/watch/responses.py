@@ -87,24 +87,24 @@ def progress(header: bytes, watch_id: int) -> bytes:
     return header + id_field(watch_id)
 
 
-def fragments(head: bytes, events: Sequence[bytes], limit: int) -> Iterator[bytes]:
+def fragments(header_and_id: bytes, events: Sequence[bytes], limit: int) -> Iterator[bytes]:
     """Yield a watch response in fragments, and keep each fragment below ``limit`` bytes if possible.
 
-    ``head`` is the encoded response header and watch ID. A response that is below the limit or has only one event is
-    not split. An event is never split, so an event that exceeds the limit gets its own oversized fragment.
+    ``header_and_id`` is the encoded response header and watch ID. A response that is below the limit or has only one
+    event is not split. An event is never split, so an event that exceeds the limit gets its own oversized fragment.
     """
-    if len(head) + sum(map(len, events)) < limit or len(events) < 2:
-        yield head + b"".join(events)
+    if len(header_and_id) + sum(map(len, events)) < limit or len(events) < 2:
+        yield header_and_id + b"".join(events)
         return
     piece: list[bytes] = []
-    start = size = len(head) + len(_FRAGMENT)
+    start = size = len(header_and_id) + len(_FRAGMENT)
     for each in events:
         if piece and size + len(each) >= limit:
-            yield b"".join((head, _FRAGMENT, *piece))
+            yield b"".join((header_and_id, _FRAGMENT, *piece))
             piece, size = [], start
         piece.append(each)
         size += len(each)
-    yield b"".join((head, *piece))
+    yield b"".join((header_and_id, *piece))
 
 
 class SharedEvent:

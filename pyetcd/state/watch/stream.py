@@ -20,7 +20,7 @@ class WatchStream(ResponseStream):
     __slots__ = ("_hub", "_next_id")
 
     def __init__(self, hub: WatchHub, sink: ResponseSink) -> None:
-        super().__init__(sink, hub.failed)
+        super().__init__(sink, hub.on_failure)
         self._hub = hub
         self._next_id = 0
         hub.stream_count += 1
@@ -36,21 +36,21 @@ class WatchStream(ResponseStream):
         prev_kv: bool = False,
         progress: bool = False,
         fragment: bool = False,
-        refusal: str | None = None,
+        auth_error: str | None = None,
     ) -> Watcher | None:
         """Handle a WatchCreateRequest (docs/protocol/watch.md#create).
 
         Return the new watcher, or None if the request is rejected.
 
-        If the user is not authorized to watch the range, pass the error message as ``refusal``. The request is then
+        If the user is not authorized to watch the range, pass the error message as ``auth_error``. The request is then
         rejected.
         """
         key = key or b"\0"
         end = None if not range_end else b"" if range_end == b"\0" else range_end
         if start_revision < 0:
             reason: str | None = COMPACTED
-        elif refusal is not None:
-            reason = refusal
+        elif auth_error is not None:
+            reason = auth_error
         elif end and key >= end:
             reason = EMPTY_RANGE
         elif watch_id in self.watchers and watch_id != 0:
@@ -61,11 +61,11 @@ class WatchStream(ResponseStream):
         if reason is not None:
             self.send(responses.rejected(header, reason))
             return None
-        id = watch_id or self._free_id()
+        id = watch_id or self._allocate_id()
         watcher = self.watchers[id] = Watcher(
             self, id, key, end, start_revision,
             filters=frozenset(filters), prev_kv=prev_kv, progress=progress,
-            fragment=self._hub.fragment_limit if fragment else 0,
+            fragment_limit=self._hub.fragment_limit if fragment else 0,
         )  # fmt: skip
         self.send(responses.created(header, id))
         self._hub.add(watcher)
@@ -118,7 +118,7 @@ class WatchStream(ResponseStream):
         for watcher in victims:
             self._hub.catch_up.add(watcher, urgent=True)
 
-    def _free_id(self) -> int:
+    def _allocate_id(self) -> int:
         """Return the next automatically assigned watch ID. IDs only increase, and IDs that are in use are skipped."""
         while self._next_id in self.watchers:
             self._next_id += 1

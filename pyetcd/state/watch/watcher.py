@@ -82,7 +82,7 @@ class ResponseStream:
     event (docs/protocol/watch.md#progress).
 
     Args:
-        failed: A function that is called if queued responses cannot be sent.
+        on_failure: A function that is called if queued responses cannot be sent.
 
     Attributes:
         full: True while the client has too many unread responses. No events are queued until the client has read those
@@ -92,10 +92,10 @@ class ResponseStream:
             became full. The server uses this count to detect a client that keeps sending requests without reading.
     """
 
-    __slots__ = ("_failed", "full", "outbox", "sink", "unread_replies", "victims", "watchers")
+    __slots__ = ("_on_failure", "full", "outbox", "sink", "unread_replies", "victims", "watchers")
 
-    def __init__(self, sink: ResponseSink, failed: Failed) -> None:
-        self._failed = failed
+    def __init__(self, sink: ResponseSink, on_failure: FailureCallback) -> None:
+        self._on_failure = on_failure
         self.sink = sink
         self.watchers: dict[int, Watcher] = {}
         self.victims: dict[Watcher, None] = {}
@@ -109,38 +109,38 @@ class ResponseStream:
             self.outbox.append(body)
         else:
             self.sink.send(body)
-            self._measure()
+            self._update_full()
         if self.full:
             self.unread_replies += 1
 
-    def queue_events(self, watcher: Watcher, head: bytes, events: Sequence[bytes]) -> int:
+    def queue_events(self, watcher: Watcher, header: bytes, events: Sequence[bytes]) -> int:
         """Queue a response with ``events`` for the next flush(), and return the number of bytes queued.
 
         If the watcher has requested fragmentation, a large response is split into fragments.
         """
         watcher.progress_due = False
-        head += watcher.id_field
-        if watcher.fragment:
-            bodies = list(responses.fragments(head, events, watcher.fragment))
+        header += watcher.id_field
+        if watcher.fragment_limit:
+            bodies = list(responses.fragments(header, events, watcher.fragment_limit))
             self.outbox += bodies
             return sum(map(len, bodies))
-        body = head + (events[0] if len(events) == 1 else b"".join(events))
+        body = header + (events[0] if len(events) == 1 else b"".join(events))
         self.outbox.append(body)
         return len(body)
 
-    def send_large(self, watcher: Watcher, head: bytes, response: LargeResponse) -> None:
+    def send_large(self, watcher: Watcher, header: bytes, response: LargeResponse) -> None:
         """Send one response with very many events, after all queued responses.
 
         The response is split into fragments if the watcher has requested fragmentation.
         """
         self.flush()
         watcher.progress_due = False
-        head += watcher.id_field
-        if watcher.fragment:
-            self.sink.send_many(list(responses.fragments(head, response.pieces, watcher.fragment)))
+        header += watcher.id_field
+        if watcher.fragment_limit:
+            self.sink.send_many(list(responses.fragments(header, response.pieces, watcher.fragment_limit)))
         else:
-            self.sink.send_pieces([head, *response.pieces])
-        self._measure()
+            self.sink.send_pieces([header, *response.pieces])
+        self._update_full()
 
     def flush(self) -> None:
         bodies = self.outbox
@@ -148,17 +148,17 @@ class ResponseStream:
             self.outbox = []
             try:
                 self.sink.send_many(bodies)
-                self._measure()
+                self._update_full()
             except Exception as error:
-                self._failed([self], error)
+                self._on_failure([self], error)
 
-    def _measure(self) -> None:
+    def _update_full(self) -> None:
         pending = self.sink.pending
         if pending > HIGH_WATER or (pending > BACKLOGGED_HIGH_WATER and self.sink.backlogged):
             self.full = True
 
 
-Failed = Callable[[Collection[ResponseStream], Exception], object]
+FailureCallback = Callable[[Collection[ResponseStream], Exception], object]
 
 
 class Watcher:
@@ -166,7 +166,7 @@ class Watcher:
 
     Attributes:
         end: None for a single key, b"" for all keys from ``key`` on, or else the exclusive end of the range.
-        fragment: The size in bytes at which a response is split into fragments, or 0 to never split responses.
+        fragment_limit: The size in bytes at which a response is split into fragments, or 0 to never split responses.
         has_options: Whether the watcher uses event filters or fragmentation.
         fast_path: Whether the hub may send this watcher every new event in its key range without further checks. Event
             filters, fragmentation and a start revision in the future each rule that out.
@@ -176,7 +176,7 @@ class Watcher:
     __slots__ = (
         "end",
         "fast_path",
-        "fragment",
+        "fragment_limit",
         "has_options",
         "id",
         "id_field",
@@ -203,7 +203,7 @@ class Watcher:
         filters: frozenset[int] = frozenset(),
         prev_kv: bool = False,
         progress: bool = False,
-        fragment: int = 0,
+        fragment_limit: int = 0,
     ) -> None:
         self.stream = stream
         self.id = id
@@ -216,9 +216,9 @@ class Watcher:
         self.no_delete = NO_DELETE in filters
         self.prev_kv = prev_kv
         self.progress = progress
-        self.fragment = fragment
+        self.fragment_limit = fragment_limit
         self.progress_due = progress
-        self.has_options = self.no_put or self.no_delete or fragment > 0
+        self.has_options = self.no_put or self.no_delete or fragment_limit > 0
         self.state = WatcherState.UNSYNCED
         self.fast_path = False
 
@@ -228,7 +228,7 @@ class Watcher:
         self.next_revision = max(self.next_revision, next_revision)
         self.fast_path = self.next_revision <= next_revision and not self.has_options
 
-    def wanted(self, events: Sequence[SharedEvent]) -> list[bytes]:
+    def filter_events(self, events: Sequence[SharedEvent]) -> list[bytes]:
         """Return the encoded form of the ``events`` that pass the watcher's NOPUT and NODELETE filters.
 
         The caller must already have checked that the events are in the watcher's key range.
@@ -260,6 +260,6 @@ class LargeResponse:
         self.count = 0
 
     def add(self, watcher: Watcher, events: Sequence[SharedEvent]) -> None:
-        wanted = watcher.wanted(events)
+        wanted = watcher.filter_events(events)
         self.count += len(wanted)
-        self.pieces += wanted if watcher.fragment or len(wanted) < 2 else (b"".join(wanted),)
+        self.pieces += wanted if watcher.fragment_limit or len(wanted) < 2 else (b"".join(wanted),)

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from pyetcd.errors import Compacted, EtcdError, LeaderChanged, Timeout, TooManyRequests
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.cluster.alarms import NOSPACE, activation
+from pyetcd.state.cluster.alarms import NOSPACE, activation_request
 from pyetcd.testing.embedded_member import EmbeddedMember
 from pyetcd.testing.faults import leadership
 from pyetcd.testing.faults.interceptor import Act, Planned, lose_answer, refuse
@@ -167,7 +167,7 @@ async def _set_delay(seconds: float, embedded: EmbeddedMember) -> None:
 
 
 async def _set_alarm(active: bool, embedded: EmbeddedMember) -> None:
-    request = activation(embedded.parts.member.id, NOSPACE)
+    request = activation_request(embedded.parts.member.id, NOSPACE)
     if not active:
         request.action = rpc.AlarmRequest.DEACTIVATE
     await propose(embedded.parts, "alarm", request)

@@ -18,7 +18,7 @@ async def advance(embedded: EmbeddedMember, seconds: float) -> list[int]:
     """Advance the clock, revoke the leases that are now overdue, and return their IDs."""
     lessor, loop = embedded.parts.member.lessor, embedded.loop
     loop.advance(seconds)
-    now = lessor.read_until = loop.now()
+    now = lessor.renewals_read_until = loop.now()
     expired = [id for id in lessor.leases(now) if lessor.state(id, now) is LeaseState.EXPIRED]
     await asyncio.gather(*(_revoke(embedded.parts, id) for id in expired))
     return expired

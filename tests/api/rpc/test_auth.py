@@ -12,7 +12,7 @@ from pyetcd.errors import PermissionDenied
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply import entry_codec
 from pyetcd.state.auth.caller_identity import Caller
-from pyetcd.state.auth.passwords import is_password
+from pyetcd.state.auth.passwords import verify_password
 from pyetcd.state.auth.store import AuthStore
 from pyetcd.state.auth.tokens import NoTokens
 from pyetcd.transport.http2.grpc_method import Code
@@ -56,7 +56,7 @@ def test_plaintext_passwords_never_reach_the_wal(world: AuthWorld) -> None:
     written = b"".join(each.data for each in world.world.log.entries)
     assert not [secret for secret in secrets if secret.encode() in written]
     added = next(message for field, message, _ in entries(world) if field == "auth_user_add" and message.name == "s")
-    assert added.password == "" and is_password(secrets[0].encode(), b64decode(added.hashedPassword))
+    assert added.password == "" and verify_password(secrets[0].encode(), b64decode(added.hashedPassword))
 
 
 def test_raft_entries_record_the_user_and_auth_revision(world: AuthWorld) -> None:
@@ -123,7 +123,7 @@ def test_canceled_authenticate_skips_the_password_check(world: AuthWorld, monkey
         compared.append(password)
         return True
 
-    monkeypatch.setattr(password_worker, "is_password", compare)
+    monkeypatch.setattr(password_worker, "verify_password", compare)
     calls = [world.start("Auth/Authenticate", rpc.AuthenticateRequest(name="u", password=str(n))) for n in range(3)]
     calls[1].reset()
     before = len(world.world.log.entries)

@@ -20,7 +20,7 @@ import pytest
 from pyetcd.api import rpc as services
 from pyetcd.pb import election_pb2, lock_pb2
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.watch.history_scan import HistoryPass
+from pyetcd.state.watch.history_scan import HistoryScan
 from tests.api.rpc.auth_setup import AuthCall, AuthWorld
 
 ROOM = str(Path(services.__file__).parent)
@@ -200,7 +200,7 @@ def test_injected_exception_never_makes_an_open_watch_stream_miss_an_event(revis
         judge(world, fault)
 
 
-@pytest.mark.parametrize("place", [(HistoryPass, "_gather"), (HistoryPass, "step"), (AuthCall, "send_many")])
+@pytest.mark.parametrize("place", [(HistoryScan, "_buffer_events"), (HistoryScan, "step"), (AuthCall, "send_many")])
 def test_error_while_producing_events_fails_only_the_affected_stream(
     monkeypatch: pytest.MonkeyPatch, place: tuple[Any, str]
 ) -> None:
@@ -215,9 +215,9 @@ def test_error_while_producing_events_fails_only_the_affected_stream(
             return right(self, *arguments)
         raise Mistake
 
-    if place[0] is HistoryPass:
+    if place[0] is HistoryScan:
         monkeypatch.setattr(*place, fails)
-    revision = 1 if place[0] is HistoryPass else 0
+    revision = 1 if place[0] is HistoryScan else 0
     create = rpc.WatchCreateRequest(key=b"k0000", start_revision=revision)
     world.begin("Watch/Watch", rpc.WatchRequest(create_request=create))
     world.elapse(1)

@@ -106,7 +106,7 @@ def everything() -> Metrics:
     router: Any = SimpleNamespace(by_version=lambda: [("unknown", methods), ("3.7", methods)])
     leases: Any = SimpleNamespace(
         granted_count=1, renewed_count=2, revoked_count=3, expired_count=4,
-        granted_seconds=2**30 + 1, granted_sizes=[1, *[0] * 29, 1],
+        granted_seconds=2**30 + 1, granted_ttl_buckets=[1, *[0] * 29, 1],
     )  # fmt: skip
     trouble: Any = SimpleNamespace(alarm_balance={("7", "CORRUPT"): 1}, refused_promotions={"not ready": 2})
     members = SimpleNamespace(members={}, removed={7}, version="3.7.0")

@@ -8,7 +8,7 @@ from hypothesis import settings
 from hypothesis.stateful import invariant
 
 from pyetcd.errors import EtcdError
-from pyetcd.state.apply.result import ApplyResult, LongApplyResult, SlicedWork
+from pyetcd.state.apply.result import ApplyResult, LargeApplyResult, SlicedWork
 from pyetcd.state.mvcc.range_types import Query
 from tests.examples import examples
 from tests.model import Event, Range
@@ -43,9 +43,9 @@ class SlicedTwins(ModelComparison):
         except EtcdError as error:
             return error
         self.heard = [event(change) for change in result.changes]
-        if isinstance(result, LongApplyResult):  # the response is assembled after the watchers have been notified
+        if isinstance(result, LargeApplyResult):  # the response is assembled after the watchers have been notified
             result = ApplyResult(result.revision, result.body + self.joined(result), result.changes)
-        for rest in outcome.rest:
+        for rest in outcome.cleanup:
             for _ in rest:
                 pass
         result.changes = [None] * len(self.heard)  # the original changes have been released
@@ -57,7 +57,7 @@ class SlicedTwins(ModelComparison):
         if heard:
             assert heard == self.model.events[self.model.revision]
 
-    def joined(self, result: LongApplyResult) -> bytes:
+    def joined(self, result: LargeApplyResult) -> bytes:
         body = b"".join(result.pieces)
         assert len(body) == result.size
         return body

@@ -94,22 +94,22 @@ def test_quota_allows_a_request_that_needs_no_space_or_stays_below_the_limit(
 ) -> None:
     quota = Quota(lambda: size, flag, 2 << 20)
     assert quota.fits(cost) is fits
-    assert quota.near or fits
+    assert quota.near_limit or fits
 
 
 @given(st.integers(min_value=-1, max_value=1 << 40), st.integers(min_value=0, max_value=1 << 40), transactions)
 def test_quota_check_is_skipped_unless_the_database_is_nearly_full(flag: int, size: int, r: rpc.TxnRequest) -> None:
     quota = Quota(lambda: size, flag, len(r.SerializeToString()))
-    assert quota.near or quota.fits(txn_cost(r))
+    assert quota.near_limit or quota.fits(txn_cost(r))
 
 
 def test_quota_check_detects_a_nearly_full_database_after_the_size_is_refreshed() -> None:
     sizes = [0]
     quota = Quota(lambda: sizes[0], 1 << 30, 1000)
-    assert not quota.near
+    assert not quota.near_limit
     sizes[0] = (1 << 30) - 1000
     quota.refresh()
-    assert quota.near
+    assert quota.near_limit
 
 
 def machine(quota: Quota) -> StateMachine:
@@ -122,10 +122,10 @@ def test_state_machine_applies_a_write_that_exceeds_the_quota_and_reports_the_ex
     """The member uses this report to return an error to the client."""
     full = machine(Quota(lambda: 4096, 4096, 1000))
     outcome = full.apply("put", rpc.PutRequest(key=b"k", value=b"v"), 0.0)
-    assert isinstance(outcome, ApplyResult) and not outcome.fits and len(outcome.changes) == 1
+    assert isinstance(outcome, ApplyResult) and not outcome.within_quota and len(outcome.changes) == 1
     assert full.store.get(b"k") is not None
     granted = full.apply("lease_grant", rpc.LeaseGrantRequest(ID=7, TTL=60), 0.0)
-    assert isinstance(granted, ApplyResult) and not granted.fits
+    assert isinstance(granted, ApplyResult) and not granted.within_quota
     assert 7 in full.lessor
     deleted = full.apply("delete_range", rpc.DeleteRangeRequest(key=b"k"), 0.0)
-    assert isinstance(deleted, ApplyResult) and deleted.fits
+    assert isinstance(deleted, ApplyResult) and deleted.within_quota

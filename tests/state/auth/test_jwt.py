@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 
 from pyetcd.errors import InvalidKey, VerifyOnly
 from pyetcd.state.auth.caller_identity import Caller
-from pyetcd.state.auth.jwt_keys import METHODS, BadTokenOptions, signer
-from pyetcd.state.auth.jwt_tokens import SignedTokens
+from pyetcd.state.auth.jwt_keys import METHODS, BadTokenOptions, create_signer
+from pyetcd.state.auth.jwt_tokens import JWTTokens
 
 NOW = 1_700_000_000.0
 SECRET = b"a secret of thirty-two bytes or more, for every digest there is here"
@@ -60,10 +60,10 @@ def certificate_pem(key: Any) -> bytes:
     return made.sign(key, hashes.SHA256()).public_bytes(ser.Encoding.PEM)
 
 
-def tokens(method: str, *, public: bytes = b"", private: bytes | None = None, wall: Wall | None = None) -> SignedTokens:
+def tokens(method: str, *, public: bytes = b"", private: bytes | None = None, wall: Wall | None = None) -> JWTTokens:
     if private is None:
         private = SECRET if method.startswith("HS") else private_pem(key_of(method))
-    return SignedTokens(method, signer(method, public, private), 300.0, wall or Wall())
+    return JWTTokens(method, create_signer(method, public, private), 300.0, wall or Wall())
 
 
 def foreign(method: str, claims: dict[str, Any], key: Any = None) -> bytes:
@@ -152,7 +152,7 @@ def forged(header: Any, claims: Any, sign: Callable[[bytes], bytes]) -> bytes:
 def test_token_signed_with_another_algorithm_is_rejected() -> None:
     """This includes the algorithm confusion attack, which uses the public key as an HMAC secret."""
     reader = tokens("RS256", public=public_pem(RSA))
-    known = signer("HS256", b"", public_pem(RSA))
+    known = create_signer("HS256", b"", public_pem(RSA))
     assert reader.find(forged({"alg": "HS256", "typ": "JWT"}, CLAIMS, known.sign), 5) is None
     assert reader.find(forged({"alg": "RS256", "typ": "JWT"}, CLAIMS, known.sign), 5) is None
     assert reader.find(foreign("PS256", CLAIMS), 5) is None
@@ -190,7 +190,7 @@ def test_token_with_a_changed_byte_is_rejected(method: str) -> None:
     ],
 )  # fmt: skip
 def test_token_with_missing_or_mistyped_claims_is_rejected(claims: object) -> None:
-    mine = signer("HS256", b"", SECRET)
+    mine = create_signer("HS256", b"", SECRET)
     assert tokens("HS256").find(forged({"alg": "HS256"}, claims, mine.sign), 5) is None
 
 
@@ -240,13 +240,13 @@ def test_token_without_exp_never_expires() -> None:
 @pytest.mark.parametrize("method", ["", "none", "HS1", "ES256K", "rs256", "RS257"])
 def test_unknown_signing_method_is_rejected(method: str) -> None:
     with pytest.raises(BadTokenOptions, match="auth: invalid auth options"):
-        signer(method, b"", SECRET)
+        create_signer(method, b"", SECRET)
 
 
 @pytest.mark.parametrize("method", sorted(METHODS))
 def test_jwt_signer_without_a_public_or_private_key_is_rejected(method: str) -> None:
     with pytest.raises(BadTokenOptions, match="auth: missing key data"):
-        signer(method, b"", b"")
+        create_signer(method, b"", b"")
 
 
 @pytest.mark.parametrize("method", ["RS256", "ES256", "EdDSA"])
@@ -256,8 +256,8 @@ def test_mismatched_public_and_private_keys_are_rejected(method: str) -> None:
         "EdDSA": ed25519.Ed25519PrivateKey.generate(),
     }  # fmt: skip
     with pytest.raises(BadTokenOptions, match="auth: public and private keys don't match"):
-        signer(method, public_pem(others[method]), private_pem(key_of(method)))
-    assert signer(method, public_pem(key_of(method)), private_pem(key_of(method))).can_sign
+        create_signer(method, public_pem(others[method]), private_pem(key_of(method)))
+    assert create_signer(method, public_pem(key_of(method)), private_pem(key_of(method))).can_sign
 
 
 @pytest.mark.parametrize(("method", "pem"), [
@@ -266,11 +266,11 @@ def test_mismatched_public_and_private_keys_are_rejected(method: str) -> None:
 ])  # fmt: skip
 def test_key_of_the_wrong_type_is_rejected(method: str, pem: bytes) -> None:
     with pytest.raises(BadTokenOptions):
-        signer(method, b"", pem)
+        create_signer(method, b"", pem)
 
 
 def test_key_on_the_wrong_curve_cannot_sign_or_verify() -> None:
-    mine = SignedTokens("ES256", signer("ES256", b"", private_pem(KEYS["ES384"])), 300.0, Wall())
+    mine = JWTTokens("ES256", create_signer("ES256", b"", private_pem(KEYS["ES384"])), 300.0, Wall())
     with pytest.raises(InvalidKey, match="key is invalid"):
         mine.assign("u", 1, "", 1)
     assert mine.find(foreign("ES256", CLAIMS), 5) is None

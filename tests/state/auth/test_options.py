@@ -8,7 +8,7 @@ import pytest
 
 from pyetcd.server.authentication import token_provider
 from pyetcd.state.auth.jwt_keys import BadTokenOptions
-from pyetcd.state.auth.jwt_tokens import SignedTokens
+from pyetcd.state.auth.jwt_tokens import JWTTokens
 from pyetcd.state.auth.tokens import NoTokens, SimpleTokens
 
 
@@ -22,7 +22,7 @@ def test_auth_token_flag_selects_the_token_provider(tmp_path: Path) -> None:
     assert isinstance(provider("simple"), SimpleTokens)
     assert isinstance(provider("simple,anything=goes"), SimpleTokens)
     assert isinstance(provider(""), NoTokens)
-    assert isinstance(provider(f"jwt,sign-method=HS256,priv-key={secret},ttl=1h,unknown=x"), SignedTokens)
+    assert isinstance(provider(f"jwt,sign-method=HS256,priv-key={secret},ttl=1h,unknown=x"), JWTTokens)
 
 
 @pytest.mark.parametrize(

@@ -82,7 +82,7 @@ def test_simple_token_stays_valid_until_it_is_unused_for_its_ttl_or_is_revoked(s
         elif verb == "wait":
             time.now += 4 * n
         elif verb == "forget":
-            tokens.forget_user(f"u{n}")
+            tokens.invalidate_user(f"u{n}")
             table = {token: row for token, row in table.items() if row[0] != f"u{n}"}
         elif names:
             token = names[n % len(names)]

@@ -17,7 +17,7 @@ CONNECTED_SECONDS = {"u": 60.0, "y": 1.0, "d": 0.0, "n": 0.0, "l": 60.0}
 
 def cluster(letters: str) -> tuple[Membership, ActiveFor]:
     """The ID of each member is its position in ``letters``."""
-    membership = Membership(MemoryBackend(), 1, alone=False)
+    membership = Membership(MemoryBackend(), 1, single_voter_only=False)
     for id, letter in enumerate(letters):
         membership.add(
             MemberInfo(id, (f"http://m{id}:1",), "" if letter == "n" else f"m{id}", is_learner=letter == "l")

@@ -117,7 +117,7 @@ def test_renewal_of_an_expired_lease_waits_for_revocation_and_then_finds_no_leas
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[int | None] = []
-    lessor.when_settled(1, lambda: heard.append(lessor.renew(1, 6.0)))
+    lessor.add_revoke_waiter(1, lambda: heard.append(lessor.renew(1, 6.0)))
     lessor.revoke(1)
     assert heard == [None]
 
@@ -127,7 +127,7 @@ def test_renewal_of_an_expired_lease_stops_waiting_when_the_member_loses_leaders
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[bool] = []
-    lessor.when_settled(1, lambda: heard.append(lessor.primary))
+    lessor.add_revoke_waiter(1, lambda: heard.append(lessor.primary))
     lessor.demote()
     lessor.promote(9.0, 0.0)
     assert heard == [False]

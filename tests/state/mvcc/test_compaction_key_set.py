@@ -17,5 +17,5 @@ def test_pruning_a_set_of_revisions_keeps_every_revision_above_the_compact_revis
     assert set(dropped) == keys
     assert all((main_key(main) in dropped) == (main_key(main) in keys) for main in range(5000))
     last = main_key(2500)
-    dropped.forget([key for key in keys if key <= last], last)
+    dropped.release([key for key in keys if key <= last], last)
     assert {key for key in keys if key > last} <= set(dropped) <= {key for key in keys if key >= main_key(2500 - 256)}

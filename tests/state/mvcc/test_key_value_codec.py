@@ -68,7 +68,7 @@ def test_revision_key_round_trips(main: int, sub: int, tombstone: bool) -> None:
     raw = main.to_bytes(8, "big") + b"_" + sub.to_bytes(8, "big") + (b"t" if tombstone else b"")
     assert revision.to_key(packed) == raw and revision.from_key(raw) == packed
     assert (revision.main_revision(packed), revision.sub_revision(packed)) == (main, sub)
-    assert revision.text(packed) == f"{main}.{sub}" + ("(t)" if tombstone else "")
+    assert revision.format_revision(packed) == f"{main}.{sub}" + ("(t)" if tombstone else "")
 
 
 @pytest.mark.parametrize("raw", [b"", bytes(17), bytes(8) + b"_" + bytes(7), bytes(8) + b"_" + bytes(8) + b"x"])

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 
 from pyetcd.state.mvcc import MemoryBackend, Store, rebuild_index
-from pyetcd.state.mvcc.rebuild_index import revisions
+from pyetcd.state.mvcc.rebuild_index import to_packed_revisions
 from pyetcd.state.mvcc.revision import SUB_MASK, pack, to_key
 
 mains = st.one_of(st.integers(1, 300), st.integers((1 << 32) - 3, (1 << 32) + 3), st.integers(1, (1 << 62) - 1))
@@ -20,7 +20,7 @@ packed = st.builds(pack, mains, subs, st.integers(0, 7).map(lambda n: n == 0))
 @settings(deadline=None)
 @given(st.lists(packed, min_size=1, max_size=20, unique=True).map(sorted), st.integers(0, 2))
 def test_revision_keys_are_decoded_in_bulk(revs: list[int], skip: int) -> None:
-    assert revisions([b"\xff" * skip + to_key(rev) for rev in revs], skip) == revs
+    assert to_packed_revisions([b"\xff" * skip + to_key(rev) for rev in revs], skip) == revs
 
 
 @pytest.mark.parametrize("at", range(3))
@@ -29,12 +29,12 @@ def test_malformed_revision_key_is_rejected(wrong: bytes, at: int) -> None:
     raws = [to_key(pack(main, 0)) for main in (1, 2, 3)]
     raws[at] = wrong
     with pytest.raises(ValueError, match="not a revision key"):
-        revisions(raws)
+        to_packed_revisions(raws)
 
 
 def test_large_sub_revision_is_decoded_without_overflow() -> None:
     large = (5).to_bytes(8, "big") + b"_" + (1 << 31).to_bytes(8, "big")
-    assert revisions([large]) == [5 << 32 | 1 << 32]
+    assert to_packed_revisions([large]) == [5 << 32 | 1 << 32]
 
 
 keys = st.one_of(
@@ -47,7 +47,8 @@ requests = st.tuples(keys, st.booleans(), st.sampled_from([b"", b"value", b"larg
 def state(store: Store) -> tuple[object, ...]:
     history = store.history
     return (
-        store.revision, list(store.live.items()), list(history.dead), {k: list(v) for k, v in history.revs.items()},
+        store.revision, list(store.live.items()), list(history.deleted_keys),
+        {k: list(v) for k, v in history.revs.items()},
         history.changed_keys, history.changed_revs,
     )  # fmt: skip
 

@@ -10,7 +10,7 @@ import pytest
 from pyetcd.errors import EtcdError
 from pyetcd.state.mvcc import Bucket, Change, MemoryBackend, Query, RangeResult, Store
 from pyetcd.state.mvcc.key_value_codec import decode, lease_of
-from pyetcd.state.mvcc.revision import from_key, text
+from pyetcd.state.mvcc.revision import format_revision, from_key
 from tests.datadriven import Command, run_script
 
 SCRIPTS = sorted((Path(__file__).parents[2] / "testdata" / "mvcc").glob("*.txt"))
@@ -68,7 +68,7 @@ class Story:
     def do_backend(self, c: Command) -> str:
         """Show the revisions on disk."""
         entries = self.backend.scan(Bucket.KEY, b"", None)
-        return " ".join(text(from_key(raw)) for raw, _ in entries) or "nothing"
+        return " ".join(format_revision(from_key(raw)) for raw, _ in entries) or "nothing"
 
     def do_compact(self, c: Command) -> str:
         self.store.compact(int(c.words[0]))

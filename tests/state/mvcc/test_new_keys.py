@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.bulk_insert import PutRow
-from pyetcd.state.mvcc.key_tree import FULL
+from pyetcd.state.mvcc.key_tree import MAX_LEAF_KEYS
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
 
@@ -45,10 +45,10 @@ def test_batched_puts_equal_individual_puts(transactions: list[tuple[list[PutRow
 
 def test_index_stays_valid_when_batched_puts_split_btree_leaves() -> None:
     store = Store(MemoryBackend())
-    names = [b"%05d" % number for number in range(5 * FULL)]
+    names = [b"%05d" % number for number in range(5 * MAX_LEAF_KEYS)]
     for part in (names[::2], names[1::2]):
         put(store, [(name, b"", 0) for name in part], together=True)
-    for at in range(0, 5 * FULL, 500):
+    for at in range(0, 5 * MAX_LEAF_KEYS, 500):
         put(store, [(b"%05d/%03d" % (at, number), b"", 0) for number in range(1000)], together=True)
     store.backend.commit()
     store.check()

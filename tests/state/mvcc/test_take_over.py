@@ -31,8 +31,8 @@ def install_snapshot(store, leader):
     leader.backend.commit()
     index = Index(leader.backend.copy())
     load(index)
-    store.backend.take_over(index.backend)
-    store.take_over(index)
+    store.backend.replace_contents(index.backend)
+    store.replace_contents(index)
 
 
 def result_of(steps):

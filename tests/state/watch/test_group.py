@@ -43,7 +43,7 @@ class Lookups(RuleBasedStateMachine):
 
     @rule(key=KEYS)
     def look(self, key: bytes) -> None:
-        found = [watcher for members in self.group.watching(key) for watcher in members]
+        found = [watcher for members in self.group.watchers_of(key) for watcher in members]
         assert len(found) == len(set(found))
         assert set(found) == {watcher for watcher in self.watchers if covers(watcher, key)}
 

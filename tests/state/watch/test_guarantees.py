@@ -166,8 +166,8 @@ class Client:
 class Guarantees(RuleBasedStateMachine):
     patches = (
         patch.object(watcher, "HIGH_WATER", 12),
-        patch.object(catch_up, "PASS_WATCHERS", 2),
-        patch.object(catch_up, "NEAR", 3),
+        patch.object(catch_up, "MAX_SCAN_WATCHERS", 2),
+        patch.object(catch_up, "NEAR_REVISIONS", 3),
         patch.object(history_scan, "BATCH_REVISIONS", BATCH),
         patch.object(history_scan, "SLICE_REVISIONS", 2),
         patch.object(history_scan, "SLICE_CHANGES", 2),
@@ -185,7 +185,7 @@ class Guarantees(RuleBasedStateMachine):
         reading=st.sampled_from([(True, True), (False, True), (False, False)]),
     )
     def begin(self, gather: int, batch: int, reading: tuple[bool, bool]) -> None:
-        self.limits = (patch.object(hub, "GATHER_LIMIT", gather), patch.object(history_scan, "BATCH_BYTES", batch))
+        self.limits = (patch.object(hub, "MAX_QUEUED_BYTES", gather), patch.object(history_scan, "BATCH_BYTES", batch))
         for each in self.limits:
             each.start()
         self.store = Store(MemoryBackend())

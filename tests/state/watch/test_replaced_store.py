@@ -27,7 +27,7 @@ def test_no_event_is_lost_or_repeated_if_a_snapshot_is_installed_during_delivery
     changes = world.store.delete_range(b"a", b"z")
     list(islice(world.hub.notify_steps(DELETION, changes), slices))
     world.store.put(b"a", b"from the snapshot")
-    world.hub.replaced(DELETION)
+    world.hub.on_store_replaced(DELETION)
     world.sync()
     heard: dict[int, list[str]] = {}
     for watch_id, revisions, _ in world.said():

@@ -12,7 +12,7 @@ def receive_snapshot(world: World, puts: int, compaction: int = 0) -> None:
         world.store.put(b"k", b"v")
     if compaction:
         world.compact(compaction)
-    world.hub.replaced(known)
+    world.hub.on_store_replaced(known)
     world.sync()
 
 

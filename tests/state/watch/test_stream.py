@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.state.watch.hub import GATHER_LIMIT
+from pyetcd.state.watch.hub import MAX_QUEUED_BYTES
 from pyetcd.state.watch.stream import COMPACTED, DUPLICATE_ID, EMPTY_RANGE, WatchStream
 from pyetcd.state.watch.watcher import HIGH_WATER, NO_DELETE, NO_PUT, WatcherState
 from tests.state.watch.recorded_sink import RecordedSink
@@ -41,9 +41,9 @@ def test_watcher_receives_only_events_in_its_key_range(key: bytes, range_end: by
         ({"key": b"b", "range_end": b"a"}, EMPTY_RANGE),
         ({"key": b"b", "watch_id": 7}, DUPLICATE_ID),
         ({"key": b"b", "start_revision": -1}, COMPACTED),
-        ({"key": b"b", "refusal": "no"}, "no"),
-        ({"key": b"b", "range_end": b"a", "start_revision": -1, "refusal": "no"}, COMPACTED),
-        ({"key": b"b", "range_end": b"a", "refusal": "no"}, "no"),
+        ({"key": b"b", "auth_error": "no"}, "no"),
+        ({"key": b"b", "range_end": b"a", "start_revision": -1, "auth_error": "no"}, COMPACTED),
+        ({"key": b"b", "range_end": b"a", "auth_error": "no"}, "no"),
         ({"key": b"b", "range_end": b"a", "watch_id": 7}, EMPTY_RANGE),
     ],
 )
@@ -413,7 +413,7 @@ def test_stream_buffer_stays_bounded_when_a_large_value_is_sent_to_many_watchers
     world.sink.reading = False
     world.said()
     world.put(b"k", b"v" * 1_000_000)
-    assert world.sink.pending < GATHER_LIMIT + 2_000_000
+    assert world.sink.pending < MAX_QUEUED_BYTES + 2_000_000
     told = [line[0] for line in world.said()]
     for _ in range(100):
         world.sink.pending = 0

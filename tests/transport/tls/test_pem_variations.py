@@ -11,7 +11,7 @@ import pytest
 
 from pyetcd.launch.certificates import Authority, CertKeyPair
 from pyetcd.log_interface import NO_LOG
-from pyetcd.state.auth.jwt_keys import signer
+from pyetcd.state.auth.jwt_keys import create_signer
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts
 from pyetcd.transport.tls.settings import TLSInfo
@@ -74,5 +74,5 @@ def test_handshake_succeeds_with_reformatted_pem_files(
 
 def test_jwt_keys_are_read_from_reformatted_pem_files(pair: CertKeyPair) -> None:
     certificate, key = (Path(path).read_bytes() for path in pair)
-    known = signer("ES256", certificate, key)
+    known = create_signer("ES256", certificate, key)
     assert known.verify(b"claims", known.sign(b"claims"))

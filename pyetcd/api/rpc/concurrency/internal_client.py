@@ -22,7 +22,7 @@ from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.member.member import Member
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.apply.kv import query
+from pyetcd.state.apply.kv import to_query
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.mvcc.range_types import RangeResult
 from pyetcd.transport.http2.call_interface import Call
@@ -170,7 +170,7 @@ class InternalClient:
                 self._fail(call, error, on_error)
             else:
                 done = partial(self._done, call, on_done, on_error)
-                run_in_slices(self.member.store.range_steps(query(r)), self.member.soon, done, call)
+                run_in_slices(self.member.store.range_steps(to_query(r)), self.member.soon, done, call)
 
         self.member.linearizable(confirmed, call)
 

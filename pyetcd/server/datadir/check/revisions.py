@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from pyetcd.server.datadir.check.report import Part, Progress, format_key
 from pyetcd.state.mvcc.backend import Rows
 from pyetcd.state.mvcc.key_value_codec import decode, encode_tombstone, frame, key_of_body
-from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_revision, text
+from pyetcd.state.mvcc.revision import TOMBSTONE, format_revision, from_key, main_revision
 
 
 class RowHistory:
@@ -53,19 +53,19 @@ def _check_row(raw: bytes, body: bytes, history: RowHistory, part: Part) -> None
         elif body:  # a restore with a revision bump writes an empty row
             _check_record(packed, body, history, part)
     except (ValueError, IndexError):
-        part.add_problem(f"revision {text(packed)}: cannot decode the record")
+        part.add_problem(f"revision {format_revision(packed)}: cannot decode the record")
 
 
 def _check_tombstone(packed: int, body: bytes, history: RowHistory, part: Part) -> None:
     key = key_of_body(body)
     if body != encode_tombstone(key) or not key:
-        part.add_problem(f"revision {text(packed)}: invalid tombstone: expected a key and no other fields")
+        part.add_problem(f"revision {format_revision(packed)}: invalid tombstone: expected a key and no other fields")
     history.newest.pop(key, None)
 
 
 def _check_record(packed: int, body: bytes, history: RowHistory, part: Part) -> None:
     record = decode(frame(body))
-    where = f"revision {text(packed)}, key {format_key(record.key)}"
+    where = f"revision {format_revision(packed)}, key {format_key(record.key)}"
     main = main_revision(packed)
     if not record.key or record.mod_revision != main:
         part.add_problem(
