@@ -19,7 +19,7 @@ from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.urls import parse_url, parse_urls
 from pyetcd.server.datadir.offline_reader import CannotReadMember
 from pyetcd.server.datadir.restore import RestoreError, RestoreOptions, restore
-from pyetcd.storage.bbolt.reader import BrokenFile
+from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.storage.bbolt.snapshot_file import SnapshotStatus, check_digest, has_digest, read_status
 
 FAILED, BAD_ARGUMENTS = 1, 128
@@ -42,7 +42,15 @@ def main(arguments: Sequence[str]) -> int:
         return run(args)
     except BrokenPipeError:  # cli/main.py handles a closed pipe.
         raise
-    except (BrokenFile, CannotReadMember, RestoreError, ConfigError, ValueSyntaxError, DiskFailure, OSError) as error:
+    except (
+        CorruptBboltFile,
+        CannotReadMember,
+        RestoreError,
+        ConfigError,
+        ValueSyntaxError,
+        DiskFailure,
+        OSError,
+    ) as error:
         print(f"Error: {sentence(error)}", file=sys.stderr)
         return FAILED
 

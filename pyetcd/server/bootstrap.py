@@ -35,8 +35,8 @@ from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.key_value_codec import lease_of
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.data_directory import DataDirectory, DirectoryInUse
-from pyetcd.storage.directory_handle import readable
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.directory_handle import resolve_fd_paths
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
@@ -80,7 +80,7 @@ def open_member(config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
     try:
         return _open(config, log, loop, directory)
     except (CorruptWal, DiskFailure, WalLocked, ConfigError, ValueError, OSError) as error:
-        failure = _corrupt_data(error) if isinstance(error, CorruptWal) else StartError(readable(error))
+        failure = _corrupt_data(error) if isinstance(error, CorruptWal) else StartError(resolve_fd_paths(error))
         directory.close()
         raise failure from error
     except BaseException:
@@ -91,8 +91,8 @@ def open_member(config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
 def _corrupt_data(error: Exception) -> StartError:
     """Return a StartError that describes the corruption and explains how to recover from it."""
     return StartError(
-        f"{readable(error)}. Keep a copy of the data directory. If the cluster has other members, remove this member "
-        "and add it again with an empty data directory. Otherwise, restore a snapshot or a backup"
+        f"{resolve_fd_paths(error)}. Keep a copy of the data directory. If the cluster has other members, remove this "
+        "member and add it again with an empty data directory. Otherwise, restore a snapshot or a backup"
     )
 
 
@@ -101,11 +101,11 @@ def _open_directory(config: Config, log: Logger) -> DataDirectory:
         return DataDirectory(config.data_dir, config.wal_dir)
     from pyetcd.server.datadir.etcd_directory import InUse, UnusableDirectory
     from pyetcd.server.datadir.import_etcd import open_directory  # a lazy import saves 4 ms of CPU and 0.4 MB
-    from pyetcd.storage.bbolt.reader import BrokenFile
+    from pyetcd.storage.bbolt.reader import CorruptBboltFile
 
     try:
         return open_directory(config.data_dir, config.wal_dir, log, force_new_cluster=config.force_new_cluster)
-    except BrokenFile as error:
+    except CorruptBboltFile as error:
         raise _corrupt_data(error) from None
     except (InUse, UnusableDirectory) as error:
         raise StartError(str(error)) from None
@@ -120,9 +120,9 @@ def _open(config: Config, log: Logger, loop: ServerLoop, directory: DataDirector
         ),
     )
     backend = RocksBackend(
-        directory.state,
+        directory.database,
         lambda error: log.error(messages.DATABASE_CORRUPT, error=str(error)),
-        may_change=directory.check_in_place,
+        check_in_place=directory.check_in_place,
     )
     try:
         return _open_wal(config, log, loop, directory, backend, is_new)
@@ -134,7 +134,7 @@ def _open(config: Config, log: Logger, loop: ServerLoop, directory: DataDirector
 def _open_wal(
     config: Config, log: Logger, loop: ServerLoop, directory: DataDirectory, backend: RocksBackend, is_new: bool
 ) -> LoadedState:
-    files = Files(durable=not config.unsafe_no_fsync, may_change=directory.check_in_place)
+    files = FileOps(durable=not config.unsafe_no_fsync, check_in_place=directory.check_in_place)
     check_unlocked(directory.wal)  # another data directory may use the same --wal-dir
     applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
     if applied == 0:
@@ -179,11 +179,11 @@ def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState
 
 
 def _create(
-    config: Config, directory: DataDirectory, backend: Backend, files: Files, applied: int, log: Logger
+    config: Config, directory: DataDirectory, backend: Backend, files: FileOps, applied: int, log: Logger
 ) -> tuple[WalContents, Engine, Sequence[MemberInfo]]:
     """Create the WAL and the Raft engine of a new member."""
     if applied:
-        raise StartError(readable(missing_wal_message(directory.wal, directory.state, applied)))
+        raise StartError(resolve_fd_paths(missing_wal_message(directory.wal, directory.database, applied)))
     config, members_at_join = with_discovered_cluster(config, log), list[MemberInfo]()
     if config.initial_cluster_state == "existing":
         from pyetcd.server.joining.existing_cluster import fetch_join_info
@@ -220,7 +220,7 @@ def initial_members(config: Config) -> tuple[int, int, list[MemberInfo]]:
 
 
 def _reopen(
-    config: Config, directory: DataDirectory, backend: Backend, files: Files, applied: int, log: Logger
+    config: Config, directory: DataDirectory, backend: Backend, files: FileOps, applied: int, log: Logger
 ) -> tuple[WalContents, Engine, Sequence[MemberInfo]]:
     """Read the WAL of a restarting member, and create the member's Raft engine.
 
@@ -231,12 +231,12 @@ def _reopen(
     def repaired(torn: TornTail) -> None:
         log.warn(
             "repaired the WAL by removing an incomplete record that a crash left at its end; no action is needed",
-            path=readable(torn.path),
+            path=resolve_fd_paths(torn.path),
             offset=torn.offset,
         )
 
     contents = recover(directory.wal, applied, files, repaired)
-    if contents.is_blank:  # the first run exited before it wrote an entry
+    if contents.needs_bootstrap:  # the first run exited before it wrote an entry
         return _create(config, directory, backend, files, applied, log)
     own_id = identity(contents)[0]
     earlier, contents.earlier = contents.earlier, []  # Only the engine keeps these entries.

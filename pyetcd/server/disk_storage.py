@@ -16,8 +16,8 @@ from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.state.mvcc.backend import Backend
 from pyetcd.storage.checkpoint import ENTRIES, Checkpointer
 from pyetcd.storage.data_directory import DataDirectory
-from pyetcd.storage.directory_handle import readable
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.directory_handle import resolve_fd_paths
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import SLOW_SYNC_SECONDS, WriteAheadLog
 from pyetcd.storage.wal_reader import WalContents
@@ -106,7 +106,7 @@ class DiskStorage:
         directory: DataDirectory,
         backend: RocksBackend,
         contents: WalContents,
-        files: Files,
+        files: FileOps,
         applied: int,
     ) -> None:
         self.backend = backend
@@ -123,8 +123,8 @@ class DiskStorage:
             self.background,
             directory.snap,
             applied=applied,
-            failed=self._checkpoint_failed,
-            saved=self._checkpoint_saved,
+            on_failure=self._checkpoint_failed,
+            on_saved=self._checkpoint_saved,
             entries=_checkpoint_interval(config.snapshot_count),
             files=files,
             max_snapshots=config.max_snapshots,
@@ -147,7 +147,7 @@ class DiskStorage:
                 self.backend.close()
                 self.directory.close()
         except (OSError, DiskFailure) as error:
-            self._log.error("failed to close the data directory", error=readable(error))
+            self._log.error("failed to close the data directory", error=resolve_fd_paths(error))
 
     def log_corruption(self, error: DamagedState) -> None:
         """Log that part of the database is unreadable."""

@@ -10,8 +10,8 @@ from pyetcd.consensus.raft.wal_records import ConfState
 from pyetcd.latency_histogram import Histogram
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
-from pyetcd.storage.bbolt_size_estimate import COUNTED, PageAccount, share
-from pyetcd.storage.worker_thread import Done, Job
+from pyetcd.storage.bbolt_size_estimate import COUNTED_BUCKETS, SizeEstimate, leaf_bytes
+from pyetcd.storage.worker_thread import DoneCallback, Job
 
 Rows = list[tuple[bytes, bytes]]
 
@@ -36,7 +36,7 @@ class MemoryWal:
         self.bytes_written = 0
         self.sync_timings = Histogram()
 
-    def save(self, ready: Ready, done: Done) -> bool:
+    def save(self, ready: Ready, done: DoneCallback) -> bool:
         self.bytes_written += sum(len(entry.data) for entry in ready.entries)
         return True
 
@@ -47,13 +47,13 @@ class MemoryState(MemoryBackend):
     def __init__(self) -> None:
         super().__init__()
         self.commit_timings = Histogram()
-        self._account = PageAccount()
+        self._account = SizeEstimate()
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
         self._discount(bucket, key)
         super().put(bucket, key, value)
-        if bucket in COUNTED:
-            self._account.bytes += share(len(key) + len(value))
+        if bucket in COUNTED_BUCKETS:
+            self._account.bytes += leaf_bytes(len(key) + len(value))
 
     def delete(self, bucket: Bucket, key: bytes, value: bytes | None = None) -> None:
         self._discount(bucket, key)
@@ -81,8 +81,8 @@ class MemoryState(MemoryBackend):
 
     def _discount(self, bucket: Bucket, key: bytes) -> None:
         before = self.get(bucket, key)
-        if before is not None and bucket in COUNTED:
-            self._account.bytes -= share(len(key) + len(before))
+        if before is not None and bucket in COUNTED_BUCKETS:
+            self._account.bytes -= leaf_bytes(len(key) + len(before))
 
 
 class MemorySnapshot:
@@ -117,13 +117,13 @@ class EventLoopWorker:
     def __init__(self, soon: Callable[..., object]) -> None:
         self._soon = soon
 
-    def submit(self, job: Job, on_done: Done) -> None:
+    def submit(self, job: Job, on_done: DoneCallback) -> None:
         self._soon(partial(self._run, job, on_done))
 
     def close(self) -> None:
         """Do nothing. Jobs that have been submitted still run."""
 
-    def _run(self, job: Job, done: Done) -> None:
+    def _run(self, job: Job, done: DoneCallback) -> None:
         try:
             job()
         except Exception as error:

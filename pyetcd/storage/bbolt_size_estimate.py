@@ -25,17 +25,17 @@ from typing import Final
 from pyetcd.state.mvcc.backend import Bucket
 
 PAGE: Final = 4096
-COUNTED: Final = (Bucket.KEY, Bucket.LEASE)  # the only buckets that can become large
+COUNTED_BUCKETS: Final = (Bucket.KEY, Bucket.LEASE)  # the only buckets that can become large
 _HEADER: Final = 16
 _FILL: Final = PAGE * 9 // 10  # the bytes used in a leaf page when keys are inserted in ascending order
 _FIXED: Final = 4  # two meta pages, the root, one leaf for all the small buckets
 _MIN_ENTRIES: Final = 2  # the minimum entries per leaf, even if they need more than one page
 _LEAVES: Final = (_FILL - _HEADER) // (16 + 17)  # leaves per branch page
 _ENTRY: Final = 16  # a leaf element's header
-SMALL: Final = _FILL - _HEADER - _ENTRY + 1  # SHARES has the precomputed share of smaller entries
+PRECOMPUTED_SIZES: Final = _FILL - _HEADER - _ENTRY + 1  # LEAF_BYTES has the precomputed share of smaller entries
 
 
-def share(size: int) -> int:
+def leaf_bytes(size: int) -> int:
     """Estimate how many bytes of a bbolt leaf an entry occupies, if its key and value have ``size`` bytes in total.
 
     The estimate is the size of a full leaf of such entries, divided by the number of entries in that leaf.
@@ -49,16 +49,16 @@ def share(size: int) -> int:
 
 
 # A lookup takes 0.05 µs, whereas computing a share takes 0.35 µs (`make micro`).
-SHARES: Final = tuple(share(size) for size in range(SMALL))
+LEAF_BYTES: Final = tuple(leaf_bytes(size) for size in range(PRECOMPUTED_SIZES))
 
 
-def shares(keys: Sequence[bytes], values: Sequence[bytes]) -> int:
+def total_leaf_bytes(keys: Sequence[bytes], values: Sequence[bytes]) -> int:
     """Estimate the total number of bytes that the given key-value pairs occupy in bbolt's leaf pages."""
     sizes = Counter(map(add, map(len, keys), map(len, values)))
-    return sum(share(size) * count for size, count in sizes.items())
+    return sum(leaf_bytes(size) * count for size, count in sizes.items())
 
 
-class PageAccount:
+class SizeEstimate:
     """Estimates the size that etcd's bbolt file would have with the same keys and leases.
 
     The estimate is based on the number of bytes that those entries would occupy in leaf pages.
@@ -97,6 +97,6 @@ class PageAccount:
         return self.bytes.to_bytes(8, "big") + self.high_water.to_bytes(8, "big")
 
     @classmethod
-    def decode(cls, data: bytes) -> PageAccount:
+    def decode(cls, data: bytes) -> SizeEstimate:
         """Decode a size estimate that encode() has written. Empty data gives the estimate for an empty database."""
         return cls(int.from_bytes(data[:8], "big"), int.from_bytes(data[8:], "big"))

@@ -23,7 +23,7 @@ from typing import Final, Protocol
 
 from pyetcd.consensus.raft.wal_records import ConfState
 from pyetcd.latency_histogram import Histogram
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.snap_files import encode_snap, purge_snaps, write_encoded
 from pyetcd.storage.wal import WriteAheadLog
 from pyetcd.storage.wal_reader import SnapshotRecord
@@ -49,22 +49,22 @@ class Checkpointer:
     Args:
         background: The worker thread that flushes the database. Do not pass the thread that writes the WAL, because a
             flush would block that thread for about 0.1 seconds.
-        failed: A function that is called with the error if a checkpoint fails. A failed checkpoint loses no data,
+        on_failure: A function that is called with the error if a checkpoint fails. A failed checkpoint loses no data,
             because the WAL still has all entries.
-        saved: A function that is called with the log index of each checkpoint once the checkpoint is on disk.
+        on_saved: A function that is called with the log index of each checkpoint once the checkpoint is on disk.
     """
 
     def __init__(
         self,
         wal: WriteAheadLog,
-        state: Flushable,
+        database: Flushable,
         background: Worker,
         directory: str,
         *,
         applied: int,
-        failed: Callable[[BaseException], object],
-        saved: Callable[[int], object] = bool,
-        files: Files | None = None,
+        on_failure: Callable[[BaseException], object],
+        on_saved: Callable[[int], object] = bool,
+        files: FileOps | None = None,
         max_snapshots: int = 5,
         entries: int = ENTRIES,
         wal_bytes: int = WAL_BYTES,
@@ -73,12 +73,12 @@ class Checkpointer:
         self.encoding_timings = Histogram()
         self.saving_timings = Histogram()
         self._wal = wal
-        self._state = state
+        self._database = database
         self._background = background
         self._directory = directory
-        self._failed = failed
-        self._saved_up_to = saved
-        self._files = files or Files()
+        self._on_failure = on_failure
+        self._on_saved = on_saved
+        self._files = files or FileOps()
         self._max_snapshots = max_snapshots
         self._entries = entries
         self._wal_bytes = wal_bytes
@@ -93,7 +93,7 @@ class Checkpointer:
         if index - self.last_index >= self._entries or wal_bytes >= self._wal_bytes:
             self.start(SnapshotRecord(index, term, members()))
 
-    def restart(self, index: int) -> None:
+    def reset_to(self, index: int) -> None:
         """Record a checkpoint at the Raft log index ``index``.
 
         Call this method after a snapshot at that index has replaced the database.
@@ -109,20 +109,20 @@ class Checkpointer:
 
         Raises DiskFailure if the backend cannot commit.
         """
-        self._state.commit()
+        self._database.commit()
         self._running = True
         self._bytes_at_last = self._wal.bytes_written
-        self._background.submit(lambda: self._save(snapshot), lambda error: self._saved(snapshot, error))
+        self._background.submit(lambda: self._save(snapshot), lambda error: self._after_flush(snapshot, error))
 
-    def _saved(self, snapshot: SnapshotRecord, error: BaseException | None) -> None:
+    def _after_flush(self, snapshot: SnapshotRecord, error: BaseException | None) -> None:
         if error is not None:
             self._end(error)
             return
-        self._wal.save_snapshot(snapshot, None, lambda e: self._recorded(snapshot, e))
+        self._wal.save_snapshot(snapshot, None, lambda e: self._after_wal_record(snapshot, e))
 
     def _save(self, snapshot: SnapshotRecord) -> None:
         """Flush the database and write the .snap file. This method runs on the background thread."""
-        self._state.flush()
+        self._database.flush()
         start_time = perf_counter()
         file = encode_snap(snapshot)
         self.encoding_timings.add(perf_counter() - start_time)
@@ -131,10 +131,10 @@ class Checkpointer:
         write_encoded(self._directory, snapshot, self._files, file)
         self.saving_timings.add(perf_counter() - start_time)
 
-    def _recorded(self, snapshot: SnapshotRecord, error: BaseException | None) -> None:
+    def _after_wal_record(self, snapshot: SnapshotRecord, error: BaseException | None) -> None:
         if error is None:
             self.last_index = snapshot.index
-            self._saved_up_to(snapshot.index)
+            self._on_saved(snapshot.index)
             self._wal.release(snapshot.index)
             directory, keep, files = self._directory, self._max_snapshots, self._files
             self._background.submit(lambda: purge_snaps(directory, keep, files), self._end)
@@ -144,4 +144,4 @@ class Checkpointer:
     def _end(self, error: BaseException | None) -> None:
         self._running = False
         if error is not None:
-            self._failed(error)
+            self._on_failure(error)

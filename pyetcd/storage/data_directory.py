@@ -15,9 +15,9 @@ import shutil
 from errno import ESTALE
 from typing import Final
 
-from pyetcd.storage.directory_handle import HeldDirectory, readable, refers_to
-from pyetcd.storage.file_ops import Files
-from pyetcd.storage.replace_database import PARTIAL, STATE, settle
+from pyetcd.storage.directory_handle import DirectoryHandle, refers_to, resolve_fd_paths
+from pyetcd.storage.file_ops import FileOps
+from pyetcd.storage.replace_database import DATABASE_DIR, PARTIAL, recover_replacement
 from pyetcd.storage.wal_reader import list_segments
 
 INHERITED_LOCK_VARIABLE: Final = "PYETCD_HELD_DIRECTORY"
@@ -35,7 +35,7 @@ class DataDirectory:
     The constructor creates the directory if necessary. It raises DirectoryInUse if another process holds the lock, and
     OSError if the directory cannot be created.
 
-    The attributes ``member``, ``wal``, ``snap`` and ``state`` are the paths of subdirectories. On Linux, these paths
+    The attributes ``member``, ``wal``, ``snap`` and ``database`` are the paths of subdirectories. On Linux, these paths
     start with ``/proc/self/fd/N``, so they stay valid if the data directory is renamed. Use directory_handle.readable()
     to convert such a path for display.
     """
@@ -49,40 +49,40 @@ class DataDirectory:
         """
         self.path = path
         self._name = member or os.path.join(path, "member")
-        _make(path)
-        self._held: list[HeldDirectory] = []
-        self.member = self._hold(self._name)
+        _create_directory(path)
+        self._handles: list[DirectoryHandle] = []
+        self.member = self._open_directory(self._name)
         try:
             self._lock = lock(path, self.member)
         except BaseException:
-            self._held[0].close()
+            self._handles[0].close()
             raise
         self.snap = os.path.join(self.member, "snap")
-        _make(self.snap)
-        settle(self.snap, Files())
-        self.state = self._hold(os.path.join(self.snap, STATE))
+        _create_directory(self.snap)
+        recover_replacement(self.snap, FileOps())
+        self.database = self._open_directory(os.path.join(self.snap, DATABASE_DIR))
         self.wal = os.path.join(self.member, "wal")
         if wal_dir:
             directory, name = os.path.split(os.path.abspath(wal_dir))
-            self.wal = os.path.join(self._hold(directory), name)
+            self.wal = os.path.join(self._open_directory(directory), name)
 
-    def _hold(self, path: str) -> str:
+    def _open_directory(self, path: str) -> str:
         """Open a directory, creating it if necessary, and return a path that refers to it by file descriptor.
 
         Such a path (``/proc/self/fd/N``) stays valid if the directory is renamed. On a system without /proc, the result
         is an ordinary path.
         """
-        _make(path)
-        self._held.append(HeldDirectory(path))
-        return self._held[-1].path
+        _create_directory(path)
+        self._handles.append(DirectoryHandle(path))
+        return self._handles[-1].path
 
-    def new_state(self) -> str:
+    def new_database_dir(self) -> str:
         """Create an empty directory for a new database, and return its path.
 
         When the new database is complete, replace_database.accept() puts the new database in place of the old database.
         """
         shutil.rmtree(os.path.join(self.snap, PARTIAL), ignore_errors=True)
-        return self._hold(os.path.join(self.snap, PARTIAL))
+        return self._open_directory(os.path.join(self.snap, PARTIAL))
 
     @property
     def is_new(self) -> bool:
@@ -106,10 +106,11 @@ class DataDirectory:
                 f"{self._name} was removed or replaced while the server was running, so the server can no longer store "
                 "data"
             )
-        if not refers_to(self._name, self._held[0].descriptor):
+        if not refers_to(self._name, self._handles[0].descriptor):
             return (
                 f"{self._name} was moved or covered by a mount while the server was running. The server's data is now "
-                f"at {readable(self.member)}. Move the data back or remove the mount before you restart the server"
+                f"at {resolve_fd_paths(self.member)}. Move the data back or remove the mount before you restart the "
+                "server"
             )
         return ""
 
@@ -121,7 +122,7 @@ class DataDirectory:
     def close(self) -> None:
         """Release the lock, so that the next server can start."""
         os.close(self._lock)
-        for held in self._held:
+        for held in self._handles:
             held.close()
 
 
@@ -142,18 +143,18 @@ def lock(path: str, member: str, flags: int = os.O_RDWR | os.O_CREAT) -> int:
     except BlockingIOError:
         os.close(fd)
         raise DirectoryInUse(
-            f"data directory {path} is in use by another server (lock on {readable(name)}). Stop that server, or use a "
-            "different --data-dir"
+            f"data directory {path} is in use by another server (lock on {resolve_fd_paths(name)}). Stop that server, "
+            "or use a different --data-dir"
         ) from None
     return fd
 
 
-def _make(directory: str) -> None:
+def _create_directory(directory: str) -> None:
     """Create a directory durably with mode 0700. An existing directory keeps its permissions."""
     if os.path.isdir(directory):
         return
     os.makedirs(directory, 0o700)
-    Files().sync_directory(os.path.dirname(os.path.abspath(directory)))
+    FileOps().sync_directory(os.path.dirname(os.path.abspath(directory)))
 
 
 # -- the directory as a whole ---------------------------------------------------------------------------------------
@@ -172,9 +173,9 @@ def lock_directory(path: str) -> int:
     """
     fd = _inherited_lock(path)
     while fd is None:
-        _make(path)
+        _create_directory(path)
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-        if not _locked(fd):
+        if not _try_lock(fd):
             process = _holder(fd)
             os.close(fd)
             by = f"process {process}" if process else "another process"
@@ -185,7 +186,7 @@ def lock_directory(path: str) -> int:
     return fd
 
 
-def pass_on_lock(fd: int) -> None:
+def keep_lock_across_exec(fd: int) -> None:
     """Keep the directory lock ``fd`` held when this process replaces itself with execv.
 
     When the new program calls ``lock_directory``, it reuses the inherited lock.
@@ -196,13 +197,13 @@ def pass_on_lock(fd: int) -> None:
 
 def _inherited_lock(path: str) -> int | None:
     number = os.environ.pop(INHERITED_LOCK_VARIABLE, "")
-    if not number.isdecimal() or not _is_at(int(number), path) or not _locked(int(number)):
+    if not number.isdecimal() or not _is_at(int(number), path) or not _try_lock(int(number)):
         return None
     os.set_inheritable(int(number), False)
     return int(number)
 
 
-def _locked(fd: int) -> bool:
+def _try_lock(fd: int) -> bool:
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -20,7 +20,7 @@ from typing import Final
 _PROC_FD_PATH: Final = re.compile(r"/proc/self/fd/\d+")
 
 
-class HeldDirectory:
+class DirectoryHandle:
     """A handle that keeps a directory open, and provides a path that always refers to that directory.
 
     Until ``close`` is called, ``path`` stays valid even if the directory is renamed, hidden by a mount or replaced. The
@@ -45,7 +45,7 @@ def refers_to(path: str, descriptor: int) -> bool:
         return False
 
 
-def readable(text: object) -> str:
+def resolve_fd_paths(text: object) -> str:
     """Replace each path of the form /proc/self/fd/N in ``text`` with the current name of that directory.
 
     The descriptors must still be open.

@@ -11,23 +11,23 @@ from errno import EINVAL, ENOSPC, ENOSYS, ENOTTY, EOPNOTSUPP, EPERM
 from pyetcd.errors import naming
 
 _CHUNK = 1 << 20
-_UNKNOWN_HERE = frozenset((EINVAL, ENOSYS, ENOTTY, EOPNOTSUPP, EPERM))
+_UNSUPPORTED_ERRNOS = frozenset((EINVAL, ENOSYS, ENOTTY, EOPNOTSUPP, EPERM))
 """The errors that operating systems, file systems and sandboxes return for unsupported system calls."""
 
 
-class Files:
+class FileOps:
     """File operations on a real disk.
 
     Args:
         durable: False to skip every sync (--unsafe-no-fsync).
-        may_change: A function that is called before a file is created, renamed or removed. The function must raise
+        check_in_place: A function that is called before a file is created, renamed or removed. The function must raise
             OSError if the data directory has been removed or replaced, so that this server never changes another
             server's files. See ``DataDirectory.check_in_place``.
     """
 
-    def __init__(self, *, durable: bool = True, may_change: Callable[[], None] = lambda: None) -> None:
+    def __init__(self, *, durable: bool = True, check_in_place: Callable[[], None] = lambda: None) -> None:
         self.durable = durable
-        self.may_change = may_change
+        self.check_in_place = check_in_place
         self._sync_flag = getattr(os, "RWF_DSYNC", 0) if durable else 0
 
     def write(self, fd: int, data: bytes, offset: int) -> None:
@@ -42,14 +42,14 @@ class Files:
             try:
                 written = os.pwritev(fd, (data,), offset, self._sync_flag)
             except OSError as error:
-                if error.errno not in _UNKNOWN_HERE:
-                    raise _named(error, fd) from None
+                if error.errno not in _UNSUPPORTED_ERRNOS:
+                    raise _add_filename(error, fd) from None
                 self._sync_flag = 0  # unsupported on gVisor and Linux before 4.7, so use two system calls from now on
                 return self.write(fd, data, offset)
             if written == len(data):
                 return
             data, offset = data[written:], offset + written
-        with _naming(fd):
+        with _filename_in_errors(fd):
             while data:
                 written = os.pwrite(fd, data, offset)
                 if written == 0:
@@ -60,7 +60,7 @@ class Files:
     def sync(self, fd: int) -> None:
         """Block until the data written to ``fd``, and the file size needed to read that data, are on disk."""
         if self.durable:
-            with _naming(fd):
+            with _filename_in_errors(fd):
                 _sync(fd, getattr(os, "fdatasync", os.fsync))
 
     def sync_directory(self, path: str) -> None:
@@ -80,29 +80,29 @@ class Files:
                 os.posix_fallocate(fd, 0, size)
                 return
             except OSError as error:
-                if error.errno not in _UNKNOWN_HERE:
-                    raise _named(error, fd) from None
+                if error.errno not in _UNSUPPORTED_ERRNOS:
+                    raise _add_filename(error, fd) from None
         self.truncate(fd, max(size, os.fstat(fd).st_size))
 
     def truncate(self, fd: int, size: int) -> None:
         """Make the file ``size`` bytes long."""
-        with _naming(fd):
+        with _filename_in_errors(fd):
             os.ftruncate(fd, size)
 
     def rename(self, source: str, target: str) -> None:
         """Rename a file, replacing any existing ``target``."""
-        self.may_change()
+        self.check_in_place()
         os.rename(source, target)
 
     def remove(self, path: str) -> None:
         """Remove a file if it exists."""
-        self.may_change()
+        self.check_in_place()
         with suppress(FileNotFoundError):
             os.unlink(path)
 
     def write_file(self, path: str, data: bytes, mode: int = 0o600) -> None:
         """Write a small file in full, and sync it."""
-        self.may_change()
+        self.check_in_place()
         fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
         try:
             self.write(fd, data, 0)
@@ -117,15 +117,15 @@ class Files:
 
 
 @contextmanager
-def _naming(fd: int) -> Iterator[None]:
+def _filename_in_errors(fd: int) -> Iterator[None]:
     """Add the file name to any OSError, because errors from system calls on a descriptor have no file name."""
     try:
         yield
     except OSError as error:
-        raise _named(error, fd) from None
+        raise _add_filename(error, fd) from None
 
 
-def _named(error: OSError, fd: int) -> OSError:
+def _add_filename(error: OSError, fd: int) -> OSError:
     with suppress(OSError):
         if hasattr(fcntl, "F_GETPATH"):
             error.filename = os.fsdecode(fcntl.fcntl(fd, fcntl.F_GETPATH, bytes(1024)).rstrip(b"\0"))
@@ -141,7 +141,7 @@ def _sync(fd: int, sync: Callable[[int], None]) -> None:
             fcntl.fcntl(fd, fcntl.F_FULLFSYNC)
             return
         except OSError as error:  # for example, on a network file system
-            if error.errno not in _UNKNOWN_HERE:
+            if error.errno not in _UNSUPPORTED_ERRNOS:
                 raise
     sync(fd)
 

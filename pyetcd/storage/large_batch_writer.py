@@ -12,10 +12,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.bbolt_size_estimate import share, shares
+from pyetcd.storage.bbolt_size_estimate import leaf_bytes, total_leaf_bytes
 
 
-class RocksEarlyBatch:
+class RocksStagedBatch:
     """Writes a large batch of revisions to RocksDB in parts, ahead of the backend commit that makes the batch visible.
 
     This class implements ``mvcc.backend.StagedBatch``. If writing a part fails, no error is raised, and the unwritten
@@ -34,24 +34,24 @@ class RocksEarlyBatch:
         prefix: bytes,
         get: Callable[[Bucket, bytes], bytes | None],
         write: Callable[[dict[bytes, bytes]], bool],
-        join: Callable[[dict[bytes, bytes], int], None],
+        publish: Callable[[dict[bytes, bytes], int], None],
     ) -> None:
         self._prefix = prefix
         self._get = get
         self._write = write
-        self._join = join
+        self._publish = publish
         self._rows: dict[bytes, bytes] = {}
         self._size = 0
         self._failed = False
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
         assert bucket is Bucket.KEY
-        self._size += share(len(key) + len(value))
+        self._size += leaf_bytes(len(key) + len(value))
         self._rows[self._prefix + key] = value
 
     def put_all(self, bucket: Bucket, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
         assert bucket is Bucket.KEY
-        self._size += shares(keys, values)
+        self._size += total_leaf_bytes(keys, values)
         prefix = self._prefix
         self._rows.update(zip([prefix + key for key in keys], values, strict=True))
 
@@ -72,4 +72,4 @@ class RocksEarlyBatch:
         return written
 
     def publish(self) -> None:
-        self._join(self._rows, self._size)
+        self._publish(self._rows, self._size)

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, Protocol
 
-from pyetcd.storage.file_ops import Files
-from pyetcd.storage.worker_thread import Done, Worker
+from pyetcd.storage.file_ops import FileOps
+from pyetcd.storage.worker_thread import DoneCallback, Worker
 
 _MAX_PENDING_BYTES: Final = 4 << 20
 """The maximum number of bytes that may wait to be written to disk before the sender is paused."""
@@ -19,7 +19,7 @@ def database_name(index: int) -> str:
     return f"{index:016x}.snap.db"
 
 
-class Target(Protocol):
+class SnapshotDestination(Protocol):
     """The destination on disk for the blocks of a received snapshot.
 
     The complete data ends up at ``path``. Every method may block.
@@ -31,10 +31,10 @@ class Target(Protocol):
 
     def write(self, block: bytes) -> None: ...
 
-    def keep(self) -> None:
+    def commit(self) -> None:
         """Block until all data is on disk under its final name."""
 
-    def drop(self) -> None:
+    def discard(self) -> None:
         """Remove the partial data."""
 
 
@@ -44,16 +44,16 @@ class DatabaseFile:
     The file has a temporary name until it is complete.
     """
 
-    def __init__(self, directory: str, index: int, files: Files) -> None:
+    def __init__(self, directory: str, index: int, files: FileOps) -> None:
         self.path = os.path.join(directory, database_name(index))
-        self._passing = os.path.join(directory, f"tmp{index:016x}.snap.db")
+        self._temp_path = os.path.join(directory, f"tmp{index:016x}.snap.db")
         self._files = files
         self._descriptor = -1
         self._size = 0
 
     def open(self) -> None:
-        self._files.may_change()
-        self._descriptor = os.open(self._passing, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+        self._files.check_in_place()
+        self._descriptor = os.open(self._temp_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
 
     def write(self, block: bytes) -> None:
         while block:
@@ -61,15 +61,15 @@ class DatabaseFile:
             self._size += written
             block = block[written:]
 
-    def keep(self) -> None:
+    def commit(self) -> None:
         self._files.sync(self._descriptor)
         self._close()
-        self._files.rename(self._passing, self.path)
+        self._files.rename(self._temp_path, self.path)
         self._files.sync_directory(os.path.dirname(self.path))
 
-    def drop(self) -> None:
+    def discard(self) -> None:
         self._close()
-        self._files.remove(self._passing)
+        self._files.remove(self._temp_path)
 
     def _close(self) -> None:
         descriptor, self._descriptor = self._descriptor, -1
@@ -80,7 +80,9 @@ class DatabaseFile:
 class ReceivedSnapshot:
     """Writes the blocks of an incoming snapshot to disk on a worker thread. ``size`` counts the bytes written."""
 
-    def __init__(self, directory: str, index: int, files: Files, worker: Worker, target: Target | None = None) -> None:
+    def __init__(
+        self, directory: str, index: int, files: FileOps, worker: Worker, target: SnapshotDestination | None = None
+    ) -> None:
         """Start receiving the snapshot at the Raft log index ``index``.
 
         ``target`` writes the received data to disk. By default, the data goes to a single bbolt file in ``directory``.
@@ -108,19 +110,19 @@ class ReceivedSnapshot:
         self._resume = resume
         return False
 
-    def finish(self, done: Done) -> None:
+    def finish(self, done: DoneCallback) -> None:
         """Finish writing the snapshot. The callback ``done`` receives None once all data is on disk, or an error.
 
         If ``done`` receives an error, the caller must call ``abort``.
         """
-        self._submit(self._target.keep, done)
+        self._submit(self._target.commit, done)
 
     def abort(self) -> None:
         """Remove the data that was received so far."""
-        self._worker.submit(self._target.drop, lambda _: None)
+        self._worker.submit(self._target.discard, lambda _: None)
 
-    def _submit(self, job: Callable[[], object], done: Done = lambda _: None) -> None:
-        self._worker.submit(partial(self._attempt, job), done)
+    def _submit(self, job: Callable[[], object], on_done: DoneCallback = lambda _: None) -> None:
+        self._worker.submit(partial(self._attempt, job), on_done)
 
     def _wrote(self, size: int, _error: BaseException | None) -> None:
         self._pending -= size

@@ -23,20 +23,20 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.consensus.raft.wal_records import decode_hard_state
-from pyetcd.storage.file_ops import Files
-from pyetcd.storage.wal_codec import RecordType, framed_records
+from pyetcd.storage.file_ops import FileOps
+from pyetcd.storage.wal_codec import RecordType, find_records
 from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, read_wal
 from pyetcd.storage.wal_segment_reader import read_from_offset
 from pyetcd.storage.wal_segment_writer import repair
 
 
 def recover(
-    directory: str, applied: int, files: Files, repaired: Callable[[TornTail], object] = lambda torn: None
+    directory: str, applied: int, files: FileOps, on_repaired: Callable[[TornTail], object] = lambda torn: None
 ) -> WalContents:
     """Read and return the contents of the WAL. ``applied`` is the index of the last entry that the database contains.
 
     If a crash left the last record incomplete (a torn tail), remove that record and report the repair to the callback
-    ``repaired``.
+    ``on_repaired``.
 
     Raises:
         CorruptWal: If the WAL has a corrupt record, does not continue from the database's last entry, or still ends
@@ -49,7 +49,7 @@ def recover(
     except TornTail as torn:
         check_nothing_committed_after(torn.path, torn.offset, torn.last_index)
         repair(torn, files)
-        repaired(torn)
+        on_repaired(torn)
         contents = _read_again(directory, applied)
     if contents.last_index < applied:
         raise CorruptWal(
@@ -90,8 +90,8 @@ def check_nothing_committed_after(path: str, offset: int, last_index: int) -> No
     # rest of the segment therefore proves that an entry was written completely and was lost afterward. A commit index
     # of 1 proves nothing, because a single-node cluster stores and commits its first entry in the same write.
     remainder = read_from_offset(path, offset)
-    states = framed_records(remainder, 0, len(remainder), RecordType.STATE)
-    commit = max((_commit(state.data) for state in states), default=0)
+    states = find_records(remainder, 0, len(remainder), RecordType.STATE)
+    commit = max((_commit_index(state.data) for state in states), default=0)
     if commit > max(last_index, 1):
         raise CorruptWal(
             f"{path}: corrupt record at offset {offset}: the WAL is readable up to entry {last_index}, "
@@ -99,7 +99,7 @@ def check_nothing_committed_after(path: str, offset: int, last_index: int) -> No
         )
 
 
-def _commit(state: bytes) -> int:
+def _commit_index(state: bytes) -> int:
     try:
         return decode_hard_state(state).commit
     except ValueError:  # the bytes are part of a value and only look like a record

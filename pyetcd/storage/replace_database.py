@@ -17,16 +17,16 @@ import os
 import shutil
 from typing import Final
 
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.sst_transfer import remove_leftovers
 
-STATE: Final = "rocks"
+DATABASE_DIR: Final = "rocks"
 PARTIAL: Final = "rocks.partial"
 RECEIVED: Final = "rocks.received"
 REPLACED: Final = "rocks.replaced"
 
 
-def settle(directory: str, files: Files) -> None:
+def recover_replacement(directory: str, files: FileOps) -> None:
     """Clean up after an interrupted snapshot transfer or installation. Call this before opening the database.
 
     If a snapshot was completely received and accepted, finish installing it. Then remove all temporary directories.
@@ -38,13 +38,13 @@ def settle(directory: str, files: Files) -> None:
     remove_leftovers(directory)
 
 
-def current_state(directory: str) -> str:
+def current_database(directory: str) -> str:
     """Return the database directory that the next start will use. This function changes nothing on disk."""
     received = os.path.join(directory, RECEIVED)
-    return received if os.path.isdir(received) else os.path.join(directory, STATE)
+    return received if os.path.isdir(received) else os.path.join(directory, DATABASE_DIR)
 
 
-def accept(directory: str, files: Files) -> None:
+def install_database(directory: str, files: FileOps) -> None:
     """Replace the current database with the new database in ``rocks.partial``, which was loaded from a snapshot.
 
     The current database may still be open. This function blocks.
@@ -60,8 +60,8 @@ def remove_replaced(directory: str) -> None:
     shutil.rmtree(os.path.join(directory, REPLACED), ignore_errors=True)
 
 
-def _replace(directory: str, files: Files) -> None:
-    state, replaced = os.path.join(directory, STATE), os.path.join(directory, REPLACED)
+def _replace(directory: str, files: FileOps) -> None:
+    state, replaced = os.path.join(directory, DATABASE_DIR), os.path.join(directory, REPLACED)
     if os.path.isdir(state):
         remove_replaced(directory)
         files.rename(state, replaced)

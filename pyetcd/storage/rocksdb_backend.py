@@ -31,21 +31,28 @@ from rocksdict import AccessType, CompactOptions, Rdict, WriteBatch, WriteOption
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.latency_histogram import Histogram
 from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, scan_columns, take_batch
-from pyetcd.storage.bbolt_size_estimate import COUNTED, SHARES, SMALL, PageAccount, share, shares
-from pyetcd.storage.directory_handle import readable
-from pyetcd.storage.large_batch_writer import RocksEarlyBatch
+from pyetcd.storage.bbolt_size_estimate import (
+    COUNTED_BUCKETS,
+    LEAF_BYTES,
+    PRECOMPUTED_SIZES,
+    SizeEstimate,
+    leaf_bytes,
+    total_leaf_bytes,
+)
+from pyetcd.storage.directory_handle import resolve_fd_paths
+from pyetcd.storage.large_batch_writer import RocksStagedBatch
 from pyetcd.storage.rocksdb_file_links import LinkedDirectory, link_tables
 from pyetcd.storage.rocksdb_options import options
 from pyetcd.storage.rocksdb_reader import RocksReader, Row
 
 _PREFIX: Final = {bucket: bytes((n,)) for n, bucket in enumerate(Bucket, start=1)}
 _AFTER: Final = {bucket: bytes((n + 1,)) for n, bucket in enumerate(Bucket, start=1)}
-_ACCOUNT: Final = b"\xff"  # the key of the page account, which sorts after all buckets
+_SIZE_ESTIMATE_KEY: Final = b"\xff"  # the key of the page account, which sorts after all buckets
 _UNFINISHED: Final = b"\xfe"  # stores the key of the first uncommitted revision (begin_staged_batch)
 _FEW_ROWS: Final = 64
 _FEW_BYTES: Final = 256 << 10
 _KEY: Final = Bucket.KEY
-_BUSY: Final = 2  # memtables being flushed; with one more, a write would block the event loop
+_MAX_PENDING_FLUSHES: Final = 2  # memtables being flushed; with one more, a write would block the event loop
 
 
 class RocksBackend:
@@ -59,10 +66,10 @@ class RocksBackend:
     def __init__(
         self,
         path: str,
-        damaged: Callable[[DamagedState], object] = lambda error: None,
+        on_corruption: Callable[[DamagedState], object] = lambda error: None,
         *,
         read_only: bool = False,
-        may_change: Callable[[], None] = lambda: None,
+        check_in_place: Callable[[], None] = lambda: None,
     ) -> None:
         """Open the database.
 
@@ -70,11 +77,11 @@ class RocksBackend:
             path: The database directory, which is created if it is missing. RocksDB opens files under this path for as
                 long as the database is open. A server must therefore pass a path that stays valid if the directory is
                 renamed or replaced (see directory_handle.py).
-            damaged: A function that receives each DamagedState error for logging.
+            on_corruption: A function that receives each DamagedState error for logging.
             read_only: True to leave the directory unmodified. The caller must then call abandon() instead of commit()
                 or close().
-            may_change: A function that is called before each flush. It must raise OSError if the directory no longer
-                belongs to this server.
+            check_in_place: A function that is called before each flush. It must raise OSError if the directory no
+                longer belongs to this server.
         """
         self.path = path
         self.commit_timings = Histogram()
@@ -82,37 +89,39 @@ class RocksBackend:
         self._committed_bytes = 0  # the size estimate at the last commit
         self._unsynced = WriteOptions()
         setattr(self._unsynced, "disable_wal", True)  # noqa: B010 -- a property; its type stub says method
-        self._may_change = may_change
+        self._check_in_place = check_in_place
         self._links: LinkedDirectory | None = None
         self._in_use: set[None] = set()  # shared with snapshots; any object that supports weak references would do
         opened = path
         try:
             if read_only:  # rocksdict writes its settings to the directory even in read-only mode
-                self._links = LinkedDirectory(path, leave_out="rocksdict-config.json")
+                self._links = LinkedDirectory(path, exclude="rocksdict-config.json")
                 opened = self._links.path
             self._db = _open(opened, read_only)
         except Exception as error:
             self._drop_links()
-            raise DiskFailure(readable(f"cannot open the database in {path}: {error}".replace(opened, path))) from error
-        self._tables = RocksReader(self._db, path, damaged, opened)
+            raise DiskFailure(
+                resolve_fd_paths(f"cannot open the database in {path}: {error}".replace(opened, path))
+            ) from error
+        self._tables = RocksReader(self._db, path, on_corruption, opened)
         try:
-            self._account = PageAccount.decode(self._tables.get(_ACCOUNT) or b"")
+            self._account = SizeEstimate.decode(self._tables.get(_SIZE_ESTIMATE_KEY) or b"")
             self._unfinished = self._tables.get(_UNFINISHED)
         except DamagedState:
             self._close_files()
             raise
         if self._unfinished is not None and not read_only:
-            self._forget_unfinished(self._unfinished)
+            self._delete_unfinished(self._unfinished)
 
     # -- Backend --------------------------------------------------------------------------------------------------
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
         if bucket is _KEY:  # revisions are never rewritten
             size = len(key) + len(value)
-            self._account.bytes += SHARES[size] if size < SMALL else share(size)
-        elif bucket in COUNTED:
-            self._discount(bucket, key)
-            self._account.bytes += share(len(key) + len(value))
+            self._account.bytes += LEAF_BYTES[size] if size < PRECOMPUTED_SIZES else leaf_bytes(size)
+        elif bucket in COUNTED_BUCKETS:
+            self._subtract_size(bucket, key)
+            self._account.bytes += leaf_bytes(len(key) + len(value))
         self._pending[_PREFIX[bucket] + key] = value
 
     def put_all(self, bucket: Bucket, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
@@ -120,7 +129,7 @@ class RocksBackend:
             for key, value in zip(keys, values, strict=True):
                 self.put(bucket, key, value)
             return
-        self._account.bytes += shares(keys, values)
+        self._account.bytes += total_leaf_bytes(keys, values)
         prefix = _PREFIX[bucket]
         self._pending.update(zip([prefix + key for key in keys], values, strict=True))
 
@@ -130,10 +139,10 @@ class RocksBackend:
         If ``value`` is not given, the entry must be read to update the size estimate. The deletion then takes 1.4 µs
         instead of 0.6 µs (`make micro`).
         """
-        if value is not None and bucket in COUNTED:
-            self._account.bytes -= share(len(key) + len(value))
-        elif bucket in COUNTED:
-            self._discount(bucket, key)
+        if value is not None and bucket in COUNTED_BUCKETS:
+            self._account.bytes -= leaf_bytes(len(key) + len(value))
+        elif bucket in COUNTED_BUCKETS:
+            self._subtract_size(bucket, key)
         self._pending[_PREFIX[bucket] + key] = None
 
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
@@ -145,7 +154,7 @@ class RocksBackend:
 
     def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int = 0) -> list[tuple[bytes, bytes]]:
         low = _PREFIX[bucket] + start
-        high = self._end(bucket) if end is None else _PREFIX[bucket] + end
+        high = self._upper_bound(bucket) if end is None else _PREFIX[bucket] + end
         if low >= high:
             return []
         changed = {key: value for key, value in self._pending.items() if low <= key < high} if self._pending else {}
@@ -162,7 +171,7 @@ class RocksBackend:
 
     def batch(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int) -> Batch:
         low = _PREFIX[bucket] + start
-        high = self._end(bucket) if end is None else _PREFIX[bucket] + end
+        high = self._upper_bound(bucket) if end is None else _PREFIX[bucket] + end
         if low >= high:
             return [], None
         rows, following = self._tables.batch(low, high, limit)
@@ -182,7 +191,7 @@ class RocksBackend:
         """
         if self._pending:
             return 0, scan_columns(self, bucket, size)
-        return 1, self._tables.columns(_PREFIX[bucket], self._end(bucket), size)
+        return 1, self._tables.columns(_PREFIX[bucket], self._upper_bound(bucket), size)
 
     def commit(self) -> None:
         pending = self._pending
@@ -197,11 +206,11 @@ class RocksBackend:
             else:
                 put(key, value)
         self._account.grow()
-        put(_ACCOUNT, self._account.encode())
+        put(_SIZE_ESTIMATE_KEY, self._account.encode())
         try:
             self._db.write(batch, self._unsynced)
         except Exception as error:
-            raise DiskFailure(readable(f"cannot write to the database: {error}")) from error
+            raise DiskFailure(resolve_fd_paths(f"cannot write to the database: {error}")) from error
         self._pending = {}
         self._committed_bytes = self._account.bytes
         self.commit_timings.add(perf_counter() - started)
@@ -220,7 +229,7 @@ class RocksBackend:
     def snapshot(self) -> RocksSnapshot:
         """Return a snapshot of all buckets, which later writes do not affect."""
         self.commit()
-        return RocksSnapshot(self._tables, self._end, self._in_use)
+        return RocksSnapshot(self._tables, self._upper_bound, self._in_use)
 
     def checkpoint(self, directory: str) -> None:
         """Flush all commits, and copy the database to ``directory`` by hard-linking the RocksDB table files.
@@ -235,13 +244,13 @@ class RocksBackend:
         try:
             link_tables(path, directory)
         except OSError as error:
-            raise DiskFailure(readable(f"cannot copy the database: {error}")) from error
+            raise DiskFailure(resolve_fd_paths(f"cannot copy the database: {error}")) from error
 
     def table_names(self) -> set[str]:
         """Return the file names of the RocksDB tables that are part of the current database."""
         return {os.path.basename(table["name"]) for table in self._db.live_files()}
 
-    def take_over(self, other: RocksBackend) -> RocksBackend:
+    def swap_database(self, other: RocksBackend) -> RocksBackend:
         """Swap databases with ``other``. Return ``other``, which now has the old database and must be closed."""
         names = ("path", "_db", "_tables", "_account", "_pending", "_unfinished", "_in_use")
         for name in names:
@@ -252,18 +261,20 @@ class RocksBackend:
 
     # -- a batch too large for one write --------------------------------------------------------------------------
 
-    def begin_staged_batch(self, start: bytes) -> RocksEarlyBatch:
+    def begin_staged_batch(self, start: bytes) -> RocksStagedBatch:
         assert self._unfinished is None
         self._unfinished = _PREFIX[Bucket.KEY] + start
-        return RocksEarlyBatch(_PREFIX[Bucket.KEY], self.get, self.write_early, self._join_early)
+        return RocksStagedBatch(_PREFIX[Bucket.KEY], self.get, self.write_staged, self._publish_staged)
 
-    def write_early(self, rows: dict[bytes, bytes]) -> bool:
+    def write_staged(self, rows: dict[bytes, bytes]) -> bool:
         """Write ``rows``, which are part of a large batch, to RocksDB before that batch is committed.
 
         Return False without writing if RocksDB has too many pending flushes. The caller must then try again later.
         """
         number = self._db.property_int_value
-        if (number("rocksdb.num-immutable-mem-table") or 0) >= _BUSY and not number("rocksdb.background-errors"):
+        if (number("rocksdb.num-immutable-mem-table") or 0) >= _MAX_PENDING_FLUSHES and not number(
+            "rocksdb.background-errors"
+        ):
             return False
         batch = WriteBatch(raw_mode=True)
         batch.put(_UNFINISHED, self._unfinished)
@@ -272,7 +283,7 @@ class RocksBackend:
         self._db.write(batch, self._unsynced)
         return True
 
-    def _join_early(self, rows: dict[bytes, bytes], size: int) -> None:
+    def _publish_staged(self, rows: dict[bytes, bytes], size: int) -> None:
         """Add the rest of a large batch to the next commit. The earlier parts of the batch are already in RocksDB.
 
         Args:
@@ -286,7 +297,7 @@ class RocksBackend:
         self._account.bytes += size
         self._unfinished = None
 
-    def _end(self, bucket: Bucket) -> bytes:
+    def _upper_bound(self, bucket: Bucket) -> bytes:
         """Return the RocksDB key at which reads of ``bucket`` must stop (an exclusive upper bound).
 
         While a large batch is being written in parts, the bound is the start of that batch, so reads do not see the
@@ -294,7 +305,7 @@ class RocksBackend:
         """
         return self._unfinished if bucket is Bucket.KEY and self._unfinished else _AFTER[bucket]
 
-    def _forget_unfinished(self, start: bytes) -> None:
+    def _delete_unfinished(self, start: bytes) -> None:
         """Remove the rows of a large batch that a previous process wrote but never committed.
 
         No data is lost, because replaying the WAL writes the rows again.
@@ -310,10 +321,10 @@ class RocksBackend:
     def flush(self) -> None:
         """Block until all earlier commits are on disk. This method may run on any thread."""
         try:
-            self._may_change()
+            self._check_in_place()
             self._db.flush(True)
         except Exception as error:
-            raise DiskFailure(readable(f"cannot flush the database: {error}")) from error
+            raise DiskFailure(resolve_fd_paths(f"cannot flush the database: {error}")) from error
 
     def compact_files(self) -> None:
         """Rewrite all tables without the deleted rows. This blocks, and may run on any thread.
@@ -357,15 +368,15 @@ class RocksBackend:
         self._pending = {}
         self._close_files()
 
-    def retire(self, unused: Callable[[], object]) -> None:
+    def retire(self, on_unused: Callable[[], object]) -> None:
         """Close this database after it has been replaced.
 
         Args:
-            unused: A callback that reports that the database files can be removed. It runs once no reader holds a
+            on_unused: A callback that reports that the database files can be removed. It runs once no reader holds a
                 RocksSnapshot of this database, and may run on any thread.
         """
         self.abandon()
-        finalizer: Any = weakref.finalize(self._in_use, unused)
+        finalizer: Any = weakref.finalize(self._in_use, on_unused)
         finalizer.atexit = False
         self._in_use = set()
 
@@ -379,13 +390,13 @@ class RocksBackend:
         if self._links is not None:
             self._links.close()
 
-    def _discount(self, bucket: Bucket, key: bytes) -> None:
+    def _subtract_size(self, bucket: Bucket, key: bytes) -> None:
         try:
             value = self.get(bucket, key)
         except DamagedState:  # a write must not fail halfway just to keep the size estimate exact
             return
         if value is not None:
-            self._account.bytes -= share(len(key) + len(value))
+            self._account.bytes -= leaf_bytes(len(key) + len(value))
 
 
 def _open(path: str, read_only: bool) -> Rdict:
@@ -407,7 +418,7 @@ class RocksSnapshot:
 
     def __init__(self, tables: RocksReader, end: Callable[[Bucket], bytes], in_use: object) -> None:
         self._in_use = in_use
-        self._walks = {bucket: tables.opened(_PREFIX[bucket], end(bucket), 1) for bucket in Bucket}
+        self._walks = {bucket: tables.snapshot_range(_PREFIX[bucket], end(bucket), 1) for bucket in Bucket}
 
     def rows(self, bucket: str) -> Iterator[Row]:
         """Yield a bucket's entries in ascending order. Only one iteration may run at a time.

@@ -24,14 +24,14 @@ class LinkedDirectory:
 
     Args:
         original: The directory whose files are linked.
-        leave_out: The name of one file that gets no link.
+        exclude: The name of one file that gets no link.
 
     Attributes:
         path: The path of the temporary directory.
     """
 
-    def __init__(self, original: str, leave_out: str) -> None:
-        names = [name for name in os.listdir(original) if name != leave_out]
+    def __init__(self, original: str, exclude: str) -> None:
+        names = [name for name in os.listdir(original) if name != exclude]
         self._directory = TemporaryDirectory(prefix="pyetcd-")
         self.path = self._directory.name
         for name in names:

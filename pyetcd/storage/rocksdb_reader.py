@@ -21,7 +21,7 @@ from rocksdict import Rdict, ReadOptions
 
 from pyetcd.errors import DamagedState
 from pyetcd.state.mvcc.backend import Batch, Rows, in_batches, take_batch
-from pyetcd.storage.directory_handle import readable
+from pyetcd.storage.directory_handle import resolve_fd_paths
 
 _READAHEAD: Final = 1 << 20
 
@@ -34,28 +34,28 @@ class RocksReader:
     Args:
         db: The open database.
         path: The database directory to show in error messages.
-        damaged: A function that is called with each DamagedState error, so that the error can be logged.
-        opened: The directory that was actually passed to RocksDB, such as a temporary directory of links. Error
+        on_corruption: A function that is called with each DamagedState error, so that the error can be logged.
+        snapshot_range: The directory that was actually passed to RocksDB, such as a temporary directory of links. Error
             messages show ``path`` in its place.
     """
 
-    def __init__(self, db: Rdict, path: str, damaged: Callable[[DamagedState], object], opened: str) -> None:
+    def __init__(self, db: Rdict, path: str, on_corruption: Callable[[DamagedState], object], opened_path: str) -> None:
         self._db = db
-        self._opened = opened
+        self._opened_path = opened_path
         self._path = path
-        self._damaged = damaged
+        self._on_corruption = on_corruption
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value of a key, or None if there is none."""
         try:
             found: bytes | None = self._db.get(key)
         except Exception as error:
-            raise self.failure(error) from error
+            raise self.report_failure(error) from error
         return found
 
     def scan(self, low: bytes, high: bytes, limit: int) -> list[Row]:
         """Return up to ``limit`` rows of ``[low, high)`` in ascending order. A ``limit`` of 0 means no limit."""
-        items: Any = self._db.items(from_key=low, read_opt=_below(high))
+        items: Any = self._db.items(from_key=low, read_opt=_bounded_options(high))
         rows: list[Row] = list(islice(items, limit or None))
         if not limit or len(rows) < limit:
             self._check_exhausted(rows[-1][0] + b"\0" if rows else low, high)
@@ -67,7 +67,7 @@ class RocksReader:
         Return ``(rows, next_key)``. The next batch begins at ``next_key``, which is None if the end of the range was
         reached. A batch can have fewer than ``limit`` rows if the values are large.
         """
-        items: Any = self._db.items(from_key=low, read_opt=_below(high))
+        items: Any = self._db.items(from_key=low, read_opt=_bounded_options(high))
         rows, following = take_batch(items, limit)
         if following is None:
             self._check_exhausted(rows[-1][0] + b"\0" if rows else low, high)
@@ -78,7 +78,7 @@ class RocksReader:
 
         Each batch is a pair ``(keys, values)``. The caller must not write to the database during the iteration.
         """
-        options = _below(high)
+        options = _bounded_options(high)
         options.set_readahead_size(_READAHEAD)
         items: Any = self._db.items(from_key=low, read_opt=options)
         for rows in in_batches(items, size):
@@ -88,18 +88,18 @@ class RocksReader:
             low = keys[-1] + b"\0"
         self._check_exhausted(low, high)
 
-    def opened(self, low: bytes, high: bytes, skip: int) -> Callable[[], Iterator[Row]]:
+    def snapshot_range(self, low: bytes, high: bytes, prefix_length: int) -> Callable[[], Iterator[Row]]:
         """Take a snapshot of the rows with keys in ``[low, high)``, and return a function that iterates over them.
 
-        The iteration yields (key, value) pairs, with the first ``skip`` bytes of each key removed. The returned
-        function can be called repeatedly, but only one iteration may run at a time.
+        The iteration yields (key, value) pairs, with the first ``prefix_length`` bytes of each key removed. The
+        returned function can be called repeatedly, but only one iteration may run at a time.
 
         Drop all references to the function when you are done. Until then, RocksDB keeps the snapshot's files, and the
         database cannot be closed.
         """
         # A raw iterator serves as the snapshot, because rocksdict's snapshot objects do not hide later writes.
-        at: Any = self._db.iter(_below(high))
-        return lambda: self._walk(at, low, skip)
+        iterator: Any = self._db.iter(_bounded_options(high))
+        return lambda: self._walk(iterator, low, prefix_length)
 
     def check_background(self) -> None:
         """Raise DamagedState if a background flush or compaction of RocksDB has failed, for example on a corrupt block.
@@ -107,44 +107,44 @@ class RocksReader:
         RocksDB raises no error at the time of such a failure, but rejects all later writes.
         """
         if self._db.property_int_value("rocksdb.background-errors"):
-            raise self.failure(
+            raise self.report_failure(
                 "a RocksDB background flush or compaction failed. See the file LOG in the database directory"
             )
 
-    def failure(self, reason: object) -> DamagedState:
+    def report_failure(self, reason: object) -> DamagedState:
         """Return a DamagedState error that describes a failed read.
 
-        The method also passes the error to the constructor's ``damaged`` callback, which logs it.
+        The method also passes the error to the constructor's ``on_corruption`` callback, which logs it.
         """
-        text = f"cannot read the database in {self._path}: {reason}".replace(self._opened, self._path)
-        error = DamagedState(readable(text))
-        self._damaged(error)
+        text = f"cannot read the database in {self._path}: {reason}".replace(self._opened_path, self._path)
+        error = DamagedState(resolve_fd_paths(text))
+        self._on_corruption(error)
         return error
 
-    def _walk(self, at: Any, low: bytes, skip: int) -> Iterator[Row]:
-        valid, key, value, following = at.valid, at.key, at.value, at.next
+    def _walk(self, iterator: Any, low: bytes, prefix_length: int) -> Iterator[Row]:
+        valid, key, value, following = iterator.valid, iterator.key, iterator.value, iterator.next
         try:
-            at.seek(low)
+            iterator.seek(low)
             while valid():
-                yield key()[skip:], value()
+                yield key()[prefix_length:], value()
                 following()
-            at.status()
+            iterator.status()
         except Exception as error:
-            raise self.failure(error) from error
+            raise self.report_failure(error) from error
 
     def _check_exhausted(self, start: bytes, high: bytes) -> None:
-        at = self._db.iter(_below(high))
-        at.seek(start)
-        follows = at.valid()
+        iterator = self._db.iter(_bounded_options(high))
+        iterator.seek(start)
+        follows = iterator.valid()
         try:
-            at.status()
+            iterator.status()
         except Exception as error:
-            raise self.failure(error) from error
+            raise self.report_failure(error) from error
         if follows:
-            raise self.failure(f"a scan stopped unexpectedly before key {at.key().hex()}")
+            raise self.report_failure(f"a scan stopped unexpectedly before key {iterator.key().hex()}")
 
 
-def _below(high: bytes) -> ReadOptions:
+def _bounded_options(high: bytes) -> ReadOptions:
     options = ReadOptions()
     options.set_iterate_upper_bound(high)
     return options

@@ -18,7 +18,7 @@ from google_crc32c import extend
 
 from pyetcd.consensus.raft.wal_records import ConfState, decode_conf_state, encode_conf_state
 from pyetcd.pb.varint import fields, varint
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord
 
 _NAME: Final = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.snap")
@@ -61,22 +61,22 @@ def decode_snap(file: bytes, name: str) -> tuple[SnapshotRecord, bytes]:
         raise CorruptWal(f"{name}: corrupt snapshot file: {error}") from None
 
 
-def write_snap(directory: str, snapshot: SnapshotRecord, files: Files, data: bytes = b"") -> None:
+def write_snap(directory: str, snapshot: SnapshotRecord, files: FileOps, data: bytes = b"") -> None:
     """Write and sync the file of a snapshot, and sync its directory."""
     write_encoded(directory, snapshot, files, encode_snap(snapshot, data))
 
 
-def write_encoded(directory: str, snapshot: SnapshotRecord, files: Files, file: bytes) -> None:
+def write_encoded(directory: str, snapshot: SnapshotRecord, files: FileOps, file: bytes) -> None:
     """Write and sync an already encoded snapshot file, and sync its directory."""
     files.write_file(os.path.join(directory, snap_name(snapshot)), file)
     files.sync_directory(directory)
 
 
-def purge_snaps(directory: str, keep: int, files: Files | None = None) -> None:
+def purge_snaps(directory: str, keep: int, files: FileOps | None = None) -> None:
     """Remove all .snap files except the newest ``keep`` files (--max-snapshots). A ``keep`` of 0 removes nothing."""
     names = sorted(name for name in os.listdir(directory) if _NAME.fullmatch(name))
     for name in names[:-keep] if keep else []:
-        (files or Files()).remove(os.path.join(directory, name))
+        (files or FileOps()).remove(os.path.join(directory, name))
 
 
 def _field(tag: bytes, value: bytes) -> bytes:

@@ -20,7 +20,7 @@ from errno import EPROTO
 from threading import Lock
 from typing import Final
 
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 
 FORMAT: Final = "rocksdb-1"
 """The name of the table format that a member advertises to its peers.
@@ -38,7 +38,7 @@ _LONGEST_LIST: Final = 1 << 20
 _UNUSED: Final = ("LOG", "LOCK", "IDENTITY")
 
 
-class SentTables:
+class TableSender:
     """Reads a directory of RocksDB table files as one byte stream, for sending as a snapshot.
 
     No other code may modify the directory while this object is open. Every method may block and may run on any thread.
@@ -47,10 +47,10 @@ class SentTables:
     def __init__(self, directory: str) -> None:
         self._directory = directory
         names = sorted(name for name in os.listdir(directory) if name not in _UNUSED)
-        self._rest = [(name, os.path.getsize(os.path.join(directory, name))) for name in names]
-        listed = json.dumps(self._rest).encode()
-        self._head = len(listed).to_bytes(8) + listed
-        self.size = len(self._head) + sum(size for _, size in self._rest)
+        self._remaining_files = [(name, os.path.getsize(os.path.join(directory, name))) for name in names]
+        listed = json.dumps(self._remaining_files).encode()
+        self._header = len(listed).to_bytes(8) + listed
+        self.size = len(self._header) + sum(size for _, size in self._remaining_files)
         self._descriptor = -1
         self._lock = Lock()
 
@@ -64,16 +64,16 @@ class SentTables:
         with self._lock:
             if self._descriptor >= 0:
                 self._end_file()
-            self._rest.clear()
+            self._remaining_files.clear()
             shutil.rmtree(self._directory, ignore_errors=True)
 
     def _read(self, size: int) -> bytes:
-        if self._head:
-            head, self._head = self._head, b""
-            return head
-        while self._rest:
+        if self._header:
+            header, self._header = self._header, b""
+            return header
+        while self._remaining_files:
             if self._descriptor < 0:
-                self._descriptor = os.open(os.path.join(self._directory, self._rest[0][0]), os.O_RDONLY)
+                self._descriptor = os.open(os.path.join(self._directory, self._remaining_files[0][0]), os.O_RDONLY)
             if data := os.read(self._descriptor, size):
                 return data
             self._end_file()
@@ -82,84 +82,84 @@ class SentTables:
     def _end_file(self) -> None:
         os.close(self._descriptor)
         self._descriptor = -1
-        del self._rest[0]
+        del self._remaining_files[0]
 
 
-class TableDirectory:
+class TableReceiver:
     """Receives a snapshot from another member, and stores the snapshot's RocksDB table files in a new directory.
 
     The attribute ``path`` is the location of that directory. The incoming data begins with a list of file names and
     sizes. The methods raise OSError if the list is invalid, the data does not match the list, or a disk operation
     fails.
 
-    This class implements the interface ``received_snapshot.Target``.
+    This class implements the interface ``received_snapshot.SnapshotDestination``.
     """
 
-    def __init__(self, directory: str, index: int, files: Files) -> None:
+    def __init__(self, directory: str, index: int, files: FileOps) -> None:
         self.path = incoming_tables(directory, index)
-        self._passing = f"{self.path}.part"
+        self._temp_path = f"{self.path}.part"
         self._files = files
-        self._head: bytes | None = b""
-        self._rest: list[tuple[str, int]] = []
+        self._header: bytes | None = b""
+        self._remaining_files: list[tuple[str, int]] = []
         self._descriptor = -1
-        self._missing = 0
+        self._bytes_left = 0
 
     def open(self) -> None:
-        self._files.may_change()
-        shutil.rmtree(self._passing, ignore_errors=True)
-        os.mkdir(self._passing, 0o700)
+        self._files.check_in_place()
+        shutil.rmtree(self._temp_path, ignore_errors=True)
+        os.mkdir(self._temp_path, 0o700)
 
     def write(self, block: bytes) -> None:
-        if self._head is not None:
-            block = self._read_list(self._head + block)
+        if self._header is not None:
+            block = self._read_list(self._header + block)
         while block:
             if self._descriptor < 0:
                 raise _malformed("received more data than the file sizes that the leader announced")
-            written = os.write(self._descriptor, block[: self._missing] if self._missing < len(block) else block)
-            self._missing -= written
+            written = os.write(self._descriptor, block[: self._bytes_left] if self._bytes_left < len(block) else block)
+            self._bytes_left -= written
             block = block[written:]
             self._end_files()
 
-    def keep(self) -> None:
-        if self._head is not None or self._descriptor >= 0:
+    def commit(self) -> None:
+        if self._header is not None or self._descriptor >= 0:
             raise _malformed("received less data than the file sizes that the leader announced")
-        self._files.sync_directory(self._passing)
+        self._files.sync_directory(self._temp_path)
         shutil.rmtree(self.path, ignore_errors=True)  # from an earlier transfer of the same snapshot
-        self._files.rename(self._passing, self.path)
+        self._files.rename(self._temp_path, self.path)
         self._files.sync_directory(os.path.dirname(self.path))
 
-    def drop(self) -> None:
+    def discard(self) -> None:
         self._close()
-        shutil.rmtree(self._passing, ignore_errors=True)
+        shutil.rmtree(self._temp_path, ignore_errors=True)
 
-    def _read_list(self, head: bytes) -> bytes:
+    def _read_list(self, received: bytes) -> bytes:
         """Parse the list of file names and sizes with which a snapshot begins, and return the bytes after the list.
 
-        The argument ``head`` holds all bytes received so far. If the list is still incomplete, keep those bytes for the
-        next call and return b"".
+        The argument ``received`` holds all bytes received so far. If the list is still incomplete, keep those bytes for
+        the next call and return b"".
         """
-        size = int.from_bytes(head[:8])
-        if len(head) >= 8 and size > _LONGEST_LIST:
+        size = int.from_bytes(received[:8])
+        if len(received) >= 8 and size > _LONGEST_LIST:
             raise _malformed(f"the list of database files has {size} bytes, but the limit is {_LONGEST_LIST}")
-        if len(head) < 8 + size:
-            self._head = head
+        if len(received) < 8 + size:
+            self._header = received
             return b""
-        self._head = None
-        self._rest = _listed(head[8 : 8 + size])
+        self._header = None
+        self._remaining_files = _parse_file_list(received[8 : 8 + size])
         self._next_file()
         self._end_files()
-        return head[8 + size :]
+        return received[8 + size :]
 
     def _next_file(self) -> None:
-        if self._rest:
-            name, self._missing = self._rest.pop(0)
-            path = os.path.join(self._passing, name)
+        if self._remaining_files:
+            name, self._bytes_left = self._remaining_files.pop(0)
+            path = os.path.join(self._temp_path, name)
             self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
 
     def _end_files(self) -> None:
         """If the current file is complete, sync and close it, and open the next file."""
         # This is a loop because the next file is already complete if its size is 0.
-        while self._descriptor >= 0 and not self._missing:
+        while self._descriptor >= 0 and not self._bytes_left:
             self._files.sync(self._descriptor)
             self._close()
             self._next_file()
@@ -175,7 +175,7 @@ def incoming_tables(directory: str, index: int) -> str:
     return os.path.join(directory, f"{INCOMING}{index:016x}")
 
 
-def move_tables(source: str, target: str, files: Files) -> None:
+def move_tables(source: str, target: str, files: FileOps) -> None:
     """Move the files from ``source`` into the empty directory ``target``, and remove ``source``."""
     for name in os.listdir(source):
         files.rename(os.path.join(source, name), os.path.join(target, name))
@@ -189,7 +189,7 @@ def remove_leftovers(directory: str) -> None:
             shutil.rmtree(os.path.join(directory, name), ignore_errors=True)
 
 
-def _listed(data: bytes) -> list[tuple[str, int]]:
+def _parse_file_list(data: bytes) -> list[tuple[str, int]]:
     """Parse the JSON file list of a transfer into ``(name, size)`` pairs. Names that are paths are rejected."""
     try:
         listed = [(str(name), int(size)) for name, size in json.loads(data)]

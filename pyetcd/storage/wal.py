@@ -27,8 +27,8 @@ from pyetcd.consensus.raft.wal_records import Entry, HardState, encode_conf_stat
 from pyetcd.errors import DiskFailure
 from pyetcd.latency_histogram import Histogram
 from pyetcd.pb.varint import varint
-from pyetcd.storage.directory_handle import readable
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.directory_handle import resolve_fd_paths
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.wal_codec import RecordEncoder, RecordType
 from pyetcd.storage.wal_reader import (
     CorruptWal,
@@ -41,11 +41,12 @@ from pyetcd.storage.wal_reader import (
     segment_name,
 )
 from pyetcd.storage.wal_segment_writer import SEGMENT_SIZE, SegmentWriter, next_segment, open_locked
-from pyetcd.storage.worker_thread import Done, Job, Worker
+from pyetcd.storage.worker_thread import DoneCallback, Job, Worker
 
 _PREPARE_AT: Final = 0.5  # the fraction of a segment after which the next segment is preallocated
 _INLINE_BYTES: Final = 65536
-_FEW: Final = 8  # the maximum entries of an inline write; the event loop could do little else during such a short write
+# the maximum entries of an inline write; the event loop could do little else during such a short write
+_MAX_INLINE_ENTRIES: Final = 8
 _SLOW: Final = 0.001  # seconds; for a slower write, the cost of two thread switches is negligible
 SLOW_SYNC_SECONDS: Final = 1.0
 _TOO_SLOW: Final = 0.04
@@ -107,7 +108,7 @@ class WriteAheadLog:
         worker: Worker,
         soon: Callable[..., object],
         *,
-        files: Files | None = None,
+        files: FileOps | None = None,
         max_files: int = 5,
         segment_size: int = SEGMENT_SIZE,
         now: Callable[[], float] = time.perf_counter,
@@ -117,13 +118,13 @@ class WriteAheadLog:
         This method blocks briefly. Raises WalLocked if another process has the WAL open.
         """
         directory = os.path.dirname(contents.segments[0].path)
-        tail = SegmentWriter(directory, contents.segments, files or Files(), segment_size)
+        tail = SegmentWriter(directory, contents.segments, files or FileOps(), segment_size)
         tail.continue_at(contents.tail_offset)
         return cls(tail, contents, worker, soon, max_files=max_files, now=now)
 
     # -- writing --------------------------------------------------------------------------------------------------
 
-    def save(self, ready: Ready, done: Done) -> bool:
+    def save(self, ready: Ready, done: DoneCallback) -> bool:
         """Write the Raft entries in ``ready.entries``, followed by the hard state in ``ready.hard_state``.
 
         If the result is True, the caller can continue at once, and the callback ``done`` is never called. If
@@ -138,18 +139,18 @@ class WriteAheadLog:
             self._last_index = ready.entries[-1].index
         if ready.hard_state is not None:
             self._hard_state = ready.hard_state
-            self._note_state(ready.entries)
+            self._queue_hard_state(ready.entries)
         elif ready.must_sync and self._commit_withheld:
-            self._note_state(ready.entries)
+            self._queue_hard_state(ready.entries)
         if not ready.must_sync and len(pending) <= 10_000:
             return True
         if self._commit_withheld and any(entry.type for entry in ready.entries):
             # A follower must know the set of voters before it acknowledges anything, which requires a second write.
             self._write_pending(_ignore_error, False)
-            self._note_state(())
-        return self._write_pending(done, len(ready.entries) <= _FEW)
+            self._queue_hard_state(())
+        return self._write_pending(done, len(ready.entries) <= _MAX_INLINE_ENTRIES)
 
-    def save_snapshot(self, snapshot: SnapshotRecord, before: Job | None, done: Done) -> None:
+    def save_snapshot(self, snapshot: SnapshotRecord, before: Job | None, done: DoneCallback) -> None:
         """Write a snapshot record to the WAL.
 
         The record says that a database or snapshot on disk has all changes up to the entry ``snapshot.index``.
@@ -161,7 +162,7 @@ class WriteAheadLog:
         """
         # Readers ignore a snapshot record whose index is above the stored commit index, so update that index first.
         if self._commit_withheld:
-            self._note_state(())
+            self._queue_hard_state(())
         self._pending.append(self._encoder.record(RecordType.SNAPSHOT, encode_snapshot_record(snapshot)))
         self._last_index = max(self._last_index, snapshot.index)
         self._write_pending(done, False, before)
@@ -198,7 +199,7 @@ class WriteAheadLog:
 
     # -- internals ------------------------------------------------------------------------------------------------
 
-    def _note_state(self, entries: Sequence[Entry]) -> None:
+    def _queue_hard_state(self, entries: Sequence[Entry]) -> None:
         """Queue a record of the Raft hard state, to be written after ``entries`` in the same WAL write.
 
         The record does not mark entries of the same write as committed, unless the commit index is 1. For example, with
@@ -217,7 +218,7 @@ class WriteAheadLog:
             commit = entries[0].index - 1
         self._pending.append(self._encoder.hard_state(term, vote, commit))
 
-    def _write_pending(self, done: Done, few: bool, before: Job | None = None) -> bool:
+    def _write_pending(self, done: DoneCallback, allow_inline: bool, before: Job | None = None) -> bool:
         if self.failure is not None:
             self._soon(done, self.failure)
             return False
@@ -227,13 +228,13 @@ class WriteAheadLog:
         self.bytes_written += len(data)
         cut = self._cut() if self._offset >= self._tail.segment_size else None
         fast = self._slowness < _TOO_SLOW and not self._in_flight and cut is None
-        if few and fast and len(data) < _INLINE_BYTES:
+        if allow_inline and fast and len(data) < _INLINE_BYTES:
             return self._write_inline(data, offset, done)
         self._in_flight += 1
         self._worker.submit(lambda: self._write(data, offset, before, cut), lambda error: self._written(error, done))
         if not self._preparing and self._offset > self._tail.segment_size * _PREPARE_AT:
             self._preparing = True
-            self._worker.submit(self._tail.prepare, self._ignore_prepare_error)
+            self._worker.submit(self._tail.preallocate_next, self._ignore_prepare_error)
         return False
 
     def _cut(self) -> Job:
@@ -274,10 +275,10 @@ class WriteAheadLog:
                 self._fail(error)
 
     def _fail(self, error: OSError) -> DiskFailure:
-        self.failure = failure = DiskFailure(readable(f"cannot write the WAL: {error}"))
+        self.failure = failure = DiskFailure(resolve_fd_paths(f"cannot write the WAL: {error}"))
         return failure
 
-    def _write_inline(self, data: bytes, offset: int, done: Done) -> bool:
+    def _write_inline(self, data: bytes, offset: int, done: DoneCallback) -> bool:
         try:
             self._write(data, offset, None, None)
         except DiskFailure as failure:
@@ -285,7 +286,7 @@ class WriteAheadLog:
             return False
         return True
 
-    def _written(self, error: BaseException | None, done: Done) -> None:
+    def _written(self, error: BaseException | None, done: DoneCallback) -> None:
         self._in_flight -= 1
         done(error)
 
@@ -313,7 +314,7 @@ def encode_snapshot_record(snapshot: SnapshotRecord) -> bytes:
 def create_wal(
     directory: str,
     metadata: bytes,
-    files: Files | None = None,
+    files: FileOps | None = None,
     segment_size: int = SEGMENT_SIZE,
     *,
     index: int = 0,
@@ -326,18 +327,18 @@ def create_wal(
     Raises DiskFailure if ``directory`` contains unrelated files or a WAL with entries. This differs from etcd, which
     deletes such files.
     """
-    files = files or Files()
+    files = files or FileOps()
     temporary = directory.rstrip("/") + ".tmp"
     _clear_directory(temporary)
     _clear_directory(directory)
     os.makedirs(temporary, 0o700, exist_ok=True)
     encoder = RecordEncoder()
-    head = encoder.record(RecordType.CRC) + encoder.record(RecordType.METADATA, metadata)
-    head += encoder.record(RecordType.SNAPSHOT, encode_snapshot_record(SnapshotRecord(0, 0)))
+    header = encoder.record(RecordType.CRC) + encoder.record(RecordType.METADATA, metadata)
+    header += encoder.record(RecordType.SNAPSHOT, encode_snapshot_record(SnapshotRecord(0, 0)))
     fd = open_locked(os.path.join(temporary, segment_name(0, index)), os.O_RDWR | os.O_CREAT)
     try:
         files.allocate(fd, segment_size)
-        files.write(fd, head, 0)
+        files.write(fd, header, 0)
         files.sync_directory(temporary)
     finally:
         os.close(fd)
@@ -358,7 +359,7 @@ def _clear_directory(directory: str) -> None:
     others = [name for name in names if name not in known and not name.endswith((".tmp", ".broken"))]
     if others or _has_entries(directory):
         what = f"the unrelated file {others[0]}" if others else "a WAL with entries"
-        display_path = readable(directory)
+        display_path = resolve_fd_paths(directory)
         raise DiskFailure(
             f"cannot create a WAL in {display_path}, because the directory contains {what}. Use a different --wal-dir"
         )
@@ -373,7 +374,7 @@ def _has_entries(directory: str) -> bool:
         if not segments:
             return False
         contents = read_wal(directory, before)
-        return bool(contents.entries) and not contents.is_blank
+        return bool(contents.entries) and not contents.needs_bootstrap
     except TornTail as torn:
         return torn.last_index > before
     except CorruptWal:

@@ -25,7 +25,7 @@ from pyetcd.consensus.raft.wal_records import Entry, HardState, encode_entry, en
 from pyetcd.pb.varint import LOW14, VARINTS, checked_varint, fields, varint
 from pyetcd.storage.wal_segment_reader import Bytes
 
-extend: Final[Callable[[int, bytes], int]] = google_crc32c.extend
+extend_crc: Final[Callable[[int, bytes], int]] = google_crc32c.extend
 
 
 class RecordType(IntEnum):
@@ -38,7 +38,7 @@ class RecordType(IntEnum):
     SNAPSHOT = 5
 
 
-class LogRecord(NamedTuple):
+class WalRecord(NamedTuple):
     """A decoded WAL record. ``end`` is the offset of the next record."""
 
     type: int
@@ -77,7 +77,7 @@ class RecordEncoder:
 
     def record(self, kind: RecordType, data: bytes = b"") -> bytes:
         """Encode one record, including its length field and its padding."""
-        self.crc = crc = extend(self.crc, data)
+        self.crc = crc = extend_crc(self.crc, data)
         message = b"\x08" + varint(kind) + b"\x10" + varint(crc)
         if data:
             message += b"\x1a" + varint(len(data)) + data
@@ -103,7 +103,7 @@ class RecordEncoder:
                     self._head = head = b"\x10" + varint(term) + b"\x18"
                     self._after_index = after_index = (varint(high) if high else b"") + b'"'
                 body = b"".join((head, low[index & 16383] if high else varint(index), after_index, small[size], data))
-            crc = extend(crc, body)
+            crc = extend_crc(crc, body)
             code = low[crc & 16383] + low[crc >> 14 & 16383] + small[crc >> 28] if crc >> 28 else varint(crc)
             size = len(body)
             length = small[size] if size < _COMMON else varint(size)
@@ -118,7 +118,7 @@ class RecordEncoder:
             self._voted = term, vote
             self._before_commit = encode_hard_state(HardState(term, vote, 0))[:-1]
         body = self._before_commit + varint(commit)
-        self.crc = crc = extend(self.crc, body)
+        self.crc = crc = extend_crc(self.crc, body)
         code = LOW14[crc & 16383] + LOW14[crc >> 14 & 16383] + VARINTS[crc >> 28] if crc >> 28 else varint(crc)
         size = 5 + len(code) + len(body)
         return b"".join((_STATE_HEADS[size], code, b"\x1a", VARINTS[len(body)], body, _PADS[size & 7]))
@@ -156,13 +156,13 @@ class RecordDecoder:
         self.crc = crc
         self.offset = 0
 
-    def next(self) -> LogRecord | None:
+    def next(self) -> WalRecord | None:
         """Return the record at ``offset``, and advance to the next record.
 
         Return None at the end of the segment's data, or where the zeros of its preallocated space begin.
         """
         data, offset = self.data, self.offset
-        if offset and (record := self._usual_entry(data, offset)):
+        if offset and (record := self._decode_entry_fast(data, offset)):
             return record
         field = int.from_bytes(data[offset : offset + 8], "little")
         if offset >= len(data) or (field == 0 and offset + 8 <= len(data)):
@@ -174,11 +174,11 @@ class RecordDecoder:
             raise self._bad(offset, end, "malformed record length")
         if end > len(data):
             raise self._bad(offset, end, f"record of {size} bytes extends past the end of the file")
-        record = self._checked(offset, start, start + size, end)
+        record = self._decode_and_verify(offset, start, start + size, end)
         self.offset = end
         return record
 
-    def _usual_entry(self, data: Bytes, offset: int) -> LogRecord | None:
+    def _decode_entry_fast(self, data: Bytes, offset: int) -> WalRecord | None:
         """Try to decode the WAL record at ``offset`` on a fast path, which handles only log entries of typical size.
 
         The fast path exists because a restart reads hundreds of thousands of entries. Return None if the fast path does
@@ -192,18 +192,18 @@ class RecordDecoder:
             return None
         at = start + 10 if data[start + 9] < 128 else start + 11
         body = data[at : start + size]
-        crc = extend(self.crc, body)
+        crc = extend_crc(self.crc, body)
         low, small = LOW14, VARINTS
         code = low[crc & 16383] + low[crc >> 14 & 16383] + small[crc >> 28] + b"\x1a" + small[len(body)]
         if data[start + 3 : at] != code:
             return None
         self.crc = crc
         self.offset = end
-        return LogRecord(RecordType.ENTRY, crc, body, end)
+        return WalRecord(RecordType.ENTRY, crc, body, end)
 
-    def _checked(self, offset: int, start: int, stop: int, end: int) -> LogRecord:
+    def _decode_and_verify(self, offset: int, start: int, stop: int, end: int) -> WalRecord:
         try:
-            kind, crc, body = _message(self.data[start:stop])
+            kind, crc, body = _decode_message(self.data[start:stop])
         except ValueError as error:
             raise self._bad(offset, end, str(error)) from None
         if offset == 0 and kind != RecordType.CRC:
@@ -217,11 +217,11 @@ class RecordDecoder:
                 )
             self.crc = crc
         else:
-            computed = extend(self.crc or 0, body)
+            computed = extend_crc(self.crc or 0, body)
             if computed != crc:
                 raise self._bad(offset, end, f"checksum mismatch: {crc:08x} recorded, {computed:08x} computed")
             self.crc = computed
-        return LogRecord(kind, crc, body, end)
+        return WalRecord(kind, crc, body, end)
 
     def _bad(self, offset: int, end: int, reason: str) -> BadRecord:
         return BadRecord(offset, reason, self._is_torn(offset + 8, end))
@@ -251,10 +251,10 @@ class RecordDecoder:
             return False
         # If a well-formed record begins inside this record, before any all-zero sector, then the length field is
         # corrupt and the record is not torn. etcd does not make this check.
-        return not any(next(framed_records(data, start, limit, kind), None) for kind in RecordType)
+        return not any(next(find_records(data, start, limit, kind), None) for kind in RecordType)
 
 
-def framed_records(data: Bytes, start: int, limit: int, kind: RecordType) -> Iterator[LogRecord]:
+def find_records(data: Bytes, start: int, limit: int, kind: RecordType) -> Iterator[WalRecord]:
     """Yield each well-formed WAL record of type ``kind`` that begins in ``data[start:limit]``.
 
     The search considers only offsets that are multiples of eight. The function does not verify checksums, because that
@@ -264,23 +264,23 @@ def framed_records(data: Bytes, start: int, limit: int, kind: RecordType) -> Ite
     limit = min(limit, len(data) - 1)
     at = data.find(b"\x08%c\x10" % kind, start, limit)
     while at >= 0:
-        if at % 8 == 0 and at >= start + 8 and (record := _framed(data, at)):
+        if at % 8 == 0 and at >= start + 8 and (record := _try_decode_record(data, at)):
             yield record
         at = data.find(b"\x08%c\x10" % kind, at + 1, limit)
 
 
-def _framed(data: Bytes, message: int) -> LogRecord | None:
+def _try_decode_record(data: Bytes, message: int) -> WalRecord | None:
     size = int.from_bytes(data[message - 8 : message], "little") & 0x00FFFFFFFFFFFFFF
     end = message + size
     if end > len(data) or data[message - 8 : message] != length_field(size):
         return None
     try:
-        return LogRecord(*_message(data[message:end]), end)
+        return WalRecord(*_decode_message(data[message:end]), end)
     except ValueError:
         return None
 
 
-def _message(data: bytes) -> tuple[int, int, bytes]:
+def _decode_message(data: bytes) -> tuple[int, int, bytes]:
     """Return the type, CRC and data of a record message. Raises ValueError if the message is invalid."""
     if data[:1] == b"\x08" and data[2:3] == b"\x10":
         crc, offset = checked_varint(data, 3)

@@ -27,7 +27,7 @@ from pyetcd.consensus.raft.wal_records import (
     with_min_term,
 )
 from pyetcd.pb.varint import fields, varint
-from pyetcd.storage.directory_handle import readable
+from pyetcd.storage.directory_handle import resolve_fd_paths
 from pyetcd.storage.wal_codec import BadRecord, RecordDecoder, RecordType
 from pyetcd.storage.wal_segment_reader import read_segment
 
@@ -42,7 +42,7 @@ class CorruptWal(Exception):
     """The WAL is corrupt.  The message names the file and the offset."""
 
     def __init__(self, text: str) -> None:
-        super().__init__(readable(text))
+        super().__init__(resolve_fd_paths(text))
 
 
 class TornTail(Exception):
@@ -53,7 +53,7 @@ class TornTail(Exception):
     """
 
     def __init__(self, path: str, offset: int, reason: str, last_index: int) -> None:
-        super().__init__(readable(f"{path}: torn record at offset {offset}: {reason}"))
+        super().__init__(resolve_fd_paths(f"{path}: torn record at offset {offset}: {reason}"))
         self.path = path
         self.offset = offset
         self.last_index = last_index
@@ -103,7 +103,7 @@ class WalContents:
     earlier: list[Entry] = field(default_factory=list)
 
     @property
-    def is_blank(self) -> bool:
+    def needs_bootstrap(self) -> bool:
         """True if the member crashed during its first startup, before it finished writing its initial log entries.
 
         Such a member has to be bootstrapped again.
@@ -232,7 +232,7 @@ class LogReplay:
         """
         contents = self.contents
         for snapshot in contents.snapshots:
-            if self._precedes_imported_leftovers(snapshot):
+            if self._has_stale_entries_after(snapshot):
                 self._restart_at(snapshot)
         last = contents.base_index + len(contents.entries)
         if contents.last_index > last:
@@ -241,7 +241,7 @@ class LogReplay:
         if self._earlier and self._earlier[-1].index == contents.base_index:
             contents.earlier = list(self._earlier)
 
-    def _precedes_imported_leftovers(self, snapshot: SnapshotRecord) -> bool:
+    def _has_stale_entries_after(self, snapshot: SnapshotRecord) -> bool:
         """Return whether the entries after ``snapshot`` are stale entries that the caller may drop.
 
         Stale entries come from etcd. When an etcd follower installs a snapshot, the follower discards its Raft log but
@@ -262,10 +262,10 @@ class LogReplay:
         contents = self.contents
         term, index = contents.last_term, contents.last_index + 1
         # Fast path: nearly every entry has the next index and the same term as the previous entry. The encoding of such
-        # an entry begins with the bytes in `head`.
-        head = b"\x10" + varint(term) + b"\x18" + varint(index) + b'"'
-        at = len(head)
-        if data.startswith(head):
+        # an entry begins with the bytes in `prefix`.
+        prefix = b"\x10" + varint(term) + b"\x18" + varint(index) + b'"'
+        at = len(prefix)
+        if data.startswith(prefix):
             size = varint(len(data) - at - (1 if len(data) - at < 129 else 2))
             if data.startswith(size, at) and len(data) - at < 16000:
                 contents.last_index = index

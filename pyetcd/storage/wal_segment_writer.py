@@ -8,8 +8,8 @@ import os
 from collections import deque
 from typing import Final
 
-from pyetcd.storage.directory_handle import HeldDirectory, readable
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.directory_handle import DirectoryHandle, resolve_fd_paths
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.wal_reader import Segment, TornTail, list_segments, segment_name
 
 #: The bytes preallocated for each segment. The batch that reaches this limit is still written in full.
@@ -30,7 +30,7 @@ def open_locked(path: str, flags: int = os.O_RDWR) -> int:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         os.close(fd)
-        raise WalLocked(f"{readable(path)} is locked by another process") from None
+        raise WalLocked(f"{resolve_fd_paths(path)} is locked by another process") from None
     return fd
 
 
@@ -40,7 +40,7 @@ def check_unlocked(directory: str) -> None:
         os.close(open_locked(segment.path))
 
 
-def repair(torn: TornTail, files: Files) -> None:
+def repair(torn: TornTail, files: FileOps) -> None:
     """Truncate a WAL segment file to remove its incomplete last record.
 
     The argument ``torn`` is the TornTail exception that gives the file's path and the record's offset.
@@ -66,9 +66,9 @@ class SegmentWriter:
     directory is renamed or replaced.
     """
 
-    def __init__(self, directory: str, segments: list[Segment], files: Files, segment_size: int) -> None:
-        self._held = HeldDirectory(directory)
-        self.directory = self._held.path
+    def __init__(self, directory: str, segments: list[Segment], files: FileOps, segment_size: int) -> None:
+        self._handle = DirectoryHandle(directory)
+        self.directory = self._handle.path
         self.files = files
         self.segment_size = segment_size
         self._open: deque[tuple[Segment, int]] = deque()
@@ -119,14 +119,14 @@ class SegmentWriter:
                 self.files.sync(fd)
             raise
 
-    def prepare(self) -> None:
+    def preallocate_next(self) -> None:
         """Preallocate the next segment under a temporary name.
 
         As in etcd, the names alternate between 0.tmp and 1.tmp.
         """
         if self._prepared is not None:
             return
-        self.files.may_change()
+        self.files.check_in_place()
         path = os.path.join(self.directory, f"{self._prepared_count % 2}.tmp")
         fd = open_locked(path, os.O_RDWR | os.O_CREAT)
         try:
@@ -147,7 +147,7 @@ class SegmentWriter:
         fd = self._open[-1][1]
         self.files.truncate(fd, size)
         self.files.sync(fd)
-        self.prepare()
+        self.preallocate_next()
         assert self._prepared is not None
         path, fd = self._prepared
         self.files.write(fd, header, 0)
@@ -184,7 +184,7 @@ class SegmentWriter:
         finally:
             while self._open:
                 os.close(self._open.pop()[1])
-            self._held.close()
+            self._handle.close()
 
 
 def next_segment(current: Segment, last_index: int, directory: str) -> Segment:

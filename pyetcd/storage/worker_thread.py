@@ -22,17 +22,17 @@ SWITCH_INTERVAL: Final = 0.0002
 
 Job = Callable[[], object]
 #: Called with None, or the exception the job raised.
-Done = Callable[[BaseException | None], object]
+DoneCallback = Callable[[BaseException | None], object]
 
 
 class Worker(Protocol):
     """The interface of a worker, which runs blocking jobs in order without blocking the event loop."""
 
-    def submit(self, job: Job, done: Done) -> None:
-        """Run ``job`` off the event loop. ``done`` then runs on the event loop."""
+    def submit(self, job: Job, on_done: DoneCallback) -> None:
+        """Run ``job`` off the event loop. ``on_done`` then runs on the event loop."""
 
     def close(self) -> None:
-        """Finish the submitted jobs and stop. Their ``done`` callbacks are still scheduled on the event loop."""
+        """Finish the submitted jobs and stop. Their ``on_done`` callbacks are still scheduled on the event loop."""
 
 
 class ThreadWorker:
@@ -45,12 +45,12 @@ class ThreadWorker:
     def __init__(self, call_from_thread: Callable[..., object], name: str) -> None:
         self._call_from_thread = call_from_thread
         self._name = name
-        self._jobs: SimpleQueue[tuple[Job, Done] | None] = SimpleQueue()
+        self._jobs: SimpleQueue[tuple[Job, DoneCallback] | None] = SimpleQueue()
         self._thread: threading.Thread | None = None
 
-    def submit(self, job: Job, done: Done) -> None:
+    def submit(self, job: Job, on_done: DoneCallback) -> None:
         """Queue ``job`` without blocking."""
-        self._jobs.put((job, done))
+        self._jobs.put((job, on_done))
         if self._thread is None:
             self._thread = threading.Thread(target=self._run, name=self._name, daemon=True)
             self._thread.start()
@@ -62,38 +62,38 @@ class ThreadWorker:
             self._thread.join()
 
     def _run(self) -> None:
-        take, answer = self._jobs.get, self._call_from_thread
+        take, call_from_thread = self._jobs.get, self._call_from_thread
         while work := take():
-            job, done = work
+            job, on_done = work
             try:
                 job()
             except BaseException as error:
-                answer(done, error)
+                call_from_thread(on_done, error)
             else:
-                answer(done, None)
+                call_from_thread(on_done, None)
 
 
 class SteppedWorker:
     """A Worker without a thread. A test or a simulation calls ``step`` to run each job."""
 
     def __init__(self) -> None:
-        self.jobs: deque[tuple[Job, Done]] = deque()
+        self.jobs: deque[tuple[Job, DoneCallback]] = deque()
 
-    def submit(self, job: Job, done: Done) -> None:
+    def submit(self, job: Job, on_done: DoneCallback) -> None:
         """Queue ``job`` until ``step`` runs it."""
-        self.jobs.append((job, done))
+        self.jobs.append((job, on_done))
 
     def step(self) -> bool:
-        """Run the oldest job and call its ``done`` callback. Return False if there was no job."""
+        """Run the oldest job and call its ``on_done`` callback. Return False if there was no job."""
         if not self.jobs:
             return False
-        job, done = self.jobs.popleft()
+        job, on_done = self.jobs.popleft()
         try:
             job()
         except BaseException as error:
-            done(error)
+            on_done(error)
         else:
-            done(None)
+            on_done(None)
         return True
 
     def close(self) -> None:

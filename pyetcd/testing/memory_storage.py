@@ -14,7 +14,7 @@ from pyetcd.server.memory_storage import MemoryState, MemoryStorage, MemoryWal, 
 from pyetcd.server.peers.raft_engine_selection import bootstrap_engine, load_engine
 from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.worker_thread import Done
+from pyetcd.storage.worker_thread import DoneCallback
 
 
 class RetainedWal(MemoryWal):
@@ -27,7 +27,7 @@ class RetainedWal(MemoryWal):
         self.hard_state = HardState()
         self.entries: list[Entry] = []
 
-    def save(self, ready: Ready, done: Done) -> bool:
+    def save(self, ready: Ready, done: DoneCallback) -> bool:
         """Append entries. Entries from a new leader replace conflicting entries from an earlier leader."""
         if ready.entries:
             first = ready.entries[0].index

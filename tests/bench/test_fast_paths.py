@@ -30,9 +30,9 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.stream import WatchStream
-from pyetcd.storage.bbolt_size_estimate import SHARES, share
+from pyetcd.storage.bbolt_size_estimate import LEAF_BYTES, leaf_bytes
 from pyetcd.storage.rocksdb_backend import RocksBackend
-from pyetcd.storage.wal_codec import LogRecord, RecordDecoder, RecordEncoder, RecordType
+from pyetcd.storage.wal_codec import RecordDecoder, RecordEncoder, RecordType, WalRecord
 from pyetcd.storage.wal_segment_reader import Bytes, read_segment
 from pyetcd.storage.wal_segment_writer import SEGMENT_SIZE
 from tests.state.mvcc.encoding import encode_kv
@@ -195,7 +195,7 @@ def read_bytes(path: str) -> bytes:
 
 
 class PlainDecoder(RecordDecoder):
-    def _usual_entry(self, data: object, offset: int) -> None:
+    def _decode_entry_fast(self, data: object, offset: int) -> None:
         return None
 
 
@@ -205,14 +205,14 @@ def decode_50_wal_entries() -> tuple[Implementation, Implementation]:
     encoder.entries([Entry(3, 100_000 + n, 0, VALUE) for n in range(50)], pieces)
     data = b"".join(pieces)
 
-    def read(decoder: RecordDecoder) -> list[LogRecord]:
+    def read(decoder: RecordDecoder) -> list[WalRecord]:
         return list(iter(decoder.next, None))
 
     return lambda: read(RecordDecoder(data)), lambda: read(PlainDecoder(data))
 
 
 def look_up_bbolt_page_share() -> tuple[Implementation, Implementation]:
-    return lambda: SHARES[300], lambda: share(300)
+    return lambda: LEAF_BYTES[300], lambda: leaf_bytes(300)
 
 
 def check_small_request_for_overflow() -> tuple[Implementation, Implementation]:

@@ -9,7 +9,7 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.key_value_codec import encode_first_version, encode_tombstone
 from pyetcd.state.mvcc.revision import main_key, pack, to_key
 from pyetcd.storage.bbolt.page import Row
-from pyetcd.storage.bbolt.writer import Image
+from pyetcd.storage.bbolt.writer import BboltImage
 
 ME = ["--name=m1", "--initial-cluster=m1=http://10.0.0.1:2380", "--initial-advertise-peer-urls=http://10.0.0.1:2380"]
 
@@ -32,7 +32,7 @@ def rows() -> dict[str, list[Row]]:
 
 def image() -> bytes:
     data = rows()
-    made = Image(data, data.__getitem__)
+    made = BboltImage(data, data.__getitem__)
     list(made.measure())
     return b"".join(made.pages())
 

@@ -22,9 +22,9 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.key_value_codec import encode_tombstone
 from pyetcd.state.mvcc.revision import main_key, pack, to_key
 from pyetcd.state.mvcc.store import Store
-from pyetcd.storage.bbolt.writer import Image
+from pyetcd.storage.bbolt.writer import BboltImage
 from pyetcd.storage.data_directory import DataDirectory
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
@@ -43,7 +43,7 @@ def ours(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("ours")
     data = rows()
     data[Bucket.LEASE] = [((7).to_bytes(8, "big"), leasepb.Lease(ID=7, TTL=60).SerializeToString())]
-    made = Image(data, data.__getitem__)
+    made = BboltImage(data, data.__getitem__)
     list(made.measure())
     (folder / "db").write_bytes(b"".join(made.pages()))
     assert restore(folder / "db", folder / "data", "--skip-hash-check") == 0
@@ -288,7 +288,7 @@ def test_corrupt_etcd_files_are_reported_by_path(
 
 def test_missing_wal_entries_are_not_an_error_if_a_snapshot_covers_them(tmp_path: Path) -> None:
     """The WAL belongs to a follower that fell behind and received a snapshot at entry 10."""
-    files, wal = Files(), str(tmp_path / "wal")
+    files, wal = FileOps(), str(tmp_path / "wal")
     create_wal(wal, b"", files)
     log = OfflineWal(read_wal(wal), files)
     log.append([Entry(1, index) for index in (1, 2, 3)], HardState(1, 1, 3))

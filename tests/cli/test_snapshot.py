@@ -17,7 +17,7 @@ from pyetcd.server.bootstrap import identity
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.revision import main_key, pack, to_key
 from pyetcd.storage.bbolt.page import PAGE_SIZE, Row
-from pyetcd.storage.bbolt.writer import Image
+from pyetcd.storage.bbolt.writer import BboltImage
 from pyetcd.storage.data_directory import lock_directory
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import read_wal
@@ -196,7 +196,7 @@ def test_snapshot_status_fails_if_the_key_bucket_contains_a_malformed_revision(
 ) -> None:
     data: dict[str, list[Row]] = {bucket: [] for bucket in Bucket}
     data[Bucket.KEY] = [(raw, b"\x0a\x01k")]
-    made = Image(data, data.__getitem__)
+    made = BboltImage(data, data.__getitem__)
     list(made.measure())
     path = tmp_path / "db"
     path.write_bytes(b"".join(made.pages()))

@@ -21,7 +21,7 @@ from pyetcd.server.datadir.state_at_revision import key_rows
 from pyetcd.state.apply import entry_codec
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.storage.data_directory import DataDirectory, lock_directory
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import list_segments, read_wal
@@ -34,14 +34,14 @@ from tests.upstream_tools import require_raft_extension, require_tool
 def crashed_member(path: Path, voters: int = 1, own_id: int = 1, wal_dir: str = "") -> Path:
     """Write a member whose WAL has puts of a, b and c, and whose recorded commit index covers only a."""
     directory = DataDirectory(str(path), wal_dir)
-    RocksBackend(directory.state).close()
+    RocksBackend(directory.database).close()
     members = [MemberInfo(number, (f"http://192.0.2.{number}:2380",)) for number in range(1, voters + 1)]
     entries = list(bootstrap_entries([(member.id, member.to_json()) for member in members]))
     for index, key in enumerate((b"a", b"b", b"c"), start=voters + 1):
         entries.append(
             Entry(2, index, 0, entry_codec.encode("put", rpc.PutRequest(key=key).SerializeToString(), index, None))
         )
-    files = Files(durable=False)
+    files = FileOps(durable=False)
     create_wal(directory.wal, metadata.Metadata(NodeID=own_id, ClusterID=7).SerializeToString(), files)
     wal = OfflineWal(read_wal(directory.wal), files)
     wal.append(entries[:-1], HardState(2, 1, 0))

@@ -7,7 +7,7 @@ from pathlib import Path
 from pyetcd.state.cluster.membership import MemberInfo, member_key
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BboltReader
-from pyetcd.storage.bbolt.writer import Image
+from pyetcd.storage.bbolt.writer import BboltImage
 
 GONE = MemberInfo(0x8E9E05C52164694D, ("http://127.0.0.1:1",), "gone", ("http://127.0.0.1:1",))
 
@@ -18,7 +18,7 @@ def list_removed_member(data_dir: Path) -> None:
     with BboltReader(str(database)) as reader:
         rows = {name: dict(reader.rows(name)) for name in reader.buckets}
     rows[Bucket.MEMBERS.value][member_key(GONE.id)] = GONE.to_json()
-    image = Image(rows, lambda name: sorted(rows[name].items()))
+    image = BboltImage(rows, lambda name: sorted(rows[name].items()))
     for _ in image.measure():
         pass
     database.write_bytes(b"".join(image.pages()))

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from google_crc32c import extend
 
-from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
-from pyetcd.storage.bbolt.writer import Image
+from pyetcd.storage.bbolt.reader import BboltReader, CorruptBboltFile
+from pyetcd.storage.bbolt.writer import BboltImage
 from pyetcd.storage.snap_files import decode_snap, encode_snap
 from pyetcd.storage.wal_codec import RecordDecoder, RecordEncoder, RecordType
 from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord, TornTail, read_wal, segment_name
@@ -85,13 +85,13 @@ def bbolt(data: bytes) -> None:
                 reader.check()
                 for bucket in reader.buckets:
                     sum(1 for _ in reader.rows(bucket))
-        except BrokenFile as problem:
+        except CorruptBboltFile as problem:
             assert str(path) in str(problem)
 
 
 def _image() -> bytes:
     rows = {"key": [(b"%017d" % number, b"v" * 40) for number in range(200)], "meta": [(b"term", b"2")]}
-    image = Image(rows, rows.__getitem__)
+    image = BboltImage(rows, rows.__getitem__)
     sum(image.measure())
     return b"".join(image.pages())
 

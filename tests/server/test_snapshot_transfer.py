@@ -24,10 +24,10 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.page import PAGE_SIZE
-from pyetcd.storage.bbolt.reader import BrokenFile
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.bbolt.reader import CorruptBboltFile
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.rocksdb_backend import RocksBackend
-from pyetcd.storage.sst_transfer import FORMAT, SentTables, TableDirectory
+from pyetcd.storage.sst_transfer import FORMAT, TableReceiver, TableSender
 from pyetcd.storage.worker_thread import SteppedWorker
 
 KEYS = 3000
@@ -82,7 +82,7 @@ def test_bbolt_snapshot_with_a_corrupt_page_is_rejected(tmp_path: Path) -> None:
     data[20 * PAGE_SIZE : 21 * PAGE_SIZE] = bytes(PAGE_SIZE)
     file = tmp_path / "database"
     file.write_bytes(data)
-    with pytest.raises(BrokenFile):
+    with pytest.raises(CorruptBboltFile):
         load_bbolt_snapshot(str(file), Index(RocksBackend(str(tmp_path / "received"))))
 
 
@@ -92,7 +92,7 @@ def test_bbolt_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> 
     sent.backend.commit()
     file = tmp_path / "database"
     file.write_bytes(b"".join(pieces(sent)))
-    with pytest.raises(BrokenFile, match="is not a valid key revision"):
+    with pytest.raises(CorruptBboltFile, match="is not a valid key revision"):
         load_bbolt_snapshot(str(file), Index(RocksBackend(str(tmp_path / "received"))))
 
 
@@ -103,12 +103,12 @@ def copied(sent: Store, folder: Path) -> tuple[raft_pb2.Message, RocksBackend]:
     asked.snapshot.metadata.index, asked.snapshot.metadata.term = 5, 2
     asked.snapshot.metadata.conf_state.voters.extend((1, 2))
     message, tables = copy_database(sent.backend, str(folder / "copy"), asked.SerializeToString())
-    arriving = TableDirectory(str(folder), 5, Files())
+    arriving = TableReceiver(str(folder), 5, FileOps())
     arriving.open()
     while piece := tables.read(PIECE_BYTES):
         arriving.write(piece)
     tables.close()
-    arriving.keep()
+    arriving.commit()
     return raft_pb2.Message.FromString(message), RocksBackend(arriving.path)
 
 
@@ -160,7 +160,7 @@ def test_rocksdb_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -
     sent = written(tmp_path / "sent")
     sent.backend.put(Bucket.KEY, (1 << 20).to_bytes(8, "big") + b"_" + bytes(8), b"garbage")
     applied(sent, 9)
-    with pytest.raises(BrokenFile, match="is not a valid key revision"):
+    with pytest.raises(CorruptBboltFile, match="is not a valid key revision"):
         load_table_snapshot(Index(copied(sent, tmp_path)[1]))
 
 
@@ -208,7 +208,7 @@ class Receiver:
         self.worker = SteppedWorker()
         self.member = SimpleNamespace(applied_index=2, commit_index=2)
         storage: Any = DiskStorage.__new__(DiskStorage)
-        storage.directory, storage.files, storage.background = SimpleNamespace(snap=str(snap)), Files(), self.worker
+        storage.directory, storage.files, storage.background = SimpleNamespace(snap=str(snap)), FileOps(), self.worker
         parts: Any = SimpleNamespace(state=SimpleNamespace(storage=storage), log=NO_LOG, member=self.member)
         self.files = ReceivedSnapshotFiles(parts)
 
@@ -219,7 +219,7 @@ class Receiver:
             assert isinstance(self.sent.backend, RocksBackend)
             message.snapshot.data = FORMAT.encode()
             self.sent.backend.checkpoint(copy := str(self.snap.parent / "copy"))
-            tables = SentTables(copy)
+            tables = TableSender(copy)
             blocks = list(iter(lambda: tables.read(PIECE_BYTES), b""))
             tables.close()
         else:

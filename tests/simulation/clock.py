@@ -132,8 +132,8 @@ class Worker(Thread):
         self._loop = loop
         self._jobs: deque[tuple[Action, Callable[[BaseException | None], object]]] = deque()
 
-    def submit(self, job: Action, done: Callable[[BaseException | None], object]) -> None:
-        self._jobs.append((job, done))
+    def submit(self, job: Action, on_done: Callable[[BaseException | None], object]) -> None:
+        self._jobs.append((job, on_done))
         if len(self._jobs) == 1:
             self.clock.at(self._loop.running.now(), self._start_job)
 

@@ -19,7 +19,7 @@ from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.rebuild_index import load
 from pyetcd.storage.snap_files import write_snap
 from pyetcd.storage.wal_reader import SnapshotRecord
-from pyetcd.storage.worker_thread import Done
+from pyetcd.storage.worker_thread import DoneCallback
 from tests.simulation.network import Network
 from tests.simulation.node import Node
 from tests.simulation.other_members import SimulatedPeers
@@ -102,7 +102,7 @@ class ClusterNode(Node):
         if delivered := self.raw_contexts.incoming(message) if self.raw_contexts else message:
             self._append_reorder.receive(delivered)
 
-    def install(self, snapshot: bytes, done: Done) -> None:
+    def install(self, snapshot: bytes, done: DoneCallback) -> None:
         def installed(error: BaseException | None) -> None:
             if error is None:
                 self.history.restored(self, raftpb.Snapshot.FromString(snapshot).metadata.index)

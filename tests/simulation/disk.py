@@ -19,7 +19,7 @@ from math import inf
 from pathlib import Path
 from random import Random
 
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from tests.simulation.clock import Killed, Loop
 
 SECTOR = 512
@@ -100,7 +100,7 @@ def close_files_in(directory: Path, kept: Collection[int] = ()) -> None:
                 os.close(int(name))
 
 
-class Disk(Files):
+class Disk(FileOps):
     """Implements the file operations of one node in ``directory``. The disk outlives the node's processes."""
 
     def __init__(self, directory: Path) -> None:

@@ -148,7 +148,7 @@ class Node(Process):
         directory = str(self.disk.directory / "wal")
         if os.path.exists(directory):
             contents = recover(directory, applied, self.disk)
-            if not contents.is_blank:
+            if not contents.needs_bootstrap:
                 return contents, self._next_engine(contents.hard_state, contents.entries, applied, contents.earlier)
         create_wal(
             directory,
@@ -180,7 +180,7 @@ class Node(Process):
             self.background,
             str(snap),
             applied=applied,
-            failed=lambda error: None,
+            on_failure=lambda error: None,
             files=self.disk,
             max_snapshots=2,
             entries=CHECKPOINT_ENTRIES,

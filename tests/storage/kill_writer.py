@@ -15,7 +15,7 @@ from pyetcd.consensus.raft import ConfState, Ready, SingleNodeEngine, bootstrap_
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.checkpoint import Checkpointer
 from pyetcd.storage.data_directory import DataDirectory
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import WriteAheadLog, create_wal
@@ -32,13 +32,13 @@ class KillableWriter:
         self.random = random
         self.loop = loop
         self.directory = DataDirectory(path)
-        self.backend = RocksBackend(self.directory.state)
-        files = Files()
+        self.backend = RocksBackend(self.directory.database)
+        files = FileOps()
         applied = self._number(b"consistent_index")
         if self.directory.is_new:
             create_wal(self.directory.wal, b"metadata", files, SEGMENT)
         contents = recover(self.directory.wal, applied, files)
-        if contents.is_blank:
+        if contents.needs_bootstrap:
             self.engine = SingleNodeEngine.bootstrap(ME, bootstrap_entries([(ME, b"{}")]))
         else:
             self.engine = SingleNodeEngine(ME, contents.hard_state, contents.entries, applied)
@@ -52,7 +52,7 @@ class KillableWriter:
             ThreadWorker(loop.call_soon_threadsafe, "checkpoint"),
             self.directory.snap,
             applied=applied,
-            failed=self._fail,
+            on_failure=self._fail,
             entries=300,
         )
         self.saving = False

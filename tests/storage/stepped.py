@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from pyetcd.consensus.raft import Entry, HardState, Ready
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.wal import WriteAheadLog, create_wal
 from pyetcd.storage.wal_reader import WalContents
@@ -21,14 +21,14 @@ class SteppedLog:
     def __init__(
         self,
         directory: Path,
-        files: Files | None = None,
+        files: FileOps | None = None,
         *,
         segment_size: int = 64 << 10,
         now: Callable[[], float] = lambda: 0.0,
         applied: int = 0,
     ) -> None:
         self.directory = str(directory)
-        self.files = files or Files()
+        self.files = files or FileOps()
         self.segment_size = segment_size
         self.worker = SteppedWorker()
         self.soon: list[tuple[Callable[..., object], object]] = []

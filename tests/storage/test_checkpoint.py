@@ -12,7 +12,7 @@ from pyetcd.consensus.raft import ConfState, Entry, HardState
 from pyetcd.errors import DiskFailure
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.checkpoint import Checkpointer
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import list_segments
@@ -43,7 +43,7 @@ class Station:
             self.background,
             str(path),
             applied=self.index,
-            failed=self.failures.append,
+            on_failure=self.failures.append,
             entries=entries,
             wal_bytes=wal_bytes,
         )
@@ -68,7 +68,7 @@ class Station:
         shutil.copytree(self.path, copy)
         backend = RocksBackend(str(copy / "state"))
         applied = int.from_bytes(backend.get(Bucket.META, b"consistent_index") or b"", "big")
-        contents = recover(str(copy / "wal"), applied, Files())
+        contents = recover(str(copy / "wal"), applied, FileOps())
         assert [e.index for e in contents.entries] == list(range(applied + 1, contents.last_index + 1))
         assert len(backend.scan(Bucket.KEY, b"", None)) == applied
         backend.abandon()

@@ -17,7 +17,7 @@ from pyetcd.errors import DiskFailure
 from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.storage import data_directory as directory_module
 from pyetcd.storage.data_directory import DataDirectory, DirectoryInUse, lock_directory, lock_holder
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import read_wal
 
@@ -86,9 +86,9 @@ def test_directory_lock_stays_held_across_an_exec_call_and_is_released_when_the_
         "lock_directory(sys.argv[1]); print('held'); sys.stdin.read()"
     )
     first = (
-        "import os, sys; from pyetcd.storage.data_directory import lock_directory, pass_on_lock; "
+        "import os, sys; from pyetcd.storage.data_directory import lock_directory, keep_lock_across_exec; "
         "held = lock_directory(sys.argv[1]); "
-        "print('held'); sys.stdin.readline(); pass_on_lock(held); "
+        "print('held'); sys.stdin.readline(); keep_lock_across_exec(held); "
         "os.execv(sys.executable, [sys.executable, '-uc', sys.argv[2], sys.argv[1]])"
     )
     command = [sys.executable, "-uc", first, str(tmp_path), second]
@@ -120,7 +120,7 @@ def test_lock_owner_is_found_even_if_the_first_read_of_the_kernel_lock_list_miss
 def test_creating_a_wal_does_not_delete_unrelated_files_or_a_wal_that_has_entries(tmp_path: Path) -> None:
     """A mistyped --wal-dir must not cause data loss."""
     create_wal(str(tmp_path / "other"), b"m")
-    log = OfflineWal(read_wal(str(tmp_path / "other")), Files())
+    log = OfflineWal(read_wal(str(tmp_path / "other")), FileOps())
     log.append([Entry(1, 1)], HardState(1, 1, 1))
     log.close()
     (tmp_path / "notes").mkdir()

@@ -11,7 +11,7 @@ import pytest
 from pyetcd.errors import DiskFailure
 from pyetcd.storage import directory_handle
 from pyetcd.storage.data_directory import DataDirectory
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import CorruptWal, read_wal
@@ -40,9 +40,9 @@ def test_writes_fail_after_the_data_directory_is_replaced_on_a_system_without_pr
     """Without /proc, only paths are available, so the path is checked before every write."""
     monkeypatch.setattr(directory_handle, "refers_to", lambda path, descriptor: False)
     directory = DataDirectory(str(tmp_path / "data"))
-    assert directory.state == str(tmp_path / "data" / "member" / "snap" / "rocks")
-    backend = RocksBackend(directory.state, may_change=directory.check_in_place)
-    files = Files(may_change=directory.check_in_place)
+    assert directory.database == str(tmp_path / "data" / "member" / "snap" / "rocks")
+    backend = RocksBackend(directory.database, check_in_place=directory.check_in_place)
+    files = FileOps(check_in_place=directory.check_in_place)
     backend.flush()
     (tmp_path / "data").rename(tmp_path / "moved")
     DataDirectory(str(tmp_path / "data"))
@@ -61,7 +61,7 @@ def test_writes_fail_after_the_data_directory_is_replaced_on_a_system_without_pr
 
 def test_error_messages_show_paths_instead_of_file_descriptors(tmp_path: Path) -> None:
     directory = DataDirectory(str(tmp_path / "data"))
-    assert directory_handle.readable(f"{directory.wal}: {directory.state}") == (
+    assert directory_handle.resolve_fd_paths(f"{directory.wal}: {directory.database}") == (
         f"{tmp_path}/data/member/wal: {tmp_path}/data/member/snap/rocks"
     )
     with pytest.raises(CorruptWal, match=f"^{tmp_path}/data/member/wal: no WAL segment found"):

@@ -12,7 +12,7 @@ from random import Random
 import pytest
 
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocksdb_backend import RocksBackend
 
@@ -47,7 +47,7 @@ def check(directory: Path, acknowledged: int) -> int:
     keys = [int.from_bytes(key, "big") for key, _ in backend.scan(Bucket.KEY, b"", None)]
     assert keys == list(range(1, count + 1))
     backend.abandon()
-    contents = recover(str(directory / "member" / "wal"), applied, Files())
+    contents = recover(str(directory / "member" / "wal"), applied, FileOps())
     logged = [int(entry.data.split(b".")[0]) for entry in contents.entries if entry.data and not entry.type]
     assert logged == list(range(count + 1, count + 1 + len(logged)))
     assert count + len(logged) >= acknowledged

@@ -90,7 +90,7 @@ def test_commit_writes_all_rows_even_if_writing_some_rows_in_advance_failed(
         raise OSError("no space left on device")
 
     refused: list[object] = []
-    monkeypatch.setattr(backend, "write_early", full)
+    monkeypatch.setattr(backend, "write_staged", full)
     early = backend.begin_staged_batch(main_key(4))
     early.put_all(KEY, KEYS[:5], VALUES[:5])
     assert early.write()

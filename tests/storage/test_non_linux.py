@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pyetcd.consensus.raft import Entry
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from tests.storage.stepped import SteppedLog
 
 FULL_SYNC = 51  # the value of F_FULLFSYNC on macOS
@@ -64,7 +64,7 @@ def test_synced_write_does_not_try_the_fallback_after_an_io_error(
     monkeypatch.setattr(os, "pwritev", refusing(errno.EIO))
     calls = Calls(monkeypatch)
     with open(tmp_path / "file", "wb") as file, pytest.raises(OSError, match=os.strerror(errno.EIO)):
-        Files().write(file.fileno(), b"value", 0)
+        FileOps().write(file.fileno(), b"value", 0)
     assert calls.made == []
 
 

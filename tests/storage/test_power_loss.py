@@ -13,7 +13,7 @@ import pytest
 
 from pyetcd.consensus.raft import Entry, HardState
 from pyetcd.errors import DiskFailure
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.wal_reader import CorruptWal, list_segments
 from pyetcd.storage.wal_segment_writer import WalLocked
@@ -45,7 +45,7 @@ def survives(path: Path, acknowledged: int = 3) -> int:
 
     No acknowledged entry may be missing.
     """
-    log = SteppedLog(path, Files(durable=False), segment_size=SEGMENT)
+    log = SteppedLog(path, FileOps(durable=False), segment_size=SEGMENT)
     entries = log.contents.entries
     assert entries == [value(1), value(2), value(3), value(4, 200), value(5, 750)][: len(entries)]
     assert len(entries) >= acknowledged
@@ -145,7 +145,7 @@ def test_zeroed_wal_sector_is_reported_as_corruption_if_committed_entries_follow
         at = sector * 512
         directory = variants(tmp_path, data[:at] + bytes(512) + data[at + 512 :])
         try:
-            entries = recover(str(directory), 0, Files()).entries
+            entries = recover(str(directory), 0, FileOps()).entries
         except CorruptWal as error:
             assert "corrupt record at offset" in str(error) and not list(directory.glob("*.broken"))
             refused += 1
@@ -170,7 +170,7 @@ def test_corruption_in_an_older_segment_is_not_treated_as_a_torn_write(tmp_path:
     assert len(log.read().entries) == 59
 
 
-class FaultyFiles(Files):
+class FaultyFiles(FileOps):
     """A disk that fails at operation number ``fatal``, after writing only ``part`` of the data."""
 
     def __init__(self, fatal: int, part: float, error: int = errno.ENOSPC) -> None:
@@ -289,7 +289,7 @@ def test_failed_wal_creation_leaves_either_no_wal_or_an_empty_wal(tmp_path: Path
             failures += 1
             if not (tmp_path / "wal").exists():
                 continue
-        assert SteppedLog(tmp_path / "wal", segment_size=SEGMENT).contents.is_blank
+        assert SteppedLog(tmp_path / "wal", segment_size=SEGMENT).contents.needs_bootstrap
         shutil.rmtree(tmp_path / "wal")
     assert failures >= 4
 
@@ -300,7 +300,7 @@ def test_wal_is_never_synced_with_the_unsafe_no_fsync_flag(monkeypatch: pytest.M
 
     for name in ("fsync", "fdatasync", "pwritev"):
         monkeypatch.setattr(os, name, refuse)
-    log = SteppedLog(tmp_path / "wal", Files(durable=False), segment_size=SEGMENT)
+    log = SteppedLog(tmp_path / "wal", FileOps(durable=False), segment_size=SEGMENT)
     assert drive(log) == 40
     log.close()
     assert len(log.read().entries) == 40
@@ -332,7 +332,7 @@ def test_disk_errors_include_the_file_name(flags_known: bool, monkeypatch: pytes
         monkeypatch.delattr(os, "RWF_DSYNC")
     for name in ("pwritev", "pwrite", "posix_fallocate", "ftruncate", "fdatasync"):
         monkeypatch.setattr(os, name, full)
-    path, files = tmp_path / "a file", Files()
+    path, files = tmp_path / "a file", FileOps()
     with open(path, "wb") as file:
         works: tuple[Callable[[], None], ...] = (
             lambda: files.write(file.fileno(), b"x", 0),

@@ -12,14 +12,14 @@ from pyetcd.consensus.raft.wal_records import with_min_term
 from pyetcd.server.datadir.check.report import Part
 from pyetcd.server.datadir.check.wal import check_position, check_wal
 from pyetcd.server.datadir.etcd_directory import read_tail
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord, read_wal
 from tests.storage.stepped import METADATA, SteppedLog
 
 
 def open_log(directory: Path, segment_size: int = 4096) -> SteppedLog:
-    return SteppedLog(directory, Files(durable=False), segment_size=segment_size)
+    return SteppedLog(directory, FileOps(durable=False), segment_size=segment_size)
 
 
 def entries(term: int, first: int, last: int) -> list[Entry]:
@@ -224,6 +224,6 @@ def test_wal_with_a_torn_first_write_counts_as_empty_and_can_be_created_again(tm
     assert read_wal(log.directory).hard_state.commit == 3
     torn[512 * lost_sector : 512 * (lost_sector + 1)] = bytes(512)
     segment.write_bytes(torn)
-    assert log.read().is_blank
+    assert log.read().needs_bootstrap
     create_wal(log.directory, METADATA, segment_size=4096)
     assert log.read().last_index == 0

@@ -21,7 +21,7 @@ from rocksdict import Options
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.storage import rocksdb_backend
-from pyetcd.storage.bbolt_size_estimate import PAGE, PageAccount
+from pyetcd.storage.bbolt_size_estimate import PAGE, SizeEstimate
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.rocksdb_options import options
 from tests.examples import examples
@@ -242,10 +242,10 @@ def test_deleting_rows_reduces_the_reported_database_size_in_use(tmp_path: Path)
 
 
 def test_serializing_and_deserializing_the_database_size_estimate_preserves_its_values() -> None:
-    account = PageAccount(12345, 99 * PAGE)
-    again = PageAccount.decode(account.encode())
+    account = SizeEstimate(12345, 99 * PAGE)
+    again = SizeEstimate.decode(account.encode())
     assert (again.bytes, again.high_water) == (12345, 99 * PAGE)
-    assert PageAccount.decode(b"").bytes == 0
+    assert SizeEstimate.decode(b"").bytes == 0
 
 
 def test_database_directory_is_accessible_only_to_its_owner(tmp_path: Path) -> None:

@@ -9,9 +9,9 @@ from random import Random
 
 import pytest
 
-from pyetcd.storage.file_ops import Files
-from pyetcd.storage.replace_database import settle
-from pyetcd.storage.sst_transfer import SENT, SentTables, TableDirectory, incoming_tables, move_tables
+from pyetcd.storage.file_ops import FileOps
+from pyetcd.storage.replace_database import recover_replacement
+from pyetcd.storage.sst_transfer import SENT, TableReceiver, TableSender, incoming_tables, move_tables
 
 FILES = {"CURRENT": b"MANIFEST-000005\n", "000004.log": b"", "000008.sst": os.urandom(300_000), "x": b"", "z": b"end"}
 
@@ -20,7 +20,7 @@ def sent(folder: Path) -> bytes:
     folder.mkdir()
     for name, data in FILES.items():
         (folder / name).write_bytes(data)
-    tables = SentTables(str(folder))
+    tables = TableSender(str(folder))
     found = b"".join(iter(lambda: tables.read(70_000), b""))
     assert tables.size == len(found)
     tables.close()
@@ -31,29 +31,29 @@ def sent(folder: Path) -> bytes:
 @pytest.mark.parametrize("seed", range(5))
 def test_sst_files_arrive_intact_for_any_chunk_size(tmp_path: Path, seed: int) -> None:
     data, random = sent(tmp_path / "sent"), Random(seed)
-    folder = TableDirectory(str(tmp_path), 7, Files())
+    folder = TableReceiver(str(tmp_path), 7, FileOps())
     folder.open()
     while data:
         size = random.choice((1, 3, 50, 20_000, 200_000))
         folder.write(data[:size])
         data = data[size:]
     assert not os.path.exists(folder.path)
-    folder.keep()
+    folder.commit()
     state = tmp_path / "state"
     state.mkdir()
-    move_tables(incoming_tables(str(tmp_path), 7), str(state), Files())
+    move_tables(incoming_tables(str(tmp_path), 7), str(state), FileOps())
     assert {file.name: file.read_bytes() for file in state.iterdir()} == FILES
     assert os.listdir(tmp_path) == ["state"]
 
 
 @pytest.mark.parametrize("cut", [3, 100, -1])
 def test_truncated_transfer_is_discarded(tmp_path: Path, cut: int) -> None:
-    folder = TableDirectory(str(tmp_path), 7, Files())
+    folder = TableReceiver(str(tmp_path), 7, FileOps())
     folder.open()
     folder.write(sent(tmp_path / "sent")[:cut])
     with pytest.raises(OSError, match="received less data than the file sizes that the leader announced"):
-        folder.keep()
-    folder.drop()
+        folder.commit()
+    folder.discard()
     assert os.listdir(tmp_path) == []
 
 
@@ -68,11 +68,11 @@ def test_invalid_file_list_is_rejected_without_creating_files(tmp_path: Path, li
     head = json.dumps(listed).encode()
     inside = tmp_path / "snap"
     inside.mkdir()
-    folder = TableDirectory(str(inside), 7, Files())
+    folder = TableReceiver(str(inside), 7, FileOps())
     folder.open()
     with pytest.raises(OSError):
         folder.write(len(head).to_bytes(8) + head + b"x")
-    folder.drop()
+    folder.discard()
     assert os.listdir(tmp_path) == ["snap"] and os.listdir(inside) == []
 
 
@@ -80,5 +80,5 @@ def test_leftovers_of_an_interrupted_transfer_are_removed_at_startup(tmp_path: P
     for name in (f"{SENT}1a", f"{SENT}1a.tmp", "rocks.incoming.0007", "rocks.incoming.0007.part", "rocks"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "000008.sst").write_bytes(b"table")
-    settle(str(tmp_path), Files())
+    recover_replacement(str(tmp_path), FileOps())
     assert os.listdir(tmp_path) == ["rocks"]

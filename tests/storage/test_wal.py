@@ -12,7 +12,7 @@ import pytest
 
 from pyetcd.consensus.raft import ConfState, Entry, HardState, Ready, SingleNodeEngine
 from pyetcd.consensus.raft.wal_records import EntryType, decode_entry, decode_hard_state
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.snap_files import decode_snap, purge_snaps, write_snap
 from pyetcd.storage.wal import WriteAheadLog
 from pyetcd.storage.wal_codec import RecordDecoder, RecordType
@@ -110,7 +110,7 @@ def test_saved_entries_and_hard_state_are_read_back(stepped: OpenLog) -> None:
     assert contents.entries == [Entry(1, 1, 1, b"cc"), value(2), value(3)]
     assert contents.snapshots == [SnapshotRecord(0, 0)]
     assert log.read(2).entries == [value(3)]
-    assert not contents.is_blank and stepped().contents == contents
+    assert not contents.needs_bootstrap and stepped().contents == contents
 
 
 def test_entries_are_written_before_the_commit_index_that_covers_them(
@@ -140,7 +140,7 @@ def test_saving_a_membership_change_completes_only_after_the_commit_index_is_on_
 
 
 def test_wal_without_entries_is_reported_as_empty(stepped: OpenLog) -> None:
-    assert stepped().contents.is_blank
+    assert stepped().contents.needs_bootstrap
 
 
 def test_saved_entries_are_not_acknowledged_until_the_wal_has_been_synced(stepped: OpenLog) -> None:
@@ -153,7 +153,7 @@ def test_saved_entries_are_not_acknowledged_until_the_wal_has_been_synced(steppe
     assert log.heard == [None, None] and len(log.read().entries) == 12
 
 
-class SlowFiles(Files):
+class SlowFiles(FileOps):
     """A disk that takes ``seconds`` for each write."""
 
     def __init__(self, clock: Clock) -> None:
@@ -276,7 +276,7 @@ def test_saving_a_snapshot_creates_a_snap_file_and_records_the_snapshot_in_the_w
     log.save(value(1), value(2), state=HardState(2, 7, 0))
     log.save(state=HardState(2, 7, 2), must_sync=False)
     snapshot = SnapshotRecord(2, 2, ConfState((7,)))
-    log.wal.save_snapshot(snapshot, lambda: write_snap(str(tmp_path), snapshot, Files(), b"v2"), log.heard.append)
+    log.wal.save_snapshot(snapshot, lambda: write_snap(str(tmp_path), snapshot, FileOps(), b"v2"), log.heard.append)
     log.close()
     contents = log.read(2)
     assert contents.snapshots == [SnapshotRecord(0, 0), snapshot] and contents.hard_state.commit == 2
@@ -286,7 +286,7 @@ def test_saving_a_snapshot_creates_a_snap_file_and_records_the_snapshot_in_the_w
 
 def test_purge_keeps_only_the_newest_snap_files(tmp_path: Path) -> None:
     for index in range(1, 8):
-        write_snap(str(tmp_path), SnapshotRecord(index, 2, ConfState((7,))), Files())
+        write_snap(str(tmp_path), SnapshotRecord(index, 2, ConfState((7,))), FileOps())
     (tmp_path / "other").touch()
     purge_snaps(str(tmp_path), 0)
     assert len(os.listdir(tmp_path)) == 8

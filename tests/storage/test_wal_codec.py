@@ -15,11 +15,11 @@ from pyetcd.consensus.raft.wal_records import Entry, HardState, decode_entry, en
 from pyetcd.pb import wal_pb2
 from pyetcd.storage.wal_codec import (
     BadRecord,
-    LogRecord,
     RecordDecoder,
     RecordEncoder,
     RecordType,
-    framed_records,
+    WalRecord,
+    find_records,
     length_field,
 )
 from pyetcd.storage.wal_reader import LogReplay, WalContents
@@ -28,7 +28,7 @@ TESTDATA = Path(__file__).parent / "testdata"
 RECORDED = ["etcd-3.7.1-fresh.wal", "etcd-3.7.1-snapshot.wal"]
 
 
-def records(data: bytes) -> list[LogRecord]:
+def records(data: bytes) -> list[WalRecord]:
     decoder = RecordDecoder(data)
     found = []
     while record := decoder.next():
@@ -154,7 +154,7 @@ def test_scanning_a_wal_segment_for_records_does_not_read_past_the_end_of_the_se
     with mmap.mmap(-1, 2 * mmap.PAGESIZE, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS) as segment:
         segment.resize(mmap.PAGESIZE)
         for start in range(8):
-            assert not any(list(framed_records(segment, start, len(segment), kind)) for kind in RecordType)
+            assert not any(list(find_records(segment, start, len(segment), kind)) for kind in RecordType)
 
 
 def test_record_with_a_missing_sector_is_reported_as_torn() -> None:

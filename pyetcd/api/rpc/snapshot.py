@@ -19,7 +19,7 @@ from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.page import Row
-from pyetcd.storage.bbolt.writer import Image
+from pyetcd.storage.bbolt.writer import BboltImage
 
 if TYPE_CHECKING:
     from pyetcd.transport.http2.call_interface import Call
@@ -52,7 +52,7 @@ class SnapshotStream:
         self.call = call
         self.soon = soon
         self._ended = ended  # called once, on success or failure
-        self._messages: Iterator[bytes | None] | None = messages(Image(Bucket, rows), version)
+        self._messages: Iterator[bytes | None] | None = messages(BboltImage(Bucket, rows), version)
         self._waiting = False
         call.on_cancel = self._release_snapshot
         call.on_drain = self._drained
@@ -102,7 +102,7 @@ class SnapshotStream:
             self._ended()
 
 
-def messages(image: Image, version: str) -> Iterator[bytes | None]:
+def messages(image: BboltImage, version: str) -> Iterator[bytes | None]:
     """Yield the SnapshotResponse messages that carry the snapshot file, followed by the file's SHA-256 digest.
 
     The generator must compute the size of the file before the first message. During that computation, the generator

@@ -31,7 +31,7 @@ def main(argv: Sequence[str]) -> int:
     args.flags = flags
     from pyetcd.backup.errors import BackupError
     from pyetcd.remote_cluster.errors import ClusterError
-    from pyetcd.storage.bbolt.reader import BrokenFile
+    from pyetcd.storage.bbolt.reader import CorruptBboltFile
 
     for number in (signal.SIGTERM, signal.SIGHUP):  # `run` and `serve` install their own handlers later.
         if signal.getsignal(number) is not signal.SIG_IGN:
@@ -39,7 +39,7 @@ def main(argv: Sequence[str]) -> int:
     try:
         run: Callable[[argparse.Namespace], int] = args.run
         return run(args)
-    except (BackupError, ClusterError, BrokenFile) as error:
+    except (BackupError, ClusterError, CorruptBboltFile) as error:
         print(f"Error: {error}", file=sys.stderr)
         return FAILED
 

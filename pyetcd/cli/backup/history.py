@@ -35,7 +35,7 @@ def show_history(args: argparse.Namespace) -> int:
     Return the exit status, which is 1 if no change matches and 0 otherwise.
 
     Raises BackupError if a time option is invalid, if the archive cannot be opened, or if a required file is corrupt or
-    missing. Raises BrokenFile if a snapshot is not a valid bbolt database, and OSError if a file cannot be read.
+    missing. Raises CorruptBboltFile if a snapshot is not a valid bbolt database, and OSError if a file cannot be read.
     """
     current_time = now()
     query = HistoryQuery(

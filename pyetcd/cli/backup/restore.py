@@ -20,7 +20,7 @@ def restore(args: argparse.Namespace) -> int:
 
     Raises:
         BackupError: If the options are invalid, or if the archive cannot restore the requested time or revision.
-        BrokenFile: If the archived snapshot is not a valid bbolt database.
+        CorruptBboltFile: If the archived snapshot is not a valid bbolt database.
         OSError: If the output file already exists, or if a file cannot be read or written.
     """
     if bool(args.bump_revision) != args.mark_compacted:

@@ -129,8 +129,8 @@ def to_server_state(
     If ``omit_compacted`` is true, the result saves space by omitting the key versions that the source cluster had
     already compacted.
 
-    Raises CorruptArchive if the archived snapshot has a different revision than its file name says. Raises BrokenFile
-    if the snapshot is not a valid bbolt database, and OSError if the snapshot cannot be read.
+    Raises CorruptArchive if the archived snapshot has a different revision than its file name says. Raises
+    CorruptBboltFile if the snapshot is not a valid bbolt database, and OSError if the snapshot cannot be read.
     """
     leases = restore_point.leases
     check_snapshot_revision(restore_point.archive, restore_point.plan.base, restore_point.base_path)

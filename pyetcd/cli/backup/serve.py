@@ -45,7 +45,7 @@ def serve_restore_point(args: argparse.Namespace) -> int:
     The server runs until a shutdown signal arrives, and the process then exits.
 
     Raises BackupError if the archive cannot be opened or cannot restore the requested time or revision. Raises
-    BrokenFile if the snapshot is not a valid database, and OSError if a file cannot be read.
+    CorruptBboltFile if the snapshot is not a valid database, and OSError if a file cannot be read.
     """
     gc.disable()  # As in cli/serve.py, garbage collection is disabled until the database is loaded.
     try:

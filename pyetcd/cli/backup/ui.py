@@ -19,7 +19,7 @@ from pyetcd.cli.backup.logger import PlainLog
 from pyetcd.cli.backup.open_archive import open_storage
 from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.state_at_revision import key_at, key_rows
-from pyetcd.storage.bbolt.reader import BrokenFile
+from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.webui.address import PageError
 
 
@@ -56,5 +56,5 @@ def _serve(args: argparse.Namespace, storage: OpenFileCache) -> None:
 def _key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
     try:
         return key_at(snapshot, revision, key)
-    except BrokenFile as damage:
+    except CorruptBboltFile as damage:
         raise CorruptArchive(str(damage)) from None

@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 
 from pyetcd.errors import sentence
-from pyetcd.storage.data_directory import DirectoryInUse, lock_directory, lock_holder, pass_on_lock
+from pyetcd.storage.data_directory import DirectoryInUse, keep_lock_across_exec, lock_directory, lock_holder
 
 FAILED = 1
 TIMEOUT_SECONDS = 60.0
@@ -31,7 +31,7 @@ def restart(command: Sequence[str]) -> int:
         )
         return FAILED
     try:
-        pass_on_lock(_stop_holder_and_lock(path))
+        keep_lock_across_exec(_stop_holder_and_lock(path))
         os.execvp(command[0], list(command))
     except (DirectoryInUse, OSError) as error:
         print(f"Error: {sentence(error) if isinstance(error, OSError) else error}", file=sys.stderr)

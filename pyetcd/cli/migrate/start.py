@@ -43,7 +43,7 @@ from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
 from pyetcd.server.datadir.classify import MIGRATE_KINDS
 from pyetcd.server.datadir.import_snapshot import MirrorBuilder
 from pyetcd.server.process.signals import exit_process
-from pyetcd.storage.data_directory import pass_on_lock
+from pyetcd.storage.data_directory import keep_lock_across_exec
 
 if TYPE_CHECKING:
     from pyetcd.server.mirror.migration_interface import MirrorControl
@@ -135,7 +135,7 @@ class StartCommand:
 
     def _restart(self) -> None:
         self._log.info("mirror: restarting to load the new copy of the source's data")
-        pass_on_lock(self._lock_fd)
+        keep_lock_across_exec(self._lock_fd)
         verb, *argv = with_credentials(self._args.words, self._options.access)
         chosen = [] if self._args.data_dir else [f"--data-dir={self._choices.data_dir}"]
         reexecute(["migrate", verb, *chosen, *argv])

@@ -23,7 +23,7 @@ from pyetcd.server.capture.store_change_recorder import ChangeFeed
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.bbolt.writer import Image
+from pyetcd.storage.bbolt.writer import BboltImage
 from pyetcd.traffic_recording.block_encoder import CallLog
 from pyetcd.traffic_recording.records import NO_STATUS, Origin, RecordingError
 from pyetcd.traffic_recording.writer import RecordingWriter
@@ -121,7 +121,7 @@ class Recorder:
             return
         self._disk = FreeSpaceCheck(config, config.record_dir)
         self._revision = parts.member.store.revision
-        self._snapshot = self._snapshot_chunks(Image(Bucket, parts.space.rows()), parts.space.size_in_use())
+        self._snapshot = self._snapshot_chunks(BboltImage(Bucket, parts.space.rows()), parts.space.size_in_use())
         self._changes = ChangeFeed(parts.member, self._writer.changes)
         self._sink = RecordingSink(self._writer.calls)
         self._interceptor = CaptureInterceptor(parts, Layer.RECORDING, self._sink)
@@ -192,7 +192,7 @@ class Recorder:
         else:
             self._log.info("the recording is complete", path=path, reason=writer.ending, size_bytes=writer.size)
 
-    def _snapshot_chunks(self, image: Image, estimated_size: int) -> Iterator[bytes]:
+    def _snapshot_chunks(self, image: BboltImage, estimated_size: int) -> Iterator[bytes]:
         """Yield the contents of a snapshot file in chunks. The last chunk ends with the file's SHA-256 digest."""
         if not self._disk.has_room(estimated_size):
             raise RecordingError(ALMOST_FULL)

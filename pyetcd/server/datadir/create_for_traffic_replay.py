@@ -34,9 +34,9 @@ from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
 from pyetcd.storage.bbolt.page import Row
-from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
+from pyetcd.storage.bbolt.reader import BboltReader, CorruptBboltFile
 from pyetcd.storage.bbolt.snapshot_file import DIGEST_BYTES, check_digest, has_digest
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import read_wal
 
@@ -79,12 +79,12 @@ def create(settings: ReplayDirectory) -> dict[str, object]:
     ID and TTL of each lease.
 
     Raises:
-        BrokenFile: If the snapshot is truncated or corrupt.
+        CorruptBboltFile: If the snapshot is truncated or corrupt.
         DiskFailure: If the WAL cannot be written.
         OSError: If the data directory already exists, or another file operation fails.
     """
     if not has_digest(settings.snapshot):
-        raise BrokenFile(f"{settings.snapshot}: the snapshot is truncated")
+        raise CorruptBboltFile(f"{settings.snapshot}: the snapshot is truncated")
     check_digest(settings.snapshot)
     database = Path(etcd_database_path(settings.data_dir))
     Path(settings.data_dir).mkdir(mode=0o700)
@@ -143,7 +143,7 @@ def _main_revision(key: bytes) -> int:
 
 def _write_wal(settings: ReplayDirectory) -> None:
     """Write a WAL with a single entry, which is the membership change that adds the cluster's only member."""
-    directory, files = os.path.join(settings.data_dir, "member", "wal"), Files()
+    directory, files = os.path.join(settings.data_dir, "member", "wal"), FileOps()
     identity = metadata_pb2.Metadata(NodeID=MEMBER_ID, ClusterID=settings.cluster_id)
     create_wal(directory, identity.SerializeToString(), files)
     wal = OfflineWal(read_wal(directory), files)
@@ -156,5 +156,5 @@ def _write_wal(settings: ReplayDirectory) -> None:
 if __name__ == "__main__":
     try:
         json.dump(create(ReplayDirectory(**json.load(sys.stdin))), sys.stdout)
-    except (BrokenFile, DiskFailure, OSError) as problem:
+    except (CorruptBboltFile, DiskFailure, OSError) as problem:
         sys.exit(sentence(problem))

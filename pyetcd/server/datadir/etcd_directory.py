@@ -25,7 +25,7 @@ from pyetcd.state.mvcc.backend import Bucket, in_batches
 from pyetcd.state.mvcc.key_value_codec import key_of_body
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key
 from pyetcd.storage.bbolt.page import Row
-from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
+from pyetcd.storage.bbolt.reader import BboltReader, CorruptBboltFile
 from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, list_segments, read_wal
 
 _BATCH = 1000
@@ -72,7 +72,7 @@ class EtcdDirectory:
         """Read the member's state, except for the database rows.
 
         Raises:
-            BrokenFile: If the database file is corrupt.
+            CorruptBboltFile: If the database file is corrupt.
             CorruptWal: If the WAL is corrupt, or ends before the last entry that the database has applied.
             UnusableDirectory: If the WAL is missing, or continues from a snapshot whose file is missing.
             OSError: If a file cannot be read.
@@ -121,7 +121,7 @@ class EtcdDirectory:
         """Return the database's consistent index, or 0 if it is unknown."""
         try:
             return self._applied(self.database)
-        except BrokenFile:
+        except CorruptBboltFile:
             return 0
 
     def _uninstalled_snapshot(self) -> str:
@@ -238,7 +238,7 @@ def read_tail(wal: str, after: int, applied: int = 0) -> tuple[WalContents, Torn
 
 
 def checked_rows(reader: BboltReader, bucket: Bucket) -> Iterator[list[Row]]:
-    """Yield the rows of a bucket in batches. Raises BrokenFile if a row of the ``key`` bucket is invalid."""
+    """Yield the rows of a bucket in batches. Raises CorruptBboltFile if a row of the ``key`` bucket is invalid."""
     for batch in in_batches(reader.rows(bucket), _BATCH):
         if bucket is Bucket.KEY:
             row_keys, bodies = zip(*batch, strict=True)
@@ -247,7 +247,7 @@ def checked_rows(reader: BboltReader, bucket: Bucket) -> Iterator[list[Row]]:
 
 
 def check_revisions(path: str, row_keys: Sequence[bytes], bodies: Sequence[bytes], prefix_size: int = 0) -> None:
-    """Raise BrokenFile for ``path`` if a row of the ``key`` bucket is not a valid record of a put or a deletion.
+    """Raise CorruptBboltFile for ``path`` if a row of the ``key`` bucket is not a valid record of a put or a deletion.
 
     ``row_keys`` are the keys of the rows, and ``bodies`` are their values. The first ``prefix_size`` bytes of each row
     key are a prefix that is ignored.
@@ -286,4 +286,4 @@ def _check_revision(path: str, raw: bytes, body: bytes) -> None:
         if body[0] != 0x0A or not key_of_body(body):
             raise ValueError
     except (ValueError, IndexError):
-        raise BrokenFile(f"{path}: bucket 'key': row {raw.hex()} is not a valid key revision") from None
+        raise CorruptBboltFile(f"{path}: bucket 'key': row {raw.hex()} is not a valid key revision") from None

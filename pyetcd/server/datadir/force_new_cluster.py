@@ -23,7 +23,7 @@ from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Backend, Bucket
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.recovery import recover
 
 _PEER_URL = "http://localhost:2380"  # etcd's default, for a member that is missing from its own cluster
@@ -47,7 +47,7 @@ def _change(members: dict[int, MemberInfo], change: ConfChange) -> None:
         members[change.node_id] = replace(known, is_learner=is_learner)
 
 
-def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) -> None:
+def force_new_cluster(wal: str, backend: Backend, applied: int, files: FileOps) -> None:
     """Append membership changes to the WAL of a stopped member, so that all other members are removed.
 
     Raises:
@@ -57,7 +57,7 @@ def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) ->
         OSError: If a WAL file cannot be opened or read.
     """
     contents = recover(wal, applied, files)
-    if contents.is_blank:
+    if contents.needs_bootstrap:
         return
     rows = backend.scan(Bucket.MEMBERS, b"", None)
     members = members_after({m.id: m for m in (MemberInfo.from_json(value) for _, value in rows)}, contents.entries)

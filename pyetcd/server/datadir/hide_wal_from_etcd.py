@@ -11,7 +11,7 @@ import os
 
 from pyetcd.consensus.raft.rust_extension_check import StaleExtension, check_extension
 from pyetcd.server.datadir.etcd_directory import UnusableDirectory
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.wal_reader import list_segments
 
 HIDDEN_DIRECTORY = "before-pyetcd"
@@ -40,7 +40,7 @@ def find_segment_directory(wal: str) -> str:
     return directory if not list_segments(wal) and os.path.isdir(directory) else wal
 
 
-def hide_wal(wal: str, files: Files) -> None:
+def hide_wal(wal: str, files: FileOps) -> None:
     """Move all segments in ``wal`` to a subdirectory in which etcd does not find them. No file is overwritten."""
     directory = os.path.join(wal, HIDDEN_DIRECTORY)
     targets = {each.path: os.path.join(directory, os.path.basename(each.path)) for each in list_segments(wal)}

@@ -48,8 +48,8 @@ from pyetcd.state.cluster.membership import MemberInfo, prune_members
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.data_directory import DataDirectory
-from pyetcd.storage.directory_handle import HeldDirectory, readable, refers_to
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.directory_handle import DirectoryHandle, refers_to, resolve_fd_paths
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
@@ -74,7 +74,7 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
         DirectoryInUse: If another process holds pyetcd's lock.
         UnusableDirectory: If the directory has incomplete or conflicting data, or etcd has run on it since the import.
             Also raised if the member has peers and the native Raft extension is missing or out of date.
-        BrokenFile: If etcd's database is corrupt.
+        CorruptBboltFile: If etcd's database is corrupt.
         CorruptWal: If etcd's WAL is corrupt.
         DiskFailure: If the imported database or WAL cannot be written.
         OSError: If another file operation fails.
@@ -90,7 +90,7 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
             if found.kind is DirKind.OFFICIAL:
                 _import(etcd_directory, data_dir, wal_dir, log, force_new_cluster)
             elif check_unchanged(etcd_directory, import_dir):
-                hide_wal(etcd_directory.wal, Files())  # in case the import was interrupted before this step
+                hide_wal(etcd_directory.wal, FileOps())  # in case the import was interrupted before this step
         log.warn(
             "etcd's database file is no longer updated, because pyetcd writes only to its own database. Do not "
             "copy that file as a backup; use 'etcdctl snapshot save' or 'pyetcd backup' instead",
@@ -140,7 +140,7 @@ def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
 
 def _import(etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Logger, force_new_cluster: bool) -> None:
     started = time.monotonic()
-    root = HeldDirectory(data_dir)  # an import can take hours, and the path may refer to another directory by then
+    root = DirectoryHandle(data_dir)  # an import can take hours, and the path may refer to another directory by then
     partial, import_dir = os.path.join(root.path, PARTIAL), import_path(root.path)
     import_wal = os.path.abspath(os.path.join(wal_dir, IMPORT_DIRECTORY)) if wal_dir else ""
     _remove_leftovers(partial, import_dir, import_wal)
@@ -152,13 +152,13 @@ def _import(etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Log
         require_raft_extension(data_dir)
     _announce(found, log)
     target = DataDirectory(data_dir, import_wal, member=partial)
-    files = Files()
+    files = FileOps()
     record: dict[str, object] = {
         "log": import_wal
     }  # identifies leftovers in that directory as belonging to this import
     try:
         files.write_file(os.path.join(partial, RECORD), json.dumps(record).encode())
-        copy_rows(found.database, target.state, _Progress(found.size, log), found.members)
+        copy_rows(found.database, target.database, _Progress(found.size, log), found.members)
         _write_wal(target, found, entries, state, files)
         record |= _record(found, state) | {"has-others": has_others}
         files.write_file(os.path.join(partial, RECORD), json.dumps(record, indent=1).encode() + b"\n")
@@ -175,7 +175,7 @@ def _import(etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Log
     if has_others:
         hide_wal(etcd_directory.wal, files)
     took = f"{time.monotonic() - started:.3f}s"
-    log.info("imported the etcd data directory", path=readable(import_dir), took=took)
+    log.info("imported the etcd data directory", path=resolve_fd_paths(import_dir), took=took)
     root.close()  # After a failure it stays open, because the error message may name paths that go through it.
 
 
@@ -192,7 +192,7 @@ def _remove_leftovers(partial: str, import_dir: str, import_wal: str) -> None:
     for target_dir in filter(None, (import_dir, import_wal)):
         if target_dir != partial_wal and os.path.isdir(target_dir) and os.listdir(target_dir):
             raise UnusableDirectory(
-                f"cannot import etcd's data into {readable(target_dir)}, because that directory is not empty. "
+                f"cannot import etcd's data into {resolve_fd_paths(target_dir)}, because that directory is not empty. "
                 "If the directory contains an earlier import that you no longer need, remove the directory"
             )
     for leftover in filter(None, (partial, partial_wal)):
@@ -249,8 +249,8 @@ class CopyProgress(Protocol):
 def copy_rows(database: str, state: str, progress: CopyProgress, members: Container[int] | None = None) -> None:
     """Verify every page of a bbolt file, and then copy every row of every bucket.
 
-    If ``members`` is given, member records with other IDs are dropped. Raises BrokenFile if the file has a corrupt page
-    or an invalid row.
+    If ``members`` is given, member records with other IDs are dropped. Raises CorruptBboltFile if the file has a
+    corrupt page or an invalid row.
     """
     with BboltReader(database) as reader:
         reader.check()
@@ -281,7 +281,7 @@ def _copy_bucket(reader: BboltReader, backend: RocksBackend, bucket: Bucket, pro
 
 
 def _write_wal(
-    target: DataDirectory, found: ImportedMemberInfo, entries: list[Entry], state: HardState, files: Files
+    target: DataDirectory, found: ImportedMemberInfo, entries: list[Entry], state: HardState, files: FileOps
 ) -> None:
     create_wal(target.wal, found.contents.metadata, files, index=found.applied + 1 if found.applied else 0)
     wal = OfflineWal(read_wal(target.wal, found.applied), files)

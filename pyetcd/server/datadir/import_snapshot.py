@@ -28,7 +28,7 @@ from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_key, pack, to_key
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader
-from pyetcd.storage.bbolt.writer import Image
+from pyetcd.storage.bbolt.writer import BboltImage
 
 RECENT_CHANGES = 8  # the number of recent changes that identify this history
 MAX_SCANNED_ROWS = 10_000  # the maximum number of rows to search for those changes
@@ -56,7 +56,7 @@ class MirrorBuilder:
 
         Raises:
             RestoreError: If ``data_dir`` is in use or not empty, or the snapshot has no checksum.
-            BrokenFile: If the snapshot is corrupt.
+            CorruptBboltFile: If the snapshot is corrupt.
             ConfigError: If --initial-cluster is invalid or does not match this member's name and peer URLs.
             DiskFailure: If the new database or WAL cannot be written.
             OSError: If any other file cannot be read or written.
@@ -155,7 +155,7 @@ def _buckets(
 
 def write_snapshot(path: Path, rows: Callable[[str], Iterator[Row]]) -> None:
     """Write a snapshot file followed by its SHA-256 digest, as etcd's tools do."""
-    image = Image(Bucket, rows)
+    image = BboltImage(Bucket, rows)
     deque(image.measure(), 0)
     digest = hashlib.sha256()
     with naming(path), open(path, "wb") as file:

@@ -12,11 +12,11 @@ from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, DirClassification, 
 from pyetcd.server.datadir.etcd_directory import EtcdDirectory, InUse, UnusableDirectory, etcd_database_path
 from pyetcd.server.datadir.import_etcd import check_unchanged, copy_rows, import_path
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.bbolt.reader import BrokenFile
+from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.storage.data_directory import DirectoryInUse, lock, lock_directory
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.recovery import recover
-from pyetcd.storage.replace_database import current_state
+from pyetcd.storage.replace_database import current_database
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents, list_segments
 
@@ -80,7 +80,7 @@ def copy_member(path: str, wal_dir: str, scratch: str) -> Iterator[tuple[RocksBa
             raise CannotReadMember(
                 f"{error}. To take a snapshot of a running member, use 'etcdctl snapshot save'"
             ) from None
-        except (UnusableDirectory, BrokenFile, CorruptWal) as error:
+        except (UnusableDirectory, CorruptBboltFile, CorruptWal) as error:
             raise CannotReadMember(str(error)) from None
         yield copy
 
@@ -105,7 +105,7 @@ def _copy_pyetcd(
     held.enter_context(lock_member(found.path, found.member))
     if os.path.exists(etcd_database_path(found.path)):
         check_unchanged(held.enter_context(EtcdDirectory(found.path, wal_dir)), found.member)
-    state = current_state(os.path.join(found.member, "snap"))
+    state = current_database(os.path.join(found.member, "snap"))
     backend = RocksBackend(_link_database(state, os.path.join(scratch, "rocks")))
     held.callback(backend.abandon)
     applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
@@ -138,7 +138,7 @@ def _recover_copy(source: str, target: str, applied: int) -> WalContents:
     shutil.copy(last, target)
     os.chmod(os.path.join(target, os.path.basename(last)), 0o600)
     try:
-        return recover(target, applied, Files(durable=False))
+        return recover(target, applied, FileOps(durable=False))
     except CorruptWal as error:
         raise CorruptWal(str(error).replace(target, source)) from None
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.consensus.raft.wal_records import Entry, HardState
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.snap_files import write_snap
 from pyetcd.storage.wal import WriteAheadLog
 from pyetcd.storage.wal_reader import SnapshotRecord, WalContents
@@ -20,7 +20,7 @@ class OfflineWal:
     ``append`` and ``record_snapshot`` raise DiskFailure if the write fails.
     """
 
-    def __init__(self, contents: WalContents, files: Files) -> None:
+    def __init__(self, contents: WalContents, files: FileOps) -> None:
         self._files = files
         self._worker = SteppedWorker()
         self._errors: list[BaseException | None] = []

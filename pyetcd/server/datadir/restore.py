@@ -27,7 +27,7 @@ from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest, read_status
 from pyetcd.storage.data_directory import DataDirectory, DirectoryInUse, lock_directory
 from pyetcd.storage.directory_handle import refers_to
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
@@ -62,7 +62,7 @@ def restore(options: RestoreOptions) -> None:
     Raises:
         RestoreError: If the data directory is in use or not empty, or the WAL directory already exists. Also raised if
             the snapshot has no checksum, unless ``options.skip_hash_check`` is set.
-        BrokenFile: If the snapshot is corrupt or its checksum does not match.
+        CorruptBboltFile: If the snapshot is corrupt or its checksum does not match.
         ConfigError: If ``options.initial_cluster`` is invalid or does not match the member's name and peer URLs.
         DiskFailure: If the new database or WAL cannot be written.
         OSError: If any other file cannot be read or written.
@@ -114,9 +114,9 @@ def _check_snapshot(options: RestoreOptions) -> None:
 
 def _write(options: RestoreOptions, member_id: int, cluster_id: int, members: list[MemberInfo]) -> None:
     directory = DataDirectory(options.data_dir, options.wal_dir)
-    files = Files()
+    files = FileOps()
     try:
-        backend = RocksBackend(directory.state)
+        backend = RocksBackend(directory.database)
         try:
             _mark_unfinished(backend)
             _copy(options, backend)
@@ -178,7 +178,7 @@ def _store_members(backend: RocksBackend, cluster_id: int, members: list[MemberI
     return membership
 
 
-def _write_wal(directory: DataDirectory, files: Files, member_id: int, membership: Membership) -> None:
+def _write_wal(directory: DataDirectory, files: FileOps, member_id: int, membership: Membership) -> None:
     """Create the WAL of the restored member, with one log entry to add each member of the new cluster.
 
     The entries are marked as committed, and a Raft snapshot record marks them as applied.

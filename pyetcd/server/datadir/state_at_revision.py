@@ -49,7 +49,7 @@ class SnapshotRevisions(NamedTuple):
 def read_revision_range(snapshot: Path) -> SnapshotRevisions:
     """Read the revision range of a snapshot file.
 
-    Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
+    Raises CorruptBboltFile if the file is corrupt, and OSError if the file cannot be read.
     """
     with BboltReader(str(snapshot)) as reader:
         compacted = int.from_bytes(dict(reader.rows(Bucket.META)).get(SCHEDULED, b"")[:8], "big")
@@ -69,7 +69,7 @@ class SnapshotInfo(NamedTuple):
 def describe_snapshot(snapshot: Path) -> SnapshotInfo:
     """Read a snapshot file's current revision, compact revision, storage version and last few changes.
 
-    Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
+    Raises CorruptBboltFile if the file is corrupt, and OSError if the file cannot be read.
     """
     events, size = list[Event](), 0
     with BboltReader(str(snapshot)) as reader:
@@ -87,7 +87,7 @@ def key_rows(snapshot: Path) -> Iterator[tuple[bool, KeyValue]]:
 
     For a deletion, the KeyValue contains only the key and the revision.
 
-    Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
+    Raises CorruptBboltFile if the file is corrupt, and OSError if the file cannot be read.
     """
     with BboltReader(str(snapshot)) as reader:
         for key, body in reader.rows(Bucket.KEY):
@@ -111,7 +111,7 @@ def _key_of(body: bytes) -> bytes:
 def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
     """Return the KeyValue that a put at ``revision`` wrote to ``key``, or None if the snapshot has no such put.
 
-    Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
+    Raises CorruptBboltFile if the file is corrupt, and OSError if the file cannot be read.
     """
     found = None
     with BboltReader(str(snapshot)) as reader:
@@ -161,8 +161,8 @@ class PastState:
         The caller must read the ``key`` bucket before the ``lease`` bucket, because the keys determine which leases are
         included.
 
-        Raises BrokenFile if the snapshot file is corrupt, and OSError if the file cannot be read. Any exception from
-        reading the changes after the snapshot (``self.changes``) is propagated.
+        Raises CorruptBboltFile if the snapshot file is corrupt, and OSError if the file cannot be read. Any exception
+        from reading the changes after the snapshot (``self.changes``) is propagated.
         """
         if bucket == Bucket.KEY:
             marker = [(main_key(self.revision + self.bump), b"")] if self.bump else []
@@ -243,7 +243,7 @@ class PastState:
 def snapshot_state(snapshot: Path) -> PastState:
     """Return a PastState that represents a snapshot file at its latest revision, with no later changes.
 
-    Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
+    Raises CorruptBboltFile if the file is corrupt, and OSError if the file cannot be read.
     """
     return PastState(snapshot, list, *read_revision_range(snapshot))
 

@@ -21,14 +21,14 @@ from pyetcd.server.peers.snapshot_installer import (
 from pyetcd.server.peers.snapshot_logging import SnapshotReceiver
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
-from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
+from pyetcd.storage.bbolt.reader import BboltReader, CorruptBboltFile
 from pyetcd.storage.received_snapshot import database_name
-from pyetcd.storage.replace_database import accept, current_state, remove_replaced
+from pyetcd.storage.replace_database import current_database, install_database, remove_replaced
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.snap_files import write_snap
 from pyetcd.storage.sst_transfer import incoming_tables, move_tables
 from pyetcd.storage.wal_reader import SnapshotRecord
-from pyetcd.storage.worker_thread import Done
+from pyetcd.storage.worker_thread import DoneCallback
 
 
 class ReceivedSnapshotFiles:
@@ -68,7 +68,7 @@ class ReceivedSnapshotFiles:
             ended=partial(self._transfers.discard, transfer),
         )
 
-    def install(self, snapshot: bytes, done: Done) -> None:
+    def install(self, snapshot: bytes, done: DoneCallback) -> None:
         """Install a raftpb.Snapshot whose files have arrived."""
         parts, storage = self._parts, self._storage
         SnapshotInstaller(
@@ -110,7 +110,8 @@ def _verify(index: int, path: str) -> None:
         finally:
             backend.abandon()
     else:
-        with suppress(BrokenFile), BboltReader(path) as reader:  # as in etcd, a corrupt file fails the installation
+        # as in etcd, a corrupt file fails the installation
+        with suppress(CorruptBboltFile), BboltReader(path) as reader:
             check_index(read_meta_int(reader, CONSISTENT_INDEX), index)
 
 
@@ -132,12 +133,12 @@ class DiskSnapshotStorage:
 
     def read(self) -> tuple[Index, int | None]:
         storage = self._storage
-        path = storage.directory.new_state()
+        path = storage.directory.new_database_dir()
         tables = incoming_tables(self._snap, self._record.index)
         has_tables = os.path.isdir(tables)
         if has_tables:
             move_tables(tables, path, storage.files)
-        self._backend = RocksBackend(path, storage.log_corruption, may_change=storage.directory.check_in_place)
+        self._backend = RocksBackend(path, storage.log_corruption, check_in_place=storage.directory.check_in_place)
         index = Index(self._backend)
         return index, load_table_snapshot(index) if has_tables else load_bbolt_snapshot(self._database, index)
 
@@ -147,11 +148,11 @@ class DiskSnapshotStorage:
         self._storage.files.remove(self._database)
 
     def accept(self) -> None:
-        accept(self._snap, self._storage.files)
+        install_database(self._snap, self._storage.files)
 
     def activate(self) -> None:
         storage = self._storage
-        previous = storage.backend.take_over(self._backend)
+        previous = storage.backend.swap_database(self._backend)
         remove = partial(storage.background.submit, partial(self._remove_previous, storage.backend.path), _ignore)
         storage.background.submit(partial(previous.retire, remove), _ignore)
 
@@ -161,8 +162,8 @@ class DiskSnapshotStorage:
         If a newer snapshot is already waiting to be installed, do nothing. Installing the newer snapshot removes the
         old database.
         """
-        self._storage.files.may_change()
-        if os.path.samefile(path, current_state(self._snap)):
+        self._storage.files.check_in_place()
+        if os.path.samefile(path, current_database(self._snap)):
             remove_replaced(self._snap)
 
 

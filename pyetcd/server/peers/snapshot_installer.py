@@ -35,7 +35,7 @@ from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.checkpoint import Checkpointer
 from pyetcd.storage.wal import WriteAheadLog
 from pyetcd.storage.wal_reader import SnapshotRecord
-from pyetcd.storage.worker_thread import Done, Worker
+from pyetcd.storage.worker_thread import DoneCallback, Worker
 
 
 class LoadedSnapshot(NamedTuple):
@@ -84,14 +84,14 @@ class SnapshotInstaller:
     log: LineLog
     new_storage: Callable[[SnapshotRecord], SnapshotStorage]
 
-    def install(self, snapshot: bytes, done: Done) -> None:
+    def install(self, snapshot: bytes, done: DoneCallback) -> None:
         """Install a raftpb.Snapshot.  ``done`` receives None, or the error of the step that failed."""
         metadata = raft_pb2.Snapshot.FromString(snapshot).metadata
         members = decode_conf_state(metadata.conf_state.SerializeToString())
         record = SnapshotRecord(metadata.index, metadata.term, members)
         state, loaded = self.new_storage(record), list[LoadedSnapshot]()
 
-        def then(step: Callable[[], object]) -> Done:
+        def then(step: Callable[[], object]) -> DoneCallback:
             return lambda error: step() if error is None else done(error)
 
         def write_record() -> None:
@@ -104,12 +104,14 @@ class SnapshotInstaller:
         self._log_position("applying snapshot", record)
         self.background.submit(lambda: loaded.append(_load(record, state)), then(write_record))
 
-    def _activate(self, record: SnapshotRecord, state: SnapshotStorage, loaded: LoadedSnapshot, done: Done) -> None:
+    def _activate(
+        self, record: SnapshotRecord, state: SnapshotStorage, loaded: LoadedSnapshot, done: DoneCallback
+    ) -> None:
         self.log.info("applySnapshot: opened snapshot backend")
         state.activate()
         replace_state(self.member, self.compactor, self.compactions, *loaded)
         self.log.info("restored mvcc store", {"consistent-index": record.index})
-        self.checkpoints.restart(record.index)
+        self.checkpoints.reset_to(record.index)
         done(None)
         self._log_position("applied snapshot", record)
 
@@ -157,7 +159,7 @@ def load_bbolt_snapshot(database: str, index: Index) -> int | None:
         The revision of a compaction that is unfinished in the snapshot, or None.
 
     Raises:
-        BrokenFile, ValueError: If the file is corrupt. The caller must then discard the index and the backend.
+        CorruptBboltFile, ValueError: If the file is corrupt. The caller must then discard the index and the backend.
     """
     backend = index.backend
     with BboltReader(database) as reader:
@@ -177,7 +179,7 @@ def load_table_snapshot(index: Index) -> int | None:
         The revision of a compaction that is unfinished in the snapshot, or None.
 
     Raises:
-        DamagedState, BrokenFile, ValueError: If the data is corrupt.
+        DamagedState, CorruptBboltFile, ValueError: If the data is corrupt.
     """
     backend = index.backend
     for bucket in Bucket:

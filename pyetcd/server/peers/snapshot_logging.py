@@ -10,10 +10,10 @@ from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.log_interface import LineLog
 from pyetcd.pb import raft_pb2
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.received_snapshot import ReceivedSnapshot
-from pyetcd.storage.sst_transfer import FORMAT, TableDirectory
-from pyetcd.storage.worker_thread import Done, Worker
+from pyetcd.storage.sst_transfer import FORMAT, TableReceiver
+from pyetcd.storage.worker_thread import DoneCallback, Worker
 
 
 class OutgoingSnapshotLog:
@@ -63,7 +63,7 @@ class SnapshotReceiver(ReceivedSnapshot):
         message: bytes,
         log: LineLog,
         directory: str,
-        files: Files,
+        files: FileOps,
         worker: Worker,
         *,
         verify: Callable[[str], object],
@@ -73,7 +73,7 @@ class SnapshotReceiver(ReceivedSnapshot):
         index = decoded.snapshot.metadata.index
         has_table_format = decoded.snapshot.data == FORMAT.encode()
         super().__init__(
-            directory, index, files, worker, TableDirectory(directory, index, files) if has_table_format else None
+            directory, index, files, worker, TableReceiver(directory, index, files) if has_table_format else None
         )
         self._log = log
         self._verify = verify
@@ -88,20 +88,20 @@ class SnapshotReceiver(ReceivedSnapshot):
         sizes = {"message-size-bytes": size, "message-size": human_bytes(size)}
         log.info("receiving database snapshot", self._fields | _incoming(sizes))
 
-    def finish(self, done: Done) -> None:
+    def finish(self, done: DoneCallback) -> None:
         super().finish(partial(self._stored, done))
 
     def abort(self) -> None:
         super().abort()
         self._ended()
 
-    def _stored(self, done: Done, error: BaseException | None) -> None:
+    def _stored(self, done: DoneCallback, error: BaseException | None) -> None:
         if error is None:
             self._worker.submit(partial(self._verify, self.path), partial(self._verified, done))
         else:
             self._verified(done, error)
 
-    def _verified(self, done: Done, error: BaseException | None) -> None:
+    def _verified(self, done: DoneCallback, error: BaseException | None) -> None:
         self._log_saved(error)
         done(error)
         self._ended()

@@ -17,7 +17,7 @@ from pyetcd.pb import raft_pb2
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.page import Row
-from pyetcd.storage.bbolt.writer import Image, Rows
+from pyetcd.storage.bbolt.writer import BboltImage, Rows
 
 SLICE_PAGES = 32
 PIECE_BYTES = 128 << 10
@@ -48,7 +48,7 @@ async def database_chunks(
         on_size: A callback that receives the file size before the first chunk.
     """
     meta = Bucket.META.value
-    image = Image(
+    image = BboltImage(
         Bucket, lambda name: _with_storage_version(rows(name), cluster_version) if name == meta else rows(name)
     )
     counted = 0

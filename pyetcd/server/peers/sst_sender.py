@@ -18,7 +18,7 @@ from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.pb import raft_pb2
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.rocksdb_backend import RocksBackend
-from pyetcd.storage.sst_transfer import FORMAT, SentTables
+from pyetcd.storage.sst_transfer import FORMAT, TableSender
 from pyetcd.transport.net.twisted_event_loop import Reactor
 
 PIECE_BYTES = 512 << 10
@@ -28,7 +28,7 @@ class TableSnapshot(NamedTuple):
     """RocksDB table files that are ready to be sent, and the raftpb.Message that precedes them."""
 
     message: bytes
-    tables: SentTables
+    tables: TableSender
 
 
 def copy_database(backend: RocksBackend, directory: str, message: bytes) -> TableSnapshot:
@@ -52,7 +52,7 @@ def copy_database(backend: RocksBackend, directory: str, message: bytes) -> Tabl
     shutil.rmtree(directory, ignore_errors=True)
     try:
         backend.checkpoint(directory)
-        return TableSnapshot(_with_position(message, directory), SentTables(directory))
+        return TableSnapshot(_with_position(message, directory), TableSender(directory))
     except BaseException:
         shutil.rmtree(directory, ignore_errors=True)
         raise
@@ -85,7 +85,7 @@ def _with_position(message: bytes, directory: str) -> bytes:
     return decoded.SerializeToString()
 
 
-async def table_chunks(tables: SentTables, reactor: Reactor) -> AsyncIterator[bytes]:
+async def table_chunks(tables: TableSender, reactor: Reactor) -> AsyncIterator[bytes]:
     """Yield the RocksDB table files in chunks.
 
     The files are read on a thread, so that a slow disk does not block the event loop.

@@ -25,7 +25,7 @@ from pyetcd.server.process.os_setup import lock_memory, notify_ready, raise_file
 from pyetcd.server.process.signals import exit_after, exit_on_stop_signals, go_name, on_stop_signals
 from pyetcd.server.server import Server, build
 from pyetcd.server.startup_log import closing_fields
-from pyetcd.storage.directory_handle import readable
+from pyetcd.storage.directory_handle import resolve_fd_paths
 from pyetcd.storage.worker_thread import SWITCH_INTERVAL
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.twisted_event_loop import Reactor
@@ -132,7 +132,7 @@ class Process:
 
         As in etcd, the message depends on whether startup, listening or certificate creation failed.
         """
-        message, error_text = messages.START_FAILED, readable(error)
+        message, error_text = messages.START_FAILED, resolve_fd_paths(error)
         if isinstance(error, ServingError):
             self.log.error("setting up serving from embedded etcd failed.", error=error_text)
             message = messages.LISTEN_FAILED

@@ -18,11 +18,11 @@ _FIRST_DATA_PAGE: Final = 2
 def read_meta(fd: int) -> Meta:
     """Return the current meta page. Raises ValueError with the reason if neither meta page is valid."""
     size = os.fstat(fd).st_size
-    first, error_text = _try(fd, 0)
+    first, error_text = _try_read_meta(fd, 0)
     offsets = [first.page_size] if first is not None else _PAGE_SIZES
     second = None
     for offset in offsets:
-        second, _ = _try(fd, offset)
+        second, _ = _try_read_meta(fd, offset)
         if second is not None and second.page_size == offset:
             break
         second = None
@@ -33,7 +33,7 @@ def read_meta(fd: int) -> Meta:
     return meta
 
 
-def _try(fd: int, at: int) -> tuple[Meta | None, str]:
+def _try_read_meta(fd: int, at: int) -> tuple[Meta | None, str]:
     try:
         return decode_meta(os.pread(fd, META_BYTES, at + HEADER.size)), ""
     except ValueError as error:

@@ -23,7 +23,7 @@ def leaf_rows(data: bytes, count: int, flags: int) -> list[Row]:
         value_at = key_at + key_bytes
         end = value_at + value_bytes
         if kind != flags or not key_bytes or key_at < elements_end or end > size:
-            raise _bad(at // ELEMENT_BYTES, kind, flags, key_bytes, end, size)
+            raise _element_error(at // ELEMENT_BYTES, kind, flags, key_bytes, end, size)
         rows.append((data[key_at:value_at], data[value_at:end]))
         at += ELEMENT_BYTES
     return rows
@@ -40,7 +40,7 @@ def branch_children(data: bytes, count: int) -> list[tuple[bytes, int]]:
     for position, key_bytes, page in BRANCH_ELEMENT.iter_unpack(data[:elements_end]):
         key_at = at + position
         if not key_bytes or key_at < elements_end or key_at + key_bytes > len(data):
-            raise _bad(at // ELEMENT_BYTES, 0, 0, key_bytes, key_at + key_bytes, len(data))
+            raise _element_error(at // ELEMENT_BYTES, 0, 0, key_bytes, key_at + key_bytes, len(data))
         children.append((data[key_at : key_at + key_bytes], page))
         at += ELEMENT_BYTES
     return children
@@ -51,7 +51,7 @@ def _check_count(data: bytes, count: int) -> None:
         raise BadNode(f"{count} elements do not fit into {len(data)} bytes")
 
 
-def _bad(element: int, kind: int, flags: int, key_bytes: int, end: int, size: int) -> BadNode:
+def _element_error(element: int, kind: int, flags: int, key_bytes: int, end: int, size: int) -> BadNode:
     if kind != flags:
         what = "expected a value, found a bucket" if kind & 1 else "expected a bucket, found a value"
         return BadNode(f"element {element}: {what} (flags {kind:#x})")

@@ -58,8 +58,8 @@ def encode_meta(page: int, meta: Meta) -> bytes:
     fields = _META.pack(
         MAGIC, VERSION, meta.page_size, 0, meta.root, meta.sequence, meta.freelist, meta.pages, meta.txid
     )
-    head = HEADER.pack(page, META, 0, 0)
-    return (head + fields + _CHECKSUM.pack(fnv1a(fields))).ljust(meta.page_size, b"\0")
+    header = HEADER.pack(page, META, 0, 0)
+    return (header + fields + _CHECKSUM.pack(fnv1a(fields))).ljust(meta.page_size, b"\0")
 
 
 def decode_meta(data: bytes) -> Meta:

@@ -21,7 +21,7 @@ from pyetcd.storage.bbolt.page import BRANCH, BUCKET, FREELIST, HEADER, LEAF, NO
 _MAX_DEPTH: Final = 64  # the maximum tree depth; a deeper tree would not fit on any disk
 
 
-class BrokenFile(Exception):
+class CorruptBboltFile(Exception):
     """The file is corrupt or is not a bbolt file. The message gives the file, the location and the problem."""
 
 
@@ -31,7 +31,7 @@ class _Bucket(NamedTuple):
 
 
 class BboltReader:
-    """An open bbolt file. Methods raise BrokenFile if the file is corrupt, and OSError if it cannot be read."""
+    """An open bbolt file. Methods raise CorruptBboltFile if the file is corrupt, and OSError if it cannot be read."""
 
     def __init__(self, path: str) -> None:
         self.path = path
@@ -43,7 +43,7 @@ class BboltReader:
             self._buckets = self._read_root()
         except ValueError as error:
             self.close()
-            raise BrokenFile(f"{path}: {error}") from None
+            raise CorruptBboltFile(f"{path}: {error}") from None
         except BaseException:
             self.close()
             raise
@@ -78,7 +78,7 @@ class BboltReader:
     def rows_from(self, bucket: str, key: bytes) -> Iterator[Row]:
         """Yield the rows of a bucket in ascending order, starting at ``key``. Earlier pages are not read."""
         self._seen = bytearray(self.meta.pages)
-        rows = chain.from_iterable(self._row_lists(bucket.encode(), since=key))
+        rows = chain.from_iterable(self._row_lists(bucket.encode(), start_key=key))
         return dropwhile(lambda row: row[0] < key, rows)
 
     def check(self) -> None:
@@ -87,7 +87,7 @@ class BboltReader:
         try:
             self._read_root()
         except ValueError as error:
-            raise BrokenFile(f"{self.path}: {error}") from None
+            raise CorruptBboltFile(f"{self.path}: {error}") from None
         for name in self._buckets:
             for _ in self._row_lists(name):
                 pass
@@ -106,12 +106,12 @@ class BboltReader:
                 found[name] = _Bucket(root, b"" if root else value[BUCKET.size :])
         return found
 
-    def _row_lists(self, name: bytes, backwards: bool = False, since: bytes = b"") -> Iterator[list[Row]]:
+    def _row_lists(self, name: bytes, backwards: bool = False, start_key: bytes = b"") -> Iterator[list[Row]]:
         """Yield the rows of a bucket, one leaf at a time.
 
         Args:
             backwards: True to yield the rows in descending order.
-            since: A lower bound for the keys. A leaf is skipped if all of its keys are below the bound.
+            start_key: A lower bound for the keys. A leaf is skipped if all of its keys are below the bound.
         """
         bucket = self._buckets.get(name)
         if bucket is None:
@@ -119,13 +119,13 @@ class BboltReader:
         try:
             leaves: Iterable[list[Row]]
             if bucket.root:
-                leaves = self._leaves(bucket.root, b"", None, 0, 0, backwards, since)
+                leaves = self._leaves(bucket.root, b"", None, 0, 0, backwards, start_key)
             else:
                 leaves = [_inline_rows(bucket.inline)]
             for rows in leaves:
                 yield rows[::-1] if backwards else rows
         except ValueError as error:
-            raise BrokenFile(f"{self.path}: bucket {name.decode(errors='backslashreplace')}: {error}") from None
+            raise CorruptBboltFile(f"{self.path}: bucket {name.decode(errors='backslashreplace')}: {error}") from None
 
     def _leaves(
         self,
@@ -135,11 +135,11 @@ class BboltReader:
         flags: int,
         depth: int,
         backwards: bool = False,
-        since: bytes = b"",
+        start_key: bytes = b"",
     ) -> Iterator[list[Row]]:
         """Yield the rows of each leaf in the subtree at ``page``, and check that all keys lie in [low, high).
 
-        The argument ``since`` is a key. A leaf is skipped if all of its keys are less than that key.
+        The argument ``start_key`` is a key. A leaf is skipped if all of its keys are less than that key.
         """
         if depth > _MAX_DEPTH:
             raise ValueError(f"page {page}: the tree has more than {_MAX_DEPTH} levels")
@@ -157,8 +157,8 @@ class BboltReader:
             raise ValueError(f"page {page}: {error}") from None
         bounded = list(zip(children, [*keys[1:], high], strict=True))
         for (key, child), next_key in reversed(bounded) if backwards else bounded:
-            if next_key is None or next_key > since:
-                yield from self._leaves(child, key, next_key, flags, depth + 1, backwards, since)
+            if next_key is None or next_key > start_key:
+                yield from self._leaves(child, key, next_key, flags, depth + 1, backwards, start_key)
 
     def _node(self, page: int) -> tuple[int, int, bytes]:
         """Return the kind, element count and body of the node at ``page``, and mark the node's pages as visited.
@@ -216,7 +216,7 @@ class BboltReader:
             if lost >= 0:
                 raise ValueError(f"page {lost}: the page is neither in use nor free")
         except ValueError as error:
-            raise BrokenFile(f"{self.path}: {error}") from None
+            raise CorruptBboltFile(f"{self.path}: {error}") from None
 
     def _free_pages(self, page: int) -> list[int]:
         data = self._pages(page, 1)

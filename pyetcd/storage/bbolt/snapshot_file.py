@@ -17,7 +17,7 @@ from pyetcd.state.mvcc.backend import Bucket, in_batches
 from pyetcd.state.mvcc.key_value_codec import key_of_body
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_revision
 from pyetcd.storage.bbolt.page import Row
-from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
+from pyetcd.storage.bbolt.reader import BboltReader, CorruptBboltFile
 
 DIGEST_BYTES: Final = 32
 _SECTOR: Final = 512  # page sizes are multiples of this, so the file size reveals a digest
@@ -43,7 +43,7 @@ def has_digest(path: str) -> bool:
 
 
 def check_digest(path: str) -> None:
-    """Raise BrokenFile unless the last 32 bytes are the digest of the preceding bytes."""
+    """Raise CorruptBboltFile unless the last 32 bytes are the digest of the preceding bytes."""
     digest = hashlib.sha256()
     left = os.path.getsize(path) - DIGEST_BYTES
     with open(path, "rb") as file:
@@ -52,14 +52,14 @@ def check_digest(path: str) -> None:
             left -= len(chunk)
         expected = file.read(DIGEST_BYTES)
     if digest.digest() != expected:
-        raise BrokenFile(f"{path}: expected sha256 {expected.hex()}, got {digest.hexdigest()}")
+        raise CorruptBboltFile(f"{path}: expected sha256 {expected.hex()}, got {digest.hexdigest()}")
 
 
 def read_status(path: str) -> SnapshotStatus:
     """Verify the snapshot file at ``path``, and return its hash, revision, key count, size and storage version.
 
-    Raises BrokenFile if the file is not a valid bbolt database or has an invalid row in its ``key`` bucket. Raises
-    OSError if the file cannot be read.
+    Raises CorruptBboltFile if the file is not a valid bbolt database or has an invalid row in its ``key`` bucket.
+    Raises OSError if the file cannot be read.
     """
     with BboltReader(path) as reader:
         reader.check()
@@ -91,7 +91,7 @@ class _Keys:
                 packed = from_key(raw)
                 key = key_of_body(body) if body else b""  # a restore with a revision bump leaves a row without a key
             except (ValueError, IndexError):
-                raise BrokenFile(f"{path}: bucket 'key': row {raw.hex()} is not a valid key revision") from None
+                raise CorruptBboltFile(f"{path}: bucket 'key': row {raw.hex()} is not a valid key revision") from None
             self.revision = main_revision(packed)
             if packed & TOMBSTONE:
                 self.live.discard(key)

@@ -37,7 +37,7 @@ class BranchNode(NamedTuple):
 Node = LeafNode | BranchNode
 
 
-class Tree:
+class TreeBuilder:
     """An iterable that builds one B+tree from sorted rows and yields the nodes of the tree.
 
     The nodes get consecutive pages, starting at the page ID ``next_page``. A Tree can be iterated only once. Afterward,
@@ -52,17 +52,17 @@ class Tree:
 
     def __iter__(self) -> Iterator[Node]:
         for rows, used in split_into_leaves(self.rows):
-            page, pages = self._take(used)
+            page, pages = self._allocate_pages(used)
             yield LeafNode(page, pages, rows)
-            yield from self._place((rows[0][0], page), 0)
+            yield from self._add_child((rows[0][0], page), 0)
         yield from self._finish()
 
-    def _take(self, used: int) -> tuple[int, int]:
+    def _allocate_pages(self, used: int) -> tuple[int, int]:
         page, pages = self.next_page, page_count(used)
         self.next_page += pages
         return page, pages
 
-    def _place(self, child: Child, height: int) -> Iterator[Node]:
+    def _add_child(self, child: Child, height: int) -> Iterator[Node]:
         """Add the finished node ``child`` to a branch node, and yield any branch nodes that are finished as a result.
 
         ``height`` is the level of the branch node, where 0 is the level directly above the leaves.
@@ -71,32 +71,32 @@ class Tree:
             self._levels.append(_Level())
         full = self._levels[height].add(child)
         if full is not None:
-            yield from self._close(full, height)
+            yield from self._finish_branch(full, height)
 
-    def _close(self, children: list[Child], height: int) -> Iterator[Node]:
-        page, pages = self._take(HEADER.size + sum(ELEMENT_BYTES + len(key) for key, _ in children))
+    def _finish_branch(self, children: list[Child], height: int) -> Iterator[Node]:
+        page, pages = self._allocate_pages(HEADER.size + sum(ELEMENT_BYTES + len(key) for key, _ in children))
         yield BranchNode(page, pages, children)
-        yield from self._place((children[0][0], page), height + 1)
+        yield from self._add_child((children[0][0], page), height + 1)
 
     def _finish(self) -> Iterator[Node]:
         """Yield the branch nodes that are still being filled, level by level from the bottom, and set the root page."""
         height = 0
         while height < len(self._levels):
-            nodes = self._levels[height].rest()
+            nodes = self._levels[height].finish()
             is_top = height + 1 == len(self._levels)
             if is_top and len(nodes) == 1 and len(nodes[0]) == 1:
                 self.root = nodes[0][0][1]
                 return
             for children in nodes:
-                yield from self._close(children, height)
+                yield from self._finish_branch(children, height)
             height += 1
 
 
 class _Level:
     """Groups child nodes into the branch nodes of one level of the tree.
 
-    Call ``add`` for each child, and then call ``rest`` once. Both methods return finished branch nodes, each as a list
-    of children.
+    Call ``add`` for each child, and then call ``finish`` once. Both methods return finished branch nodes, each as a
+    list of children.
     """
 
     __slots__ = ("_children", "_full", "_used")
@@ -119,7 +119,7 @@ class _Level:
         self._used += need
         return finished
 
-    def rest(self) -> list[list[Child]]:
+    def finish(self) -> list[list[Child]]:
         """Return the last one or two branch nodes of this level, each as a list of children.
 
         The caller must have added all children. If the last node has too few children, this method moves one child over

@@ -28,7 +28,7 @@ from pyetcd.storage.bbolt.page import (
     encode_leaf,
     encode_meta,
 )
-from pyetcd.storage.bbolt.tree import LeafNode, Node, Tree
+from pyetcd.storage.bbolt.tree import LeafNode, Node, TreeBuilder
 
 INLINE_BYTES: Final = PAGE_SIZE // 4  # a larger bucket gets its own pages
 _FIRST_PAGE: Final = 2
@@ -38,7 +38,7 @@ Rows = Callable[[str], Iterable[Row]]
 """A function that returns the rows of the named bucket in ascending order. Every call must return the same rows."""
 
 
-class Image:
+class BboltImage:
     """A bbolt file whose pages are generated on demand.
 
     The caller must exhaust the generator ``measure()`` before it calls ``pages()``.
@@ -64,7 +64,7 @@ class Image:
 
         Yield the page count of each node, so that the caller can pause between nodes.
         """
-        walk = _Walk(self._names, self._rows)
+        walk = _NodeWalker(self._names, self._rows)
         for node, _ in walk:
             yield node.pages
         self._root, self._pages = walk.root, walk.next_page
@@ -76,7 +76,7 @@ class Image:
         """
         for page in (0, 1):
             yield encode_meta(page, Meta(PAGE_SIZE, self._root, 0, NO_FREELIST, self._pages, _TXID - page))
-        walk = _Walk(self._names, self._rows)
+        walk = _NodeWalker(self._names, self._rows)
         for node, flags in walk:
             if isinstance(node, LeafNode):
                 yield encode_leaf(node.page, node.rows, flags)
@@ -86,7 +86,7 @@ class Image:
             raise ValueError("cannot write the bbolt file: the rows changed after the page layout was computed")
 
 
-class _Walk:
+class _NodeWalker:
     """An iterable over the B+tree nodes of all buckets in a bbolt file. The nodes of the root bucket come last.
 
     Each item is ``(node, flags)``, where ``flags`` is the bbolt flags value for every row of a leaf node.
@@ -101,21 +101,21 @@ class _Walk:
     def __iter__(self) -> Iterator[tuple[Node, int]]:
         buckets: list[Row] = []
         for name in self._names:
-            inline, rows = small(self._rows(name.decode()))
+            inline, rows = try_inline(self._rows(name.decode()))
             if inline is None:
-                tree = Tree(rows, self.next_page)
+                tree = TreeBuilder(rows, self.next_page)
                 for node in tree:
                     yield node, 0
                 self.next_page = tree.next_page
                 inline = BUCKET.pack(tree.root, 0)
             buckets.append((name, inline))
-        tree = Tree(buckets, self.next_page)
+        tree = TreeBuilder(buckets, self.next_page)
         for node in tree:
             yield node, SUB_BUCKET
         self.root, self.next_page = tree.root, tree.next_page
 
 
-def small(rows: Iterable[Row]) -> tuple[bytes | None, Iterable[Row]]:
+def try_inline(rows: Iterable[Row]) -> tuple[bytes | None, Iterable[Row]]:
     """Encode a bucket for inline storage in its parent's page, if the bucket is small enough.
 
     If the bucket is small enough, return ``(encoded_bucket, ())``.
@@ -124,11 +124,11 @@ def small(rows: Iterable[Row]) -> tuple[bytes | None, Iterable[Row]]:
     ``all_rows`` from then on, because this function may have consumed part of ``rows``.
     """
     source = iter(rows)
-    head: list[Row] = []
+    first_rows: list[Row] = []
     used = HEADER.size
     for row in source:
-        head.append(row)
+        first_rows.append(row)
         used += ELEMENT_BYTES + len(row[0]) + len(row[1])
         if used > INLINE_BYTES:
-            return None, chain(head, source)
-    return encode_inline(head), ()
+            return None, chain(first_rows, source)
+    return encode_inline(first_rows), ()

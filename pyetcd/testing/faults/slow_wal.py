@@ -7,7 +7,7 @@ from typing import Any
 
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.event_loop_interface import EventLoop
-from pyetcd.storage.worker_thread import Done
+from pyetcd.storage.worker_thread import DoneCallback
 
 
 class SlowWal:
@@ -18,14 +18,14 @@ class SlowWal:
         self._wal = wal
         self._later = loop.later
 
-    def save(self, ready: Ready, done: Done) -> bool:
+    def save(self, ready: Ready, done: DoneCallback) -> bool:
         if not self.seconds:
             return bool(self._wal.save(ready, done))
         if self._wal.save(ready, partial(self._saved, done)):
             self._saved(done, None)
         return False
 
-    def _saved(self, done: Done, error: BaseException | None) -> None:
+    def _saved(self, done: DoneCallback, error: BaseException | None) -> None:
         self._later(self.seconds, partial(done, error))
 
     def __getattr__(self, name: str) -> Any:

@@ -20,7 +20,7 @@ from pyetcd.consensus.rafthttp.transport import Transport
 from pyetcd.pb import raft_pb2
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.received_snapshot import ReceivedSnapshot
 from pyetcd.storage.worker_thread import ThreadWorker
 from pyetcd.transport.net.address import bind, parse_url
@@ -132,7 +132,7 @@ class Follower:
 
     def snapshot_begins(self, message: bytes) -> ReceivedSnapshot:
         index = raft_pb2.Message.FromString(message).snapshot.metadata.index
-        return ReceivedSnapshot(self.folder, index, Files(durable=False), self._worker)
+        return ReceivedSnapshot(self.folder, index, FileOps(durable=False), self._worker)
 
     def peer_exited(self, id: int) -> None:
         self.ended.append(id)

@@ -14,7 +14,7 @@ from pyetcd.consensus.rafthttp.peer_status import TransferCounters
 from pyetcd.consensus.rafthttp.snapshot_body import encode_snapshot_message
 from pyetcd.pb import raft_pb2
 from pyetcd.storage import received_snapshot
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.received_snapshot import ReceivedSnapshot
 from pyetcd.storage.worker_thread import SteppedWorker
 from tests.servers import Server
@@ -51,7 +51,7 @@ class Raft:
 
     def snapshot_begins(self, message: bytes) -> ReceivedSnapshot:
         index = raft_pb2.Message.FromString(message).snapshot.metadata.index
-        return ReceivedSnapshot(str(self.folder), index, Files(), self.worker)
+        return ReceivedSnapshot(str(self.folder), index, FileOps(), self.worker)
 
     def received(self, sender: int, message: bytes) -> None:
         self.messages.append((sender, message))

@@ -10,7 +10,7 @@ from pyetcd.migrate.replace.membership_model import ClusterView
 from pyetcd.migrate.replace.preflight import check_versions
 
 from pyetcd.storage.bbolt.reader import BboltReader
-from pyetcd.storage.bbolt.writer import Image
+from pyetcd.storage.bbolt.writer import BboltImage
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.conftest import programs
 from tests.migrate.replace.fake_cluster import make_address, member
@@ -29,7 +29,7 @@ def bring_back(database: Path) -> None:
     urls = [f"http://127.0.0.1:{next(free_ports)}" for _ in range(2)]
     member = {"id": int(GONE, 16), "name": "gone", "peerURLs": urls[:1], "clientURLs": urls[1:]}
     rows["members"] = sorted([*rows["members"], (GONE.encode(), json.dumps(member).encode())])
-    image = Image(rows, rows.__getitem__)
+    image = BboltImage(rows, rows.__getitem__)
     list(image.measure())
     database.write_bytes(b"".join(image.pages()))
 

@@ -63,7 +63,7 @@ class Maker:
 
     def first_start_that_failed(self) -> None:
         directory = DataDirectory(str(self.path))
-        backend = RocksBackend(directory.state)
+        backend = RocksBackend(directory.database)
         init_auth_revision(backend)
         backend.close()
         directory.close()

@@ -19,8 +19,8 @@ from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.datadir.etcd_directory import UnusableDirectory
 from pyetcd.server.datadir.import_etcd import open_directory
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.bbolt.reader import BrokenFile
-from pyetcd.storage.file_ops import Files
+from pyetcd.storage.bbolt.reader import CorruptBboltFile
+from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents, read_wal
 from tests.server.history import FLAGS, Client, copy, fill, fingerprint, read_everything, trim_preallocated_space
@@ -212,15 +212,15 @@ def test_import_removes_only_files_left_by_its_own_interrupted_attempt(data_dir:
         shutil.rmtree(place)
     with pytest.MonkeyPatch.context() as patch, pytest.raises(OSError, match="killed"):
         patch.setattr(shutil, "rmtree", lambda *_, **__: None)  # a killed process does not clean up
-        patch.setattr(Files, "rename", killed_in_the_end(data_dir))
+        patch.setattr(FileOps, "rename", killed_in_the_end(data_dir))
         open_directory(str(data_dir), str(log), Logger())
     assert (log / "pyetcd").is_dir() and (data_dir / "pyetcd.partial").is_dir()
     open_directory(str(data_dir), str(log), Logger()).close()
     assert (data_dir / "pyetcd").is_dir() and not (data_dir / "pyetcd.partial").exists()
 
 
-def killed_in_the_end(data_dir: Path) -> Callable[[Files, str, str], None]:
-    def rename(_: Files, source: str, target: str) -> None:
+def killed_in_the_end(data_dir: Path) -> Callable[[FileOps, str, str], None]:
+    def rename(_: FileOps, source: str, target: str) -> None:
         if os.path.realpath(target) == str(data_dir / "pyetcd"):
             raise OSError("killed")
         os.rename(source, target)
@@ -248,7 +248,7 @@ def test_import_of_a_corrupt_file_fails_with_an_error_that_includes_the_file_nam
     for page in range(2, len(damaged) // 4096 if name == "snap/db" and at > 4096 else 0):
         damaged[page * 4096 : page * 4096 + 16] = b"\xee" * 16
     path.write_bytes(damaged)
-    with pytest.raises((BrokenFile, CorruptWal)) as error:
+    with pytest.raises((CorruptBboltFile, CorruptWal)) as error:
         imported(data_dir)
     assert str(path) in str(error.value) and words in str(error.value)
     assert path.read_bytes() == damaged and not (data_dir / "pyetcd").exists()
@@ -259,7 +259,7 @@ def imported(data_dir: Path) -> WalContents:
     """Import the directory, and return the contents of the WAL with which pyetcd would start."""
     directory = open_directory(str(data_dir), "", Logger())
     try:
-        backend = RocksBackend(directory.state, read_only=True)
+        backend = RocksBackend(directory.database, read_only=True)
         applied = int.from_bytes(backend.get(Bucket.META, b"consistent_index") or b"", "big")
         backend.abandon()
         return read_wal(directory.wal, applied)

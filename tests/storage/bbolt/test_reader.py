@@ -23,8 +23,8 @@ from pyetcd.storage.bbolt.page import (
     encode_leaf,
     encode_meta,
 )
-from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
-from pyetcd.storage.bbolt.writer import Image
+from pyetcd.storage.bbolt.reader import BboltReader, CorruptBboltFile
+from pyetcd.storage.bbolt.writer import BboltImage
 from tests.examples import examples
 
 Buckets = dict[str, list[Row]]
@@ -48,7 +48,7 @@ A test's list replaces the profile's list (tests/conftest.py), so this list has 
 
 
 def image_of(buckets: Buckets) -> bytes:
-    image = Image(buckets, buckets.__getitem__)
+    image = BboltImage(buckets, buckets.__getitem__)
     counted = sum(image.measure())
     data = b"".join(image.pages())
     assert len(data) == image.size == (counted + 2) * PAGE_SIZE
@@ -239,7 +239,7 @@ def element_of(data: bytes, page: int, number: int) -> bytes:
 def test_error_for_a_corrupt_file_includes_the_file_name_and_the_problem(tmp_path: Path, name: str) -> None:
     damage, words = DAMAGES[name]
     path = save(tmp_path / "db", damage(image_of(large())))
-    with pytest.raises(BrokenFile) as refused:
+    with pytest.raises(CorruptBboltFile) as refused:
         read(path)
     assert str(path) in str(refused.value) and words in str(refused.value)
 
@@ -248,7 +248,9 @@ def test_two_buckets_sharing_a_root_page_are_rejected(tmp_path: Path) -> None:
     data = image_of(large())
     shared = BUCKET.pack(tree_root(data), 0)
     path = save(tmp_path / "db", with_root(data, encode_leaf(root_of(data), [(b"a", shared), (b"b", shared)], 1)))
-    with pytest.raises(BrokenFile, match=f"bucket b: page {tree_root(data)}: the page is referenced more than once"):
+    with pytest.raises(
+        CorruptBboltFile, match=f"bucket b: page {tree_root(data)}: the page is referenced more than once"
+    ):
         read(path)
 
 
@@ -269,7 +271,7 @@ def test_inconsistent_freelist_is_rejected(tmp_path: Path, free: list[int], word
         return encode_meta(0, meta) + encode_meta(1, meta) + listed + encode_leaf(3, []) + bytes(PAGE_SIZE)
 
     assert read(save(tmp_path / "db", file([4]))) == {}
-    with pytest.raises(BrokenFile, match=words):
+    with pytest.raises(CorruptBboltFile, match=words):
         read(save(tmp_path / "db", file(free)))
 
 
@@ -285,7 +287,7 @@ def test_randomly_corrupted_file_is_either_rejected_or_read_with_sorted_keys(
         data[at : at + len(change)] = change
     try:
         found = read(save(tmp_path / "db", bytes(data)))
-    except BrokenFile:
+    except CorruptBboltFile:
         return
     for read_rows in found.values():
         keys = [key for key, _ in read_rows]

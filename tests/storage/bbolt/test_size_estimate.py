@@ -5,21 +5,21 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.storage.bbolt.tree import Tree
-from pyetcd.storage.bbolt_size_estimate import PAGE, SHARES, SMALL, PageAccount, share
+from pyetcd.storage.bbolt.tree import TreeBuilder
+from pyetcd.storage.bbolt_size_estimate import LEAF_BYTES, PAGE, PRECOMPUTED_SIZES, SizeEstimate, leaf_bytes
 
 KEY = 17
 
 
 def account_of(sizes: list[int]) -> int:
     """Return the estimated size in use, minus the size of an empty database."""
-    return (PageAccount(sum(share(KEY + size) for size in sizes)).in_use - PageAccount().in_use) // PAGE
+    return (SizeEstimate(sum(leaf_bytes(KEY + size) for size in sizes)).in_use - SizeEstimate().in_use) // PAGE
 
 
 def pages_of(sizes: list[int]) -> int:
     """Return the number of pages in a tree with revisions of these sizes."""
     rows = ((at.to_bytes(KEY, "big"), bytes(size)) for at, size in enumerate(sizes))
-    return sum(node.pages for node in Tree(rows, 0))
+    return sum(node.pages for node in TreeBuilder(rows, 0))
 
 
 @given(st.integers(min_value=0, max_value=20_000), st.integers(min_value=1, max_value=600))
@@ -34,18 +34,18 @@ def test_page_estimate_for_mixed_small_rows_is_within_twenty_percent(sizes: list
     assert abs(account_of(sizes) - real) <= 2 + real // 5
 
 
-@given(st.integers(min_value=0, max_value=SMALL - 1))
+@given(st.integers(min_value=0, max_value=PRECOMPUTED_SIZES - 1))
 def test_precomputed_size_estimates_for_small_rows_equal_the_computed_estimates(size: int) -> None:
-    assert SHARES[size] == share(size)
+    assert LEAF_BYTES[size] == leaf_bytes(size)
 
 
 def test_deleting_rows_lowers_the_size_in_use_but_only_shrinking_lowers_the_file_size() -> None:
-    account = PageAccount()
+    account = SizeEstimate()
     fresh = account.in_use
-    account.bytes += share(1_000_000) + share(300)
+    account.bytes += leaf_bytes(1_000_000) + leaf_bytes(300)
     account.grow()
     grown = account.high_water
-    account.bytes -= share(300) + share(1_000_000)
+    account.bytes -= leaf_bytes(300) + leaf_bytes(1_000_000)
     assert account.in_use == fresh and account.high_water == grown
     account.shrink()
     assert account.high_water == fresh + PAGE

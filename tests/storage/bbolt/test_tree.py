@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.storage.bbolt.page import ELEMENT_BYTES, HEADER, PAGE_SIZE, Row
-from pyetcd.storage.bbolt.tree import BranchNode, LeafNode, Node, Tree
+from pyetcd.storage.bbolt.tree import BranchNode, LeafNode, Node, TreeBuilder
 
 FIRST = 7
 sizes = st.tuples(st.sampled_from((8, 9, 300, 1800, 9000)), st.sampled_from((0, 1, 300, 1700, 5000)))
@@ -43,7 +43,7 @@ def walk(nodes: dict[int, Node], page: int) -> tuple[list[Row], int]:
 
 @given(rows_of_any_size)
 def test_walking_the_tree_visits_every_row_exactly_once_in_key_order(rows: list[Row]) -> None:
-    tree = Tree(rows, FIRST)
+    tree = TreeBuilder(rows, FIRST)
     nodes = {node.page: node for node in tree}
     found, _ = walk(nodes, tree.root)
     assert found == rows
@@ -52,7 +52,7 @@ def test_walking_the_tree_visits_every_row_exactly_once_in_key_order(rows: list[
 
 @given(rows_of_any_size)
 def test_btree_nodes_are_stored_consecutively_without_wasted_pages(rows: list[Row]) -> None:
-    tree = Tree(rows, FIRST)
+    tree = TreeBuilder(rows, FIRST)
     nodes = list(tree)
     at = FIRST
     for node in nodes:
@@ -65,13 +65,13 @@ def test_btree_nodes_are_stored_consecutively_without_wasted_pages(rows: list[Ro
 
 @given(rows_of_any_size)
 def test_every_branch_node_has_at_least_two_children(rows: list[Row]) -> None:
-    branches = [node for node in Tree(rows, FIRST) if isinstance(node, BranchNode)]
+    branches = [node for node in TreeBuilder(rows, FIRST) if isinstance(node, BranchNode)]
     assert all(len(branch.children) >= 2 for branch in branches)
 
 
 @given(rows_of_any_size)
 def test_leaf_is_filled_before_the_next_leaf_starts(rows: list[Row]) -> None:
-    leaves = [node for node in Tree(rows, FIRST) if isinstance(node, LeafNode)]
+    leaves = [node for node in TreeBuilder(rows, FIRST) if isinstance(node, LeafNode)]
     for left, right in pairwise(leaves):
         first = ELEMENT_BYTES + len(right.rows[0][0]) + len(right.rows[0][1])
         assert used(left) + first > PAGE_SIZE * 9 // 10
@@ -79,7 +79,7 @@ def test_leaf_is_filled_before_the_next_leaf_starts(rows: list[Row]) -> None:
 
 def test_tree_of_a_million_small_rows_has_three_levels_and_the_minimum_number_of_leaves() -> None:
     rows = ((at.to_bytes(8, "big"), b"") for at in range(1_000_000))
-    tree = Tree(rows, FIRST)
+    tree = TreeBuilder(rows, FIRST)
     nodes = list(tree)
     assert sum(len(node.rows) for node in nodes if isinstance(node, LeafNode)) == 1_000_000
     assert sum(isinstance(node, LeafNode) for node in nodes) == -(-1_000_000 // ((PAGE_SIZE * 9 // 10 - 16) // 24))

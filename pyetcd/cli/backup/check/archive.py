@@ -19,7 +19,7 @@ from pyetcd.cli.backup.restore_point import check_snapshot_revision, describe_ea
 from pyetcd.pb.backup_pb2 import SourceHash
 from pyetcd.server.serve_past_revision import in_memory
 from pyetcd.state.mvcc.store import Store
-from pyetcd.storage.bbolt.reader import BrokenFile
+from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.storage.bbolt.snapshot_file import read_status
 
 MAX_HASHES = 5
@@ -114,7 +114,7 @@ def _check_snapshots(archive: Archive) -> Iterator[str]:
             with archive.open_snapshot(base) as path:
                 check_snapshot_revision(archive, base, path)
                 read_status(str(path))
-        except (BrokenFile, CorruptArchive) as damage:
+        except (CorruptBboltFile, CorruptArchive) as damage:
             yield str(damage)
 
 
@@ -139,7 +139,7 @@ def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]
     for timeline, source_hash in hashes:
         try:
             restored = restored_hash(archive, source_hash, timeline)
-        except (CorruptArchive, BrokenFile) as problem:
+        except (CorruptArchive, CorruptBboltFile) as problem:
             yield f"cannot restore revision {source_hash.revision}: {problem}"
             continue
         if restored != source_hash.hash:
@@ -159,7 +159,7 @@ def restored_hash(archive: Archive, source_hash: SourceHash, timeline: int = 0) 
 
     Raises:
         BackupError: If the revision is not in the archive, or if a required file is corrupt or missing.
-        BrokenFile: If the snapshot is not a valid bbolt database.
+        CorruptBboltFile: If the snapshot is not a valid bbolt database.
         OSError: If a file cannot be read.
     """
     with open_restore_point(archive, archive.catalog.plan_restore(source_hash.revision, timeline)) as found:

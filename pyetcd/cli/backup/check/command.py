@@ -20,7 +20,7 @@ from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.cli.backup.serve_subprocess import BackupServeProcess
 from pyetcd.launch.program import NotReady
 from pyetcd.server.datadir.state_at_revision import save_past_state
-from pyetcd.storage.bbolt.reader import BrokenFile
+from pyetcd.storage.bbolt.reader import CorruptBboltFile
 
 INTACT, CORRUPT = 0, 1
 
@@ -34,7 +34,7 @@ def check(args: argparse.Namespace) -> int:
     findings = Findings()
     try:
         _check(args, findings)
-    except (BrokenFile, CorruptArchive, NotRestorable) as problem:
+    except (CorruptBboltFile, CorruptArchive, NotRestorable) as problem:
         findings.fail(problem)
     print("NOT whole" if findings.failure_count else "whole")
     return CORRUPT if findings.failure_count else INTACT

@@ -12,7 +12,7 @@ from pyetcd.server.datadir.state_at_revision import key_rows, snapshot_state
 from pyetcd.server.serve_past_revision import in_memory
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.store import Store
-from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
+from pyetcd.storage.bbolt.reader import BboltReader, CorruptBboltFile
 from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest, read_status
 
 LINES = 30
@@ -21,7 +21,7 @@ LINES = 30
 def check_snapshot(path: Path, findings: Findings) -> None:
     """Read the entire snapshot file, and load it as a server would.
 
-    Raises BrokenFile if the file is corrupt or is not an etcd snapshot, and OSError if the file cannot be read.
+    Raises CorruptBboltFile if the file is corrupt or is not an etcd snapshot, and OSError if the file cannot be read.
     """
     _check_file(str(path), findings)
     state = snapshot_state(path)
@@ -33,7 +33,7 @@ def check_snapshot(path: Path, findings: Findings) -> None:
 def _check_file(path: str, findings: Findings) -> None:
     with BboltReader(path) as reader:
         if Bucket.KEY not in reader.buckets:
-            raise BrokenFile(f"{path} is a bbolt database, but it is not an etcd snapshot")
+            raise CorruptBboltFile(f"{path} is a bbolt database, but it is not an etcd snapshot")
     if has_digest(path):
         check_digest(path)
     else:

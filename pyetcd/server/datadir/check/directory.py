@@ -24,9 +24,9 @@ from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.rebuild_index import BATCH
 from pyetcd.state.mvcc.store import Store
-from pyetcd.storage.bbolt.reader import BrokenFile
+from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
-from pyetcd.storage.replace_database import current_state
+from pyetcd.storage.replace_database import current_database
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents
 
@@ -72,7 +72,7 @@ def _check(path: str, wal_dir: str, original: bool, progress: Progress) -> Repor
 
 def _check_pyetcd(path: str, member: str, wal: str, progress: Progress) -> Report:
     snap = os.path.join(member, "snap")
-    state = current_state(snap)
+    state = current_database(snap)
     if not os.path.isdir(state):
         raise CannotCheck(f"{path} is not a data directory: neither {state} nor {etcd_database_path(path)} exists")
     report = Report(path, "pyetcd")
@@ -123,7 +123,7 @@ def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
         try:
             database = etcd_directory.read().database if contents is not None else etcd_directory.database
             copy_rows(database, os.path.join(scratch, "rocks"), _CopyReporter(part, progress))
-        except (BrokenFile, CorruptWal, UnusableDirectory) as error:
+        except (CorruptBboltFile, CorruptWal, UnusableDirectory) as error:
             part.add_problem(str(error))
             return report
         backend = RocksBackend(os.path.join(scratch, "rocks"))
