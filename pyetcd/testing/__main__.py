@@ -11,7 +11,7 @@ from pyetcd.errors import ConfigError, sentence
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady
 from pyetcd.operations.config.command_line import UsageError
-from pyetcd.testing.control_api import Control, ControlRequest
+from pyetcd.testing.control_api import ControlAPI, ControlHandler
 from pyetcd.testing.in_process_server import Etcd
 from pyetcd.testing.settings import cross_site_protection_flags
 
@@ -24,7 +24,7 @@ def main() -> None:
     try:
         port = args.port or free_port()
         etcd = partial(Etcd, port=port, release=args.release, flags=[*cross_site_protection_flags(port, flags), *flags])
-        _serve(Control(etcd), args.control)
+        _serve(ControlAPI(etcd), args.control)
     except (ConfigError, UsageError, NotReady) as error:
         sys.exit(f"{COMMAND}: {sentence(error)}")
     except KeyboardInterrupt:
@@ -64,10 +64,10 @@ def build_parser() -> CommandParser:
     return parser
 
 
-def _serve(control: Control, port: int) -> None:
+def _serve(control: ControlAPI, port: int) -> None:
     """Serve the control API until a signal arrives. Raises NotReady if the port is in use."""
     try:
-        with HTTPServer(("127.0.0.1", port), partial(ControlRequest, control)) as server:
+        with HTTPServer(("127.0.0.1", port), partial(ControlHandler, control)) as server:
             print(f"etcd {control.etcd.url} control http://127.0.0.1:{server.server_port}", flush=True)
             server.serve_forever()
     except OSError as error:

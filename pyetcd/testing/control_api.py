@@ -31,7 +31,7 @@ def error_by_name(name: str) -> errors.EtcdError:
     return kind()
 
 
-FROM_TEXT: Mapping[str, Callable[[str], object]] = {
+ARGUMENT_PARSERS: Mapping[str, Callable[[str], object]] = {
     "seconds": float,
     "share": float,
     "seed": int,
@@ -40,39 +40,41 @@ FROM_TEXT: Mapping[str, Callable[[str], object]] = {
 """Parsers by argument name. All other arguments are strings."""
 
 
-class Control:
+class ControlAPI:
     """Implements the HTTP control API of a test server.
 
     Each URL path either runs an action, such as stopping the server, or injects a fault.
 
     Args:
-        make: A function that creates a new test server. Every server that the function creates must have the same
-            address.
+        make_server: A function that creates a new test server. Every server that the function creates must have the
+            same address.
     """
 
-    def __init__(self, make: Callable[[], Etcd]) -> None:
-        self._make = make
+    def __init__(self, make_server: Callable[[], Etcd]) -> None:
+        self._make_server = make_server
         self._active_faults: dict[str, ActiveFault] = {}
-        self.etcd = make().start()
+        self.etcd = make_server().start()
 
     def state(self) -> dict[str, object]:
         running = self.etcd.is_running
         waiting = self.etcd.waiting_calls if running else 0
         return {"url": self.etcd.url, "running": running, "waiting_calls": waiting, "faults": list(self._active_faults)}
 
-    def begin(self, path: str, arguments: Mapping[str, str]) -> None:
+    def execute(self, path: str, arguments: Mapping[str, str]) -> None:
         """Run an action or inject a fault.
 
         Raises LookupError for an unknown path, and ValueError or TypeError for invalid arguments.
         """
         work = self._faults()[path] if path.startswith(FAULT) else self._actions()[path]
-        bound = signature(work).bind(**{name: FROM_TEXT.get(name, str)(text) for name, text in arguments.items()})
-        self.end(path)
+        bound = signature(work).bind(
+            **{name: ARGUMENT_PARSERS.get(name, str)(text) for name, text in arguments.items()}
+        )
+        self.end_fault(path)
         done = work(*bound.args, **bound.kwargs)
         if isinstance(done, ActiveFault):
             self._active_faults[path] = done
 
-    def end(self, path: str) -> None:
+    def end_fault(self, path: str) -> None:
         """End the fault that the URL path ``path`` names, if that fault is active.
 
         The path "/faults/" ends all active faults. Raises LookupError for an unknown path.
@@ -89,7 +91,7 @@ class Control:
         """Replace the server with a new server that has no keys and no faults."""
         self.etcd.close()
         self._active_faults.clear()
-        self.etcd = self._make().start()
+        self.etcd = self._make_server().start()
 
     def _actions(self) -> dict[str, Callable[..., object]]:
         etcd = self.etcd
@@ -107,7 +109,7 @@ class Control:
         return {FAULT + name: getattr(faults, name) for name in dir(faults) if not name.startswith("_")}
 
 
-class ControlRequest(BaseHTTPRequestHandler):
+class ControlHandler(BaseHTTPRequestHandler):
     """Handles the control API. GET returns the state, POST runs an action or injects a fault, and DELETE ends a fault.
 
     Arguments are form-encoded, in the query string or in the body.
@@ -115,7 +117,7 @@ class ControlRequest(BaseHTTPRequestHandler):
 
     timeout = 2.0  # seconds; connections are served one at a time, and browsers open some that stay idle
 
-    def __init__(self, control: Control, *connection: Any) -> None:
+    def __init__(self, control: ControlAPI, *connection: Any) -> None:
         self._control = control
         super().__init__(*connection)
 
@@ -125,16 +127,18 @@ class ControlRequest(BaseHTTPRequestHandler):
         A GET request must not change anything, because an image or a link on any website can make a browser send a GET
         request to this API.
         """
-        self._do(lambda body: None)
+        self._run_and_respond(lambda body: None)
 
     def do_POST(self) -> None:
         url = urlsplit(self.path)
-        self._do(lambda body: self._control.begin(url.path, dict(parse_qsl(url.query) + parse_qsl(body))))
+        self._run_and_respond(
+            lambda body: self._control.execute(url.path, dict(parse_qsl(url.query) + parse_qsl(body)))
+        )
 
     def do_DELETE(self) -> None:
-        self._do(lambda body: self._control.end(self.path))
+        self._run_and_respond(lambda body: self._control.end_fault(self.path))
 
-    def _do(self, work: Callable[[str], object]) -> None:
+    def _run_and_respond(self, work: Callable[[str], object]) -> None:
         try:
             body = self._body()  # read first, because closing a connection with unread data loses the response
             if refusal := ACCESS.refusal(self.headers):

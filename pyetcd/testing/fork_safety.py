@@ -84,11 +84,11 @@ def _release_descriptors(configs: list[Config]) -> None:
 
 def _server_descriptors(configs: list[Config]) -> Iterator[int]:
     """Return the descriptors of the servers' sockets, and of files in their data directories."""
-    ports, files = _Ports(configs), {each for config in configs for each in _files(config)}
+    ports, files = _ServerPorts(configs), {each for config in configs for each in _files(config)}
     for descriptor in map(int, os.listdir("/dev/fd")):
         with suppress(OSError):  # the descriptor that listed /dev/fd is already closed
             found = os.fstat(descriptor)
-            if ports.have(descriptor) if stat.S_ISSOCK(found.st_mode) else (found.st_dev, found.st_ino) in files:
+            if ports.owns_socket(descriptor) if stat.S_ISSOCK(found.st_mode) else (found.st_dev, found.st_ino) in files:
                 yield descriptor
 
 
@@ -100,7 +100,7 @@ def _files(config: Config) -> Iterator[tuple[int, int]]:
                 yield found.st_dev, found.st_ino
 
 
-class _Ports:
+class _ServerPorts:
     """Recognizes the sockets of the embedded servers by their port numbers.
 
     Comparing port numbers is enough, because the kernel never uses the port of a listening socket as the local port of
@@ -115,9 +115,9 @@ class _Ports:
             for url in (*config.listen_client_urls, *config.listen_client_http_urls, *config.listen_metrics_urls)
         ]
         self._own = {url.socket_path if url.is_socket else url.port for url in (*peers, *others)}
-        self._of_members = {url.port for url in peers}
+        self._peer_ports = {url.port for url in peers}
 
-    def have(self, descriptor: int) -> bool:
+    def owns_socket(self, descriptor: int) -> bool:
         """Return whether a socket belongs to an embedded server: a listener, an accepted connection, or a connection
         between members.
         """
@@ -125,7 +125,7 @@ class _Ports:
         try:
             if _port(sock.getsockname()) in self._own:
                 return True
-            return _port(sock.getpeername()) in self._of_members
+            return _port(sock.getpeername()) in self._peer_ports
         finally:
             sock.detach()
 

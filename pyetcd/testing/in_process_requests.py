@@ -45,7 +45,7 @@ async def put_all(parts: MemberParts, items: Iterable[tuple[bytes, bytes]]) -> N
     await asyncio.gather(*(propose(parts, "put", rpc.PutRequest(key=key, value=value)) for key, value in items))
 
 
-async def demand_password(parts: MemberParts, password: str) -> None:
+async def enable_auth(parts: MemberParts, password: str) -> None:
     """Create the ``root`` user and enable authentication, unless authentication is already enabled."""
     if parts.member.auth.enabled:
         return

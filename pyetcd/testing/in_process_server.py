@@ -18,9 +18,9 @@ from pyetcd.testing.background_loop import BackgroundLoop
 from pyetcd.testing.base_server import AnyEtcd
 from pyetcd.testing.embedded_member import EmbeddedMember, launch
 from pyetcd.testing.faults.injection_api import Faults
-from pyetcd.testing.faults.leases import advance, tell_ended
+from pyetcd.testing.faults.leases import advance, notify_expired
 from pyetcd.testing.fork_safety import running
-from pyetcd.testing.in_process_requests import demand_password, put_all
+from pyetcd.testing.in_process_requests import enable_auth, put_all
 from pyetcd.testing.logging_adapter import PythonLog
 from pyetcd.testing.memory_storage import MemoryDisk
 from pyetcd.testing.seed_data import read_contents
@@ -79,7 +79,7 @@ class Etcd(AnyEtcd):
                 *client_flags(self.url),
                 *peer_flags("etcd", {"etcd": f"http://127.0.0.1:{free_port()}"}),
                 *([] if data_dir is None else [f"--data-dir={abspath(data_dir)}"]),
-                *(server_flags(asks_clients=CLIENT_AUTH in flags) if tls else []),
+                *(server_flags(client_cert_auth=CLIENT_AUTH in flags) if tls else []),
                 f"--compat-release={release}",
                 *flags,
             ]
@@ -147,7 +147,7 @@ class Etcd(AnyEtcd):
     def demand_password(self) -> None:
         """Enable authentication if ``password`` is set and authentication is disabled. ``start`` calls this method."""
         if self.password:
-            self._run(demand_password(self._running.parts, self.password))
+            self._run(enable_auth(self._running.parts, self.password))
 
     @contextmanager
     def _stopped_on_failure(self) -> Iterator[None]:
@@ -254,7 +254,7 @@ class Etcd(AnyEtcd):
         Each keepalive stream that renews one of the leases receives a response with a TTL of 0. Use this method with
         the IDs that ``move_time`` returns, because ``move_time`` expires leases without notifying clients.
         """
-        self._run(tell_ended(self._running, leases))
+        self._run(notify_expired(self._running, leases))
 
     # -- internals ---------------------------------------------------------------------------------------------------
 

@@ -35,7 +35,7 @@ class RetainedWal(MemoryWal):
         self.hard_state = ready.hard_state or self.hard_state
         return super().save(ready, done)
 
-    def forget(self, applied: int) -> None:
+    def discard_applied(self, applied: int) -> None:
         """Discard the entries up to ``applied``, whose changes are already in the database."""
         self.entries = [entry for entry in self.entries if entry.index > applied]
 
@@ -48,7 +48,7 @@ class TrimmingCheckpoints(NoCheckpoints):
         self._wal = wal
 
     def applied(self, index: int, term: int, members: Callable[[], ConfState]) -> None:
-        self._wal.forget(index)
+        self._wal.discard_applied(index)
 
 
 class MemoryDisk:
@@ -80,7 +80,7 @@ class MemoryDisk:
             )
         own_id, cluster_id = self._identity
         applied = int.from_bytes(self.state.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
-        self.wal.forget(applied)
+        self.wal.discard_applied(applied)
         engine = load_engine(config, own_id, self.wal.hard_state, self.wal.entries, applied, self.state)
         return load_state(config, own_id, cluster_id, storage, engine, is_new=False)
 

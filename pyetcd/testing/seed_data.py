@@ -12,7 +12,7 @@ from pyetcd.go_compat.yaml import PlainScalar, YamlSyntaxError, parse_as_written
 
 # JSON syntax, so 0123 and 12:30 are strings.
 NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")
-WORDS = {
+YAML_LITERALS = {
     **{word: word.lower() for word in ("true", "True", "TRUE", "false", "False", "FALSE", "null", "Null", "NULL")},
     **dict.fromkeys(("", "~"), "null"),
 }
@@ -63,5 +63,5 @@ def _json(value: object) -> str:
             "as the entire value of a separate key"
         )
     if isinstance(value, PlainScalar):
-        return WORDS.get(value) or (str(value) if NUMBER.fullmatch(value) else json.dumps(value))
+        return YAML_LITERALS.get(value) or (str(value) if NUMBER.fullmatch(value) else json.dumps(value))
     return json.dumps(value)

@@ -10,9 +10,9 @@ from pyetcd.operations.config.config import Config, build_config
 from pyetcd.operations.config.validate import check_settings
 from pyetcd.operations.logs.logger import Logger, LogOutput
 
-QUICK = ("--unsafe-no-fsync", "--bcrypt-cost=4")
+SPEED_FLAGS = ("--unsafe-no-fsync", "--bcrypt-cost=4")
 """Flags for speed. Embedded servers cannot simulate power loss, and test passwords do not need a 100 ms hash."""
-OWN_NAMES = ("localhost", "127.0.0.1", "host.docker.internal", "host.containers.internal")
+LOCAL_HOST_NAMES = ("localhost", "127.0.0.1", "host.docker.internal", "host.containers.internal")
 
 
 def config_from_flags(flags: Sequence[str]) -> Config:
@@ -20,7 +20,7 @@ def config_from_flags(flags: Sequence[str]) -> Config:
 
     Raises UsageError if a flag is unknown or malformed, and ConfigError if etcd would reject the configuration.
     """
-    settings = parse_command_line((*QUICK, *flags))
+    settings = parse_command_line((*SPEED_FLAGS, *flags))
     check_settings(settings, Logger(LogOutput([])))  # discard the warnings, which are meant for production
     return build_config(settings)
 
@@ -50,4 +50,4 @@ def cross_site_protection_flags(port: int, flags: Sequence[str]) -> list[str]:
     cors = f"--cors=http://127.0.0.1:{port}"
     if any(flag.lstrip("-").startswith("listen-client-urls") for flag in flags):
         return [cors]
-    return [cors, f"--host-whitelist={','.join((*OWN_NAMES, socket.gethostname()))}"]
+    return [cors, f"--host-whitelist={','.join((*LOCAL_HOST_NAMES, socket.gethostname()))}"]

@@ -41,8 +41,8 @@ def client_files() -> TLSFiles:
     return _generate()[1]
 
 
-def server_flags(*, asks_clients: bool) -> list[str]:
-    """Return the server's TLS flags. If ``asks_clients`` is true, the server requires a client certificate."""
+def server_flags(*, client_cert_auth: bool) -> list[str]:
+    """Return the server's TLS flags. If ``client_cert_auth`` is true, the server requires a client certificate."""
     pair, client = _generate()
     flags = [f"--cert-file={pair.cert}", f"--key-file={pair.key}"]
-    return [*flags, f"--trusted-ca-file={client.ca}"] if asks_clients else flags
+    return [*flags, f"--trusted-ca-file={client.ca}"] if client_cert_auth else flags

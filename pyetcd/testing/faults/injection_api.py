@@ -12,7 +12,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.cluster.alarms import NOSPACE, activation_request
 from pyetcd.testing.embedded_member import EmbeddedMember
 from pyetcd.testing.faults import leadership
-from pyetcd.testing.faults.interceptor import Act, Planned, lose_answer, refuse
+from pyetcd.testing.faults.interceptor import RequestFault, ScheduledFault, drop_response, reject_request
 from pyetcd.testing.in_process_requests import propose
 
 Work = Callable[[EmbeddedMember], Coroutine[Any, Any, object]]
@@ -60,8 +60,8 @@ class Faults:
         Returns:
             The active fault. Use it in a ``with`` statement, or call its ``end`` method.
         """
-        self._run(leadership.lose)
-        return ActiveFault(lambda: self._run(leadership.elect))
+        self._run(leadership.lose_leader)
+        return ActiveFault(lambda: self._run(leadership.restore_leader))
 
     def slow_disk(self, seconds: float) -> ActiveFault:
         """Delay every write to the WAL.
@@ -109,8 +109,8 @@ class Faults:
         Returns:
             The active fault. Use it in a ``with`` statement, or call its ``end`` method.
         """
-        self._run(partial(_set_chance, Random(seed), share))
-        return ActiveFault(lambda: self._run(partial(_set_chance, None, 0.0)))
+        self._run(partial(_set_random_faults, Random(seed), share))
+        return ActiveFault(lambda: self._run(partial(_set_random_faults, None, 0.0)))
 
     # -- one-time faults ---------------------------------------------------------------------------------------------
 
@@ -123,7 +123,7 @@ class Faults:
             NotLeader: If this member is not the leader.
             Timeout: If no other member takes over.
         """
-        self._run(leadership.change)
+        self._run(leadership.change_leader)
 
     def compact(self) -> None:
         """Compact the revision history up to the current revision.
@@ -150,7 +150,7 @@ class Faults:
         Args:
             method: Name of the RPC to affect, such as "Put". If empty, the next request of any kind is affected.
         """
-        self._run(lambda embedded: _plan(embedded, method, lose_answer(embedded.server.ports.abort)))
+        self._run(lambda embedded: _schedule_fault(embedded, method, drop_response(embedded.server.ports.abort)))
 
     def refuse(self, error: EtcdError, method: str = "") -> None:
         """Fail the next request without executing it.
@@ -159,7 +159,7 @@ class Faults:
             error: An exception instance from ``pyetcd.errors``. The client gets etcd's status and message for it.
             method: Name of the RPC to affect, such as "Put". If empty, the next request of any kind is affected.
         """
-        self._run(lambda embedded: _plan(embedded, method, refuse(error)))
+        self._run(lambda embedded: _schedule_fault(embedded, method, reject_request(error)))
 
 
 async def _set_delay(seconds: float, embedded: EmbeddedMember) -> None:
@@ -205,17 +205,17 @@ async def _expire_tokens(embedded: EmbeddedMember) -> None:
     tokens.enable()
 
 
-async def _plan(embedded: EmbeddedMember, method: str, act: Act) -> None:
-    embedded.gate.planned.append(Planned(method, act))
+async def _schedule_fault(embedded: EmbeddedMember, method: str, fault: RequestFault) -> None:
+    embedded.interceptor.scheduled.append(ScheduledFault(method, fault))
 
 
-async def _set_chance(random: Random | None, share: float, embedded: EmbeddedMember) -> None:
-    acts = [
-        refuse(TooManyRequests()),
-        refuse(Timeout()),
-        refuse(LeaderChanged()),
-        lose_answer(embedded.server.ports.abort),
+async def _set_random_faults(random: Random | None, share: float, embedded: EmbeddedMember) -> None:
+    faults = [
+        reject_request(TooManyRequests()),
+        reject_request(Timeout()),
+        reject_request(LeaderChanged()),
+        drop_response(embedded.server.ports.abort),
     ]
-    embedded.gate.chance = (
-        None if random is None else lambda _: random.choice(acts) if random.random() < share else None
+    embedded.interceptor.random_fault = (
+        None if random is None else lambda _: random.choice(faults) if random.random() < share else None
     )

@@ -11,46 +11,46 @@ from pyetcd.errors import EtcdError
 from pyetcd.transport.http2.call_interface import Call, Observed
 from pyetcd.transport.http2.grpc_method import Method, Start
 
-Act = Callable[[Start, Call, tuple[bytes, ...]], Any]
+RequestFault = Callable[[Start, Call, tuple[bytes, ...]], Any]
 
 
-class Planned(NamedTuple):
+class ScheduledFault(NamedTuple):
     """A fault for the next request to ``method``, such as "Put". An empty ``method`` matches any request."""
 
     method: str
-    act: Act
+    fault: RequestFault
 
 
-class CallGate:
+class FaultInterceptor:
     """An RPC interceptor that injects faults into requests.
 
     Attributes:
-        planned: The scheduled faults. Each fault is injected once, into the next request that matches the fault.
-        chance: An optional function for random faults. It is called with the RPC name of each request that has no
+        scheduled: The scheduled faults. Each fault is injected once, into the next request that matches the fault.
+        random_fault: An optional function for random faults. It is called with the RPC name of each request that has no
             scheduled fault, and returns a fault or None.
     """
 
     def __init__(self) -> None:
-        self.planned: list[Planned] = []
-        self.chance: Callable[[str], Act | None] | None = None
+        self.scheduled: list[ScheduledFault] = []
+        self.random_fault: Callable[[str], RequestFault | None] | None = None
 
     def intercept(self, method: Method, start: Start) -> Start:
         """Wrap the handler of ``method`` so that injected faults apply to its requests."""
         return partial(self._start, method.path.rpartition(b"/")[2].decode(), start)
 
     def _start(self, name: str, start: Start, call: Call, *message: bytes) -> Any:
-        act = self._next_for(name) if self.planned or self.chance else None
+        act = self._next_for(name) if self.scheduled or self.random_fault else None
         return start(call, *message) if act is None else act(start, call, message)
 
-    def _next_for(self, name: str) -> Act | None:
-        for at, planned in enumerate(self.planned):
+    def _next_for(self, name: str) -> RequestFault | None:
+        for at, planned in enumerate(self.scheduled):
             if planned.method in ("", name):
-                del self.planned[at]
-                return planned.act
-        return self.chance(name) if self.chance else None
+                del self.scheduled[at]
+                return planned.fault
+        return self.random_fault(name) if self.random_fault else None
 
 
-def refuse(error: EtcdError) -> Act:
+def reject_request(error: EtcdError) -> RequestFault:
     """Return a fault that fails the request with ``error`` without executing it."""
 
     def act(start: Start, call: Call, message: tuple[bytes, ...]) -> None:
@@ -59,36 +59,36 @@ def refuse(error: EtcdError) -> Act:
     return act
 
 
-def lose_answer(cut: Callable[[], object]) -> Act:
+def drop_response(reset_connection: Callable[[], object]) -> RequestFault:
     """Return a fault that lets the request execute, but prevents the client from receiving the response.
 
-    The fault calls the function ``cut`` to reset the connection just before the response is sent.
+    The fault calls the function ``reset_connection`` to reset the connection just before the response is sent.
     """
 
     def act(start: Start, call: Call, message: tuple[bytes, ...]) -> Any:
-        call.observed = _Cutter(call.observed, cut)
+        call.observed = _ResetHook(call.observed, reset_connection)
         return start(call, *message)
 
     return act
 
 
-class _Cutter:
+class _ResetHook:
     """A hook that resets the connection at the end of a call, so that the client receives no response.
 
     The caller must assign the hook to the call's ``observed`` attribute. When the call ends, the transport runs the
     hook's ``ended`` method.
 
     Args:
-        before: The hook that this hook replaces, or None. The replaced hook is still told when the call ends.
-        cut: A function that resets the connection.
+        previous: The hook that this hook replaces, or None. The replaced hook is still told when the call ends.
+        reset_connection: A function that resets the connection.
     """
 
-    def __init__(self, before: Observed | None, cut: Callable[[], object]) -> None:
-        self._before = before
-        self._cut = cut
+    def __init__(self, previous: Observed | None, reset_connection: Callable[[], object]) -> None:
+        self._previous = previous
+        self._reset_connection = reset_connection
         self.count = -1
 
     def ended(self, code: int, size: int = -1, body: bytes | None = None) -> None:
-        if self._before is not None:
-            self._before.ended(code, size, body)
-        self._cut()
+        if self._previous is not None:
+            self._previous.ended(code, size, body)
+        self._reset_connection()

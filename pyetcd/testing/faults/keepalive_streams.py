@@ -59,7 +59,7 @@ class RenewalStreams:
     def _open_streams(self) -> list[RenewalStream]:
         return [stream for stream in self._streams if stream.session in self._open]
 
-    def tell_ended(self, leases: Collection[int]) -> None:
+    def notify_expired(self, leases: Collection[int]) -> None:
         """Send an expiry notice for each of ``leases`` on the keepalive streams that renew that lease.
 
         The notice is a keepalive response with a TTL of 0. etcd sends the same response when a client renews an expired

@@ -16,7 +16,7 @@ from pyetcd.member.linearizable_reads import PendingReads
 from pyetcd.testing.embedded_member import POLL_SECONDS, EmbeddedMember
 
 
-async def lose(embedded: EmbeddedMember) -> None:
+async def lose_leader(embedded: EmbeddedMember) -> None:
     """Simulate the loss of the leader, so that reads and writes block.
 
     A request that requires a leader (with the ``hasleader`` header) fails immediately instead of blocking.
@@ -27,7 +27,7 @@ async def lose(embedded: EmbeddedMember) -> None:
         await _partition(embedded)
 
 
-async def elect(embedded: EmbeddedMember) -> None:
+async def restore_leader(embedded: EmbeddedMember) -> None:
     """End the simulated loss of the leader.
 
     In a multi-node cluster, the member is reconnected to its peers. In a single-node cluster, the member becomes the
@@ -41,7 +41,7 @@ async def elect(embedded: EmbeddedMember) -> None:
             vars(embedded.server.peers).pop(method, None)  # a member that has restarted is no longer partitioned
 
 
-async def change(embedded: EmbeddedMember) -> None:
+async def change_leader(embedded: EmbeddedMember) -> None:
     """Start a new Raft term by transferring leadership to another member.
 
     In a single-node cluster, the only member steps down and is elected again. Raises NotLeader if this member is not
@@ -51,8 +51,8 @@ async def change(embedded: EmbeddedMember) -> None:
     if not member.is_leader:
         raise NotLeader
     if embedded.server.peers is None:
-        await lose(embedded)
-        await elect(embedded)
+        await lose_leader(embedded)
+        await restore_leader(embedded)
         return
     term = member.engine.term
     others = [id for id, info in member.membership.members.items() if id != member.id and not info.is_learner]

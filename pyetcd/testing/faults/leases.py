@@ -24,9 +24,9 @@ async def advance(embedded: EmbeddedMember, seconds: float) -> list[int]:
     return expired
 
 
-async def tell_ended(embedded: EmbeddedMember, leases: Collection[int]) -> None:
+async def notify_expired(embedded: EmbeddedMember, leases: Collection[int]) -> None:
     """Notify clients immediately that ``leases`` have expired, instead of at their next renewal."""
-    embedded.renewals.tell_ended(leases)
+    embedded.renewals.notify_expired(leases)
     # pyetcd clients in this process poll this set while they keep a lease alive.
     expired_leases.ids.update(leases)
 
