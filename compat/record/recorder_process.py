@@ -57,7 +57,7 @@ def main() -> None:
             reason, complete = missing, False
         writer.close(reason, complete=complete)
         undecoded = decoder.sink.undecoded_count
-        _report(complete=not writer.has_failed, reason=writer.ending, undecoded=undecoded, size=writer.size)
+        _report(complete=not writer.has_failed, reason=writer.end_reason, undecoded=undecoded, size=writer.size)
 
 
 def _start(settings: Settings, warnings: Warnings) -> tuple[RecordingWriter, ClusterStateRecorder]:
@@ -80,7 +80,7 @@ def _decode(decoder: Decoder, writer: RecordingWriter, observer: ClusterStateRec
     """
     readable, flushed = select.poll(), monotonic()
     readable.register(TRAFFIC, select.POLLIN)
-    while not (decoder.end_status or writer.ending or observer.gap_reason):
+    while not (decoder.end_status or writer.end_reason or observer.gap_reason):
         if readable.poll(FLUSH_SECONDS * 1000):
             if not (data := os.read(TRAFFIC, READ_BYTES)):
                 return "the proxy was killed", False
@@ -89,7 +89,7 @@ def _decode(decoder: Decoder, writer: RecordingWriter, observer: ClusterStateRec
             observer.flush()
             writer.calls.flush()
             flushed = monotonic()
-    return (observer.gap_reason, False) if observer.gap_reason else decoder.end_status or (writer.ending, True)
+    return (observer.gap_reason, False) if observer.gap_reason else decoder.end_status or (writer.end_reason, True)
 
 
 def _ignore_signals() -> None:

@@ -36,7 +36,7 @@ class RecordingWriter:
     are added before ``start`` are queued. Each log must be used by only one thread.
 
     The writer can stop recording on its own, for example at the size limit. The writer then stores the reason in the
-    attribute ``ending``. The caller must check that attribute regularly, and call ``close`` if it is not empty.
+    attribute ``end_reason``. The caller must check that attribute regularly, and call ``close`` if it is not empty.
 
     Args:
         directory: A directory that is empty or does not exist.
@@ -47,7 +47,7 @@ class RecordingWriter:
     Attributes:
         calls: The log of the clients' requests and their responses.
         changes: The log of changes to the cluster's data.
-        ending: The reason why the writer has stopped recording requests, or "" while it is still recording.
+        end_reason: The reason why the writer has stopped recording requests, or "" while it is still recording.
         has_failed: Whether a failure has ended the recording early.
         size: The number of bytes that have been written.
 
@@ -58,7 +58,7 @@ class RecordingWriter:
 
     def __init__(self, directory: Path, *, key: bytes = b"", max_bytes: int = 0, compress: bool = True) -> None:
         self.directory = directory
-        self.ending = ""
+        self.end_reason = ""
         self.has_failed = False
         self.size = 0
         self._id = os.urandom(16).hex()
@@ -136,7 +136,7 @@ class RecordingWriter:
         for file in (self._changes, self._calls):
             try:
                 if not file.is_torn:
-                    file.write(file.encoder.frame(file.encoder.pack(encode_end(not self.has_failed, self.ending))))
+                    file.write(file.encoder.frame(file.encoder.pack(encode_end(not self.has_failed, self.end_reason))))
                 file.sync()
             except OSError as problem:
                 self._fail(file, problem)
@@ -202,14 +202,14 @@ class RecordingWriter:
         self._stop(file, f"cannot write {file.path}: {problem.strerror or problem}", is_failure=True)
 
     def _stop(self, file: _File, reason: str, *, is_failure: bool = False) -> None:
-        """Stop accepting blocks for ``file``, and store in ``self.ending`` why the recording ended.
+        """Stop accepting blocks for ``file``, and store in ``self.end_reason`` why the recording ended.
 
         A reason that is already stored is replaced only if ``is_failure`` is true and there was no earlier failure.
         """
         with self._changed:
             file.is_stopped = True
-            if not self.ending or (is_failure and not self.has_failed):
-                self.has_failed, self.ending = is_failure, reason
+            if not self.end_reason or (is_failure and not self.has_failed):
+                self.has_failed, self.end_reason = is_failure, reason
 
 
 class _File:

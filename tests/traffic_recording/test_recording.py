@@ -241,7 +241,7 @@ def test_full_disk_ends_the_recording_without_raising_an_exception(
         writer.close("stopped")
 
     *calls, end = Recording(tmp_path).calls()
-    assert writer.has_failed and writer.ending == f"cannot write {tmp_path}/calls.bin: No space left on device"
+    assert writer.has_failed and writer.end_reason == f"cannot write {tmp_path}/calls.bin: No space left on device"
     assert [call.request for call in calls] == [b"0", b"1", b"2"] and not end.complete
 
 

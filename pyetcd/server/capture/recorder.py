@@ -144,8 +144,8 @@ class Recorder:
         now, duration = monotonic(), self._parts.config.record_duration
         if self._ended.is_set():
             return
-        if self._failure or self._writer.ending:
-            self._end(self._failure or self._writer.ending)
+        if self._failure or self._writer.end_reason:
+            self._end(self._failure or self._writer.end_reason)
         elif self._changes.has_gap:
             self._end("the member fell behind the cluster and missed changes", complete=False)
         elif not self._disk.has_room():
@@ -188,9 +188,9 @@ class Recorder:
         if self._failure:
             self._log.error(NOT_RECORDING, error=self._failure)
         elif writer.has_failed:
-            self._log.warn("the recording ended early", path=path, reason=writer.ending, size_bytes=writer.size)
+            self._log.warn("the recording ended early", path=path, reason=writer.end_reason, size_bytes=writer.size)
         else:
-            self._log.info("the recording is complete", path=path, reason=writer.ending, size_bytes=writer.size)
+            self._log.info("the recording is complete", path=path, reason=writer.end_reason, size_bytes=writer.size)
 
     def _snapshot_chunks(self, image: BboltImage, estimated_size: int) -> Iterator[bytes]:
         """Yield the contents of a snapshot file in chunks. The last chunk ends with the file's SHA-256 digest."""
