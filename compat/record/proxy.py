@@ -16,7 +16,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from pyetcd.errors import sentence
-from pyetcd.transport.net.address import printed_address, tune
+from pyetcd.transport.net.address import format_address, set_tcp_options
 from pyetcd.transport.net.tls_client import ClientHandshake
 from pyetcd.transport.net.tls_transport import TLSTransport
 from pyetcd.transport.tls.certificate_files import TLSError
@@ -84,7 +84,7 @@ class Link:
         self._route = route
         self._number = next(proxy.numbers)
         self._transports = [transport]
-        self._address = printed_address(transport.getPeer())
+        self._address = format_address(transport.getPeer())
         self._client = _Side(proxy.tap, self._number, FROM_CLIENT, self._side_closed)
         self._member = _Side(proxy.tap, self._number, FROM_MEMBER, self._side_closed)
 
@@ -136,7 +136,7 @@ class Link:
         secure = await handshake.done
         der = handshake.tls.getpeercert(binary_form=True)
         identity = certificates.identity_for(der, member_uses_tls=self._route.member.secure)
-        secure.carry(self._client)
+        secure.attach_protocol(self._client)
         return identity, handshake.tls.selected_alpn_protocol()
 
     async def _connect(self, identity: Identity, protocol: str | None) -> None:
@@ -159,7 +159,7 @@ class Link:
         _attach(transport, first)
         if member.secure:
             secure: TLSTransport = await first.done
-            secure.carry(self._member)
+            secure.attach_protocol(self._member)
 
     def _set_up_failed(self, failure: Any) -> None:
         problem = failure.value
@@ -253,4 +253,4 @@ def _close(transport: Any) -> None:
 
 def _tune(transport: Any) -> None:
     with suppress(OSError):  # The peer may have disconnected already.
-        tune(transport.getHandle())
+        set_tcp_options(transport.getHandle())

@@ -62,7 +62,7 @@ def record(arguments: argparse.Namespace) -> bool:
     with ExitStack() as stack:
         sockets: list[socket.socket] = []
         for route in routes:  # The ports refuse connections until the snapshot is complete.
-            sockets.append(stack.enter_context(bind(route.listen, listen=False, beside=sockets)))
+            sockets.append(stack.enter_context(bind(route.listen, listen=False, other_sockets=sockets)))
         _on_signals(_interrupt)
         recorder = _Recorder(settings)
         stack.callback(recorder.finish)

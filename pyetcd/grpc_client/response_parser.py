@@ -13,8 +13,8 @@ from pyetcd.transport.http2.frames import (
     DATA,
     END_HEADERS,
     END_STREAM,
+    FRAME_HEADER_SIZE,
     GOAWAY,
-    HEAD_SIZE,
     HEADERS,
     MAX_WINDOW,
     PING,
@@ -25,7 +25,7 @@ from pyetcd.transport.http2.frames import (
     HTTP2ConnectionError,
     header_fragment,
     ping_frame,
-    read_head,
+    read_frame_header,
     read_u32,
     unpadded,
     window_frame,
@@ -86,9 +86,9 @@ class ResponseParser:
         Return the total payload size of the DATA frames, which counts toward flow control.
         """
         offset = consumed = 0
-        while offset + HEAD_SIZE <= len(frames):
-            word, flags, _ = read_head(frames, offset)
-            kind, begin = word & 0xFF, offset + HEAD_SIZE
+        while offset + FRAME_HEADER_SIZE <= len(frames):
+            word, flags, _ = read_frame_header(frames, offset)
+            kind, begin = word & 0xFF, offset + FRAME_HEADER_SIZE
             if not self._has_settings and kind != SETTINGS:
                 raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "the server does not use HTTP/2")
             self._has_settings = True

@@ -167,14 +167,14 @@ def test_benchmark_handling_100_unary_calls_from_one_socket_read(benchmark: Benc
     client = Client()
     connection = Connection(Echo(), now=0.0)
     connection.receive(client.greeting() + client.calls(), 0.0)
-    connection.take()
+    connection.take_output()
 
     def prepared() -> tuple[tuple[bytes], dict[str, Any]]:
         return (client.calls(),), {}
 
     def exchange(calls: bytes) -> int:
         connection.receive(calls, 1.0)
-        output = connection.take()
+        output = connection.take_output()
         return len(output) if isinstance(output, bytes) else sum(map(len, output))
 
     # This client sends no window updates, so all rounds together must fit in its connection window.

@@ -26,7 +26,7 @@ def converse(data: bytes) -> None:
     sent = 0
     for number, piece in enumerate((_greeting(), data[1 : 1 + cut], data[1 + cut :])):
         connection.receive(piece, float(number))
-        taken = connection.take()
+        taken = connection.take_output()
         sent += len(taken) if isinstance(taken, bytes) else sum(map(len, taken))
     connection.tick(3.0)
     connection.lost()
@@ -46,7 +46,7 @@ def decode_headers(data: bytes) -> None:
     connection.receive(_greeting(), 0.0)
     for stream, block in ((1, data[1 : 1 + cut]), (3, data[1 + cut :])):
         connection.receive(f.frame(f.HEADERS, f.END_HEADERS | f.END_STREAM, stream, block), 0.0)
-        connection.take()
+        connection.take_output()
     connection.lost()
 
 

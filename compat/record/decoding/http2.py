@@ -47,9 +47,9 @@ class Http2Connection:
         unparsed = self._directions[is_response].unparsed
         unparsed += data
         offset = 0
-        while len(unparsed) - offset >= frames.HEAD_SIZE:
+        while len(unparsed) - offset >= frames.FRAME_HEADER_SIZE:
             word, flags, number = frames.FRAME.unpack_from(unparsed, offset)
-            start = offset + frames.HEAD_SIZE
+            start = offset + frames.FRAME_HEADER_SIZE
             if start + (word >> 8) > len(unparsed):
                 break
             offset = start + (word >> 8)

@@ -151,7 +151,7 @@ class StreamResponseWriter:
         if length is not None:
             lines.append(("content-length", str(length)))
         lines.append(("date", email.utils.formatdate(usegmt=True)))
-        self._plain.head(response.code, _fields(lines), last=last)
+        self._plain.send_headers(response.code, _fields(lines), last=last)
 
 
 def _fields(lines: Iterable[tuple[str, str]]) -> list[tuple[bytes, bytes]]:

@@ -194,7 +194,7 @@ class KVService:
             call.reply(b"".join((header, *kvs.pieces(), tail)))
         else:
             size = len(header) + kvs.size + len(tail)
-            call.reply_rope(size, chain((header,), kvs.pieces(), (tail,) if tail else ()))
+            call.reply_lazily(size, chain((header,), kvs.pieces(), (tail,) if tail else ()))
 
     def _record_duration(self, kind: str, call: Call, r: Any, start_time: float, outcome: Any) -> None:
         """Record the duration of a read that is about to be answered."""
@@ -203,7 +203,7 @@ class KVService:
         durations.record_read(kind, r, outcome, seconds)
         if self.observer is not None:
             count = outcome.count if isinstance(outcome, RangeResult) else -1
-            self.observer.counted(call, r, count, seconds)
+            self.observer.record_key_count(call, r, count, seconds)
 
     # -- writes -------------------------------------------------------------------------------------------------
 
@@ -313,7 +313,7 @@ class KVService:
             if result.size < LAZY_REPLY_BYTES and not call.backlogged:
                 call.reply(response_prefix + b"".join(result.pieces))
             else:
-                call.reply_rope(len(response_prefix) + result.size, chain((response_prefix,), result.pieces))
+                call.reply_lazily(len(response_prefix) + result.size, chain((response_prefix,), result.pieces))
         else:
             assert isinstance(result, EtcdError)
             fail(call, result)

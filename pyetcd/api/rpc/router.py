@@ -82,6 +82,6 @@ class ServiceRouter:
                 version.decode()
             except UnicodeDecodeError:
                 return status(InvalidClientAPIVersion())
-        if metadata.has_leader and not self._has_leader():
+        if metadata.requires_leader and not self._has_leader():
             return status(NoLeader())
         return None

@@ -80,7 +80,7 @@ class WatchService:
         If ``only_require_leader`` is true, end only the streams whose clients require the cluster to have a leader.
         """
         for session in list(self.sessions):
-            if not only_require_leader or session.call.metadata.has_leader:
+            if not only_require_leader or session.call.metadata.requires_leader:
                 session.fail(code, text)
 
     def _failed(self, streams: Collection[ResponseStream], error: Exception) -> None:

@@ -16,7 +16,7 @@ from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import Factory, Protocol
 
 from pyetcd.consensus.rafthttp.task_group import with_timeout
-from pyetcd.transport.net.address import Address, parse_url, tune
+from pyetcd.transport.net.address import Address, parse_url, set_tcp_options
 from pyetcd.transport.net.tls_client import ClientHandshake
 from pyetcd.transport.net.twisted_event_loop import Reactor
 
@@ -68,7 +68,7 @@ class Dialer:
         except BaseException:
             transport.abortConnection()
             raise
-        transport.carry(protocol)
+        transport.attach_protocol(protocol)
 
     async def _open(self, address: Address, protocol: Protocol) -> None:
         """Connect ``protocol`` to ``address``, trying each IP address of the host in turn."""
@@ -92,7 +92,7 @@ class Dialer:
             raise _to_os_error(error) from None
         transport: Any = protocol.transport
         transport.protocol = protocol  # bypass the endpoint's protocol wrapper
-        tune(transport.getHandle(), _USER_TIMEOUT)
+        set_tcp_options(transport.getHandle(), _USER_TIMEOUT)
 
     def _endpoint(self, address: Address, host: str) -> Any:
         if address.path:

@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 from twisted.internet.defer import TimeoutError as Late
 
 from pyetcd.consensus.rafthttp.dialer import Dialer
-from pyetcd.transport.net.address import tune
+from pyetcd.transport.net.address import set_tcp_options
 
 if TYPE_CHECKING:
     from pyetcd.consensus.rafthttp.http_exchange import HTTPExchange
@@ -80,7 +80,7 @@ class PeerConnection:
         """
         exchange = await self._open(url)
         if body_stream is not None:
-            tune(exchange.transport.getHandle())
+            set_tcp_options(exchange.transport.getHandle())
         headers = {"Host": urlsplit(url).netloc, **headers}
         try:
             response = exchange.request(method, path, headers, body, is_complete=body_stream is None)

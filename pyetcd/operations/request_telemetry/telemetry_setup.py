@@ -71,7 +71,7 @@ class RequestObservers:
         self._traces.trace_write(proposal, seconds)
         call = proposal.call
         if seconds > self._slow_threshold and call is not None and call.method.kind is Kind.UNARY:
-            self.calls.adopt(call, seconds, proposal.message)
+            self.calls.observe(call, seconds, proposal.message)
 
     def close(self) -> None:
         """Stop observing requests. Trace spans that have already finished are still exported."""

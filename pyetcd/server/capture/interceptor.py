@@ -71,7 +71,7 @@ class CaptureInterceptor:
             user_agent=_header(metadata, b"grpcgateway-user-agent" if is_json else b"user-agent"),
             protocol="json" if is_json else "grpc",
             member=self._address,
-            require_leader=metadata.has_leader,
+            require_leader=metadata.requires_leader,
             api_version=_header(metadata, b"client-api-version"),
         )
         if not is_json and len(self._origins) < MAX_CACHED:  # The gateway builds new metadata for each request.

@@ -11,7 +11,7 @@ from time import monotonic
 from typing import Final, Protocol
 
 from pyetcd.traffic_recording.records import NO_STATUS, Origin
-from pyetcd.transport.http2.call_interface import Call, Observed
+from pyetcd.transport.http2.call_interface import Call, CallEndHook
 from pyetcd.transport.http2.grpc_method import Code, Inbound, Metadata, Method
 
 _SERVER_ERRORS: Final = {int(Code.DEADLINE_EXCEEDED): "context deadline exceeded", int(Code.INTERNAL): "internal error"}
@@ -59,7 +59,7 @@ class CapturedCall:
         self._origin = origin
         self._request = request
         self._began = monotonic()
-        self.observed: Observed | None = call.observed
+        self.observed: CallEndHook | None = call.observed
         # The request now calls ``self.ended`` if it is canceled or times out.
         call.observed = self
 
@@ -72,9 +72,9 @@ class CapturedCall:
             call.reply(body)
             self._sink.call(self._origin, self._began, monotonic(), self._request, body, 0, "")
 
-    def reply_rope(self, size: int, pieces: Iterator[bytes]) -> None:
+    def reply_lazily(self, size: int, pieces: Iterator[bytes]) -> None:
         if self._detach(Code.OK, size):
-            self._call.reply_rope(size, self._sink.large_call(self._origin, self._began, self._request, size, pieces))
+            self._call.reply_lazily(size, self._sink.large_call(self._origin, self._began, self._request, size, pieces))
 
     def finish(self) -> None:
         if self._detach(Code.OK):

@@ -25,7 +25,7 @@ from pyetcd.operations.config.urls import split_host_port
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.joining.skip_tls_verification import TLSTunnel
-from pyetcd.transport.tls.certificate_files import TLSError, authorities, read_pair
+from pyetcd.transport.tls.certificate_files import TLSError, read_ca_certs, read_pair
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import check_settings
 from pyetcd.transport.tls.settings import TLSInfo
@@ -211,7 +211,7 @@ def _credentials(config: Config) -> grpc.ChannelCredentials:
         check_settings(TLSInfo(cert_file=certificate, key_file=key))
         read_pair(certificate, key)
     if ca:
-        authorities(ca)
+        read_ca_certs(ca)
     return channel_credentials(ca, certificate, key)
 
 

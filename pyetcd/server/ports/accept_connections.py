@@ -30,7 +30,7 @@ from pyetcd.transport.net.port import Port, ProtocolDetection, TLSOptions
 from pyetcd.transport.net.twisted_event_loop import ReactorLoop
 
 if TYPE_CHECKING:
-    from pyetcd.transport.tls.listener_policy import Rejection, Security
+    from pyetcd.transport.tls.listener_policy import Rejection, TLSPolicy
 
 
 class Ports:
@@ -132,7 +132,9 @@ class Ports:
         if listener.plain and tls_options is not None:
             detection = ProtocolDetection.DETECT
         taken = listener.listen_and_detach()
-        self._ports.append(listen_on(taken, grpc, site, reactor=self._reactor, greeting=detection, secured=tls_options))
+        self._ports.append(
+            listen_on(taken, grpc, site, reactor=self._reactor, detection=detection, tls_options=tls_options)
+        )
 
     # -- protocols -------------------------------------------------------------------------------------------------
 
@@ -159,12 +161,12 @@ class Ports:
         contexts = listener.contexts
         if contexts is None:
             return None
-        from pyetcd.transport.tls.listener_policy import Security
+        from pyetcd.transport.tls.listener_policy import TLSPolicy
 
         checks = verify_address and not contexts.info.skip_client_san_verification
         rejected = partial(self._rejected, f"rejected connection on {side} endpoint")
-        security: Security = Security(contexts, rejected, own_address_only=checks, run_on_thread=self._run_on_thread)
-        return TLSOptions(security, self._handshakes, grpc, only=not listener.plain)
+        security: TLSPolicy = TLSPolicy(contexts, rejected, verify_address=checks, run_on_thread=self._run_on_thread)
+        return TLSOptions(security, self._handshakes, grpc, required=not listener.plain)
 
     def _run_on_thread(self, job: Callable[[], object], done: Callable[[BaseException | None], None]) -> None:
         """Run a DNS lookup on a thread, so that it does not block the event loop."""

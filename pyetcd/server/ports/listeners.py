@@ -128,7 +128,7 @@ class Listeners:
         url = listener.url
         address = Address(url.scheme, "", 0, url.socket_path) if url.is_socket else parse_url(str(url))
         peers = [peer.sock for peer in self.peers if peer.sock is not None]
-        listener.sock = bind(address, self._config.socket_reuse_port, listen=listen, beside=peers)
+        listener.sock = bind(address, self._config.socket_reuse_port, listen=listen, other_sockets=peers)
         listener.address = host_port(listener.sock)
 
     # -- peers -----------------------------------------------------------------------------------------------------

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import EtcdError
-from pyetcd.transport.http2.call_interface import Call, Observed
+from pyetcd.transport.http2.call_interface import Call, CallEndHook
 from pyetcd.transport.http2.grpc_method import Method, Start
 
 RequestFault = Callable[[Start, Call, tuple[bytes, ...]], Any]
@@ -83,7 +83,7 @@ class _ResetHook:
         reset_connection: A function that resets the connection.
     """
 
-    def __init__(self, previous: Observed | None, reset_connection: Callable[[], object]) -> None:
+    def __init__(self, previous: CallEndHook | None, reset_connection: Callable[[], object]) -> None:
         self._previous = previous
         self._reset_connection = reset_connection
         self.count = -1

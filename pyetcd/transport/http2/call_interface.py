@@ -17,7 +17,7 @@ Handlers then postpone their responses, or send them lazily instead of copying t
 """
 
 
-class Observed(Protocol):
+class CallEndHook(Protocol):
     """A hook that the transport notifies when a gRPC call ends. Request logs, metrics and traces use this hook.
 
     ObservedCall in call_observer.py implements this interface.
@@ -58,7 +58,7 @@ class Call(Protocol):
     """Called once when the call is canceled."""
     on_drain: Callable[[], None] | None
     """Called when ``pending`` has fallen to a low level."""
-    observed: Observed | None
+    observed: CallEndHook | None
 
     @property
     def metadata(self) -> Metadata:
@@ -87,7 +87,7 @@ class Call(Protocol):
         """Respond to a unary call with headers, one message and OK trailers."""
         raise NotImplementedError
 
-    def reply_rope(self, size: int, pieces: Iterator[bytes]) -> None:
+    def reply_lazily(self, size: int, pieces: Iterator[bytes]) -> None:
         """Respond with a large message that is the concatenation of the byte strings from the iterator ``pieces``.
 
         The iterator is consumed as the client reads the response, and must yield ``size`` bytes in total. If the

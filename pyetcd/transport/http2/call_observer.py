@@ -33,19 +33,19 @@ class ObservedCall:
     """The measurements of one gRPC call that is in progress.
 
     Attributes:
-        began: The time at which the call started, on the event loop's clock.
+        start_time: The time at which the call started, on the event loop's clock.
         message: The request, or None for a bidirectional stream. The request is bytes if the call was measured from its
             start. It is a parsed message if measuring began later, when the call turned out to be slow.
         count: The number of keys that a range request found, or -1 if the number is unknown.
     """
 
-    __slots__ = ("_observer", "began", "call", "count", "message", "method")
+    __slots__ = ("_observer", "call", "count", "message", "method", "start_time")
 
     def __init__(self, observer: CallObserver, call: Call, start_time: float, message: Any) -> None:
         self._observer = observer
         self.call = call
         self.method = call.method
-        self.began = start_time
+        self.start_time = start_time
         self.message = message
         self.count = -1
 
@@ -53,7 +53,7 @@ class ObservedCall:
         """Report the end of the call to each registered CallListener."""
         # Detach from the call, so that the call is reported only once.
         self.call.observed = None
-        seconds = self._observer.now() - self.began
+        seconds = self._observer.now() - self.start_time
         for sink in self._observer.sinks:
             sink.ended(self, seconds, code, size, body)
 
@@ -64,14 +64,15 @@ class CallObserver:
     The reports go to the CallListener objects that were registered with ``add()``. A call is measured in these cases:
 
     - The call's handler was wrapped with ``intercept()``.
-    - The call is a read that takes longer than ``slow_threshold`` seconds, and its handler calls ``counted()``.
-    - The call is passed to ``adopt()``. The server does this for slow writes.
+    - The call is a read that takes longer than ``slow_threshold`` seconds, and its handler calls
+      ``record_key_count()``.
+    - The call is passed to ``observe()``. The server does this for slow writes.
     """
 
     def __init__(self, now: Callable[[], float], slow_threshold: float = 0.3) -> None:
         self.now = now
         self.sinks: list[CallListener] = []
-        self._patience = slow_threshold
+        self._slow_threshold = slow_threshold
 
     def add(self, sink: CallListener) -> None:
         self.sinks.append(sink)
@@ -81,10 +82,10 @@ class CallObserver:
         return partial(self._start, method.kind is not Kind.BIDI, start)
 
     def _start(self, has_message: bool, start: Start, call: Call, *message: bytes) -> Any:
-        self.adopt(call, 0.0, message[0] if has_message else None)
+        self.observe(call, 0.0, message[0] if has_message else None)
         return start(call, *message)
 
-    def adopt(self, call: Call, seconds: float, message: Any) -> None:
+    def observe(self, call: Call, seconds: float, message: Any) -> None:
         """Arrange for a call that is already running to be reported when it ends.
 
         The call began ``seconds`` ago, and ``message`` is its request. The method does nothing if the call is already
@@ -93,13 +94,13 @@ class CallObserver:
         if call.observed is None:
             call.observed = ObservedCall(self, call, self.now() - seconds, message)
 
-    def counted(self, call: Call, message: Any, count: int, seconds: float) -> None:
+    def record_key_count(self, call: Call, message: Any, count: int, seconds: float) -> None:
         """Record that a read has found ``count`` keys. Call this method just before sending the response.
 
         ``seconds`` is how long the read has taken so far. If the read is slower than ``slow_threshold``, the call is
         reported when it ends, even if it was not being measured before.
         """
-        if seconds > self._patience:
-            self.adopt(call, seconds, message)
+        if seconds > self._slow_threshold:
+            self.observe(call, seconds, message)
         if call.observed is not None:
             call.observed.count = count

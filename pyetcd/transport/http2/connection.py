@@ -34,8 +34,8 @@ from pyetcd.transport.http2.frames import (
     DEFAULT_WINDOW,
     END_HEADERS,
     END_STREAM,
+    FRAME_HEADER_SIZE,
     GOAWAY,
-    HEAD_SIZE,
     HEADERS,
     INITIAL_WINDOW_SIZE,
     MAX_CONCURRENT_STREAMS,
@@ -52,7 +52,7 @@ from pyetcd.transport.http2.frames import (
     WINDOW_UPDATE,
     ErrorCode,
     HTTP2ConnectionError,
-    read_head,
+    read_frame_header,
     read_prefix,
     settings_frame,
     window_frame,
@@ -66,7 +66,7 @@ from pyetcd.transport.http2.limits import (
     UNLIMITED_STREAMS,
     ConnectionSettings,
 )
-from pyetcd.transport.http2.message_sender import take
+from pyetcd.transport.http2.message_sender import take_output
 from pyetcd.transport.http2.method_lookup import RequestResolver
 from pyetcd.transport.http2.parsed_request_headers import CallPhase
 from pyetcd.transport.http2.send_buffer import Piece, Traffic
@@ -101,8 +101,8 @@ class Connection:
     """The server side of one HTTP/2 connection.
 
     The class does no I/O and reads no clock. The caller passes incoming bytes to ``receive``, and gets outgoing bytes
-    from ``take``. The attribute ``output`` holds the data that is waiting to be sent. To run the connection's timers,
-    the caller must call ``tick`` at the time ``state.wake_at``.
+    from ``take_output``. The attribute ``output`` holds the data that is waiting to be sent. To run the connection's
+    timers, the caller must call ``tick`` at the time ``state.wake_at``.
 
     Args:
         now: The caller's monotonic time in seconds.
@@ -132,9 +132,9 @@ class Connection:
         self.output = Output(peer, traffic or Traffic(), partial(on_output, self), on_error)
         resolver = resolver or RequestResolver(router, settings)
         self.state = ConnectionState(settings, resolver, now, self.output, on_error)
-        self._greet(settings)
+        self._send_settings(settings)
 
-    def _greet(self, settings: ConnectionSettings) -> None:
+    def _send_settings(self, settings: ConnectionSettings) -> None:
         values = {MAX_FRAME_SIZE: MIN_MAX_FRAME}
         if settings.max_concurrent_streams != UNLIMITED_STREAMS:
             values[MAX_CONCURRENT_STREAMS] = settings.max_concurrent_streams
@@ -145,23 +145,23 @@ class Connection:
         if settings.connection_window > DEFAULT_WINDOW:
             self.output.put(window_frame(0, settings.connection_window - DEFAULT_WINDOW))
 
-    def take(self) -> bytes | list[Piece]:
+    def take_output(self) -> bytes | list[Piece]:
         """Remove and return the bytes to write to the socket.
 
         The result is normally one byte string. While a large response is being sent, the result can be a list of byte
         strings instead. One result contains at most ``send_state.BURST`` bytes of response data.
         """
-        data = take(self.output)
+        data = take_output(self.output)
         if self.state.draining:
             connection_timers.finish_drain(self.state)
         return data
 
-    def transport_writable(self, yes: bool) -> None:
-        """Tell the connection whether the socket can accept more data. If ``yes`` is false, sending is paused.
+    def transport_writable(self, writable: bool) -> None:
+        """Tell the connection whether the socket can accept more data. If ``writable`` is false, sending is paused.
 
         While sending is paused, response data is buffered and counted in each call's ``pending`` attribute.
         """
-        self.output.transport_writable(yes)
+        self.output.transport_writable(writable)
 
     def tick(self, now: float) -> None:
         """Run the timers that are due at the time ``now``.
@@ -180,17 +180,17 @@ class Connection:
         connection_timers.lost(self.state)
 
     def receive(self, data: bytes, now: float) -> None:
-        """Parse received bytes and start calls. Afterward, the caller should call ``take`` to get any output."""
+        """Parse received bytes and start calls. Afterward, the caller should call ``take_output`` to get any output."""
         state = self.state
         state.now = state.last_read = now
         if state.closing:
             return
         if now >= state.aging_at:
-            connection_timers.age(state)
+            connection_timers.mark_long_lived(state)
         output = state.output
-        must_announce, output.must_announce = output.must_announce, False
+        must_notify, output.must_notify = output.must_notify, False
         try:
-            if output.held > state.settings.max_held:
+            if output.buffered > state.settings.max_buffered:
                 handle_overload(state)
             if not output.writable and len(output.frames) > MAX_UNSENT_FRAMES:
                 raise HTTP2ConnectionError(
@@ -201,32 +201,32 @@ class Connection:
             if state.complete_calls:
                 _start_complete(state)
             if output.acks:
-                _acknowledge(state)
+                _acknowledge_pings(state)
         except HTTP2ConnectionError as fault:
             connection_timers.fail(state, fault.code, fault.debug)
-        output.must_announce = must_announce and not (output.frames or (output.waiting and output.room > 0))
+        output.must_notify = must_notify and not (output.frames or (output.waiting and output.room > 0))
         if state.draining:
             connection_timers.finish_drain(state)
 
 
 def _parse(state: ConnectionState, buffer: bytes) -> bytes:
     """Handle every complete frame in the buffer, and return the remaining bytes."""
-    if not state.greeted:
+    if not state.has_preface:
         if not _read_preface(state, buffer):
             return buffer
         buffer = buffer[len(PREFACE) :]
     position = 0
     size = len(buffer)
     streams = state.streams
-    blocks = state.heads.blocks
+    blocks = state.header_cache.blocks
     output = state.output
     traffic = output.traffic
     half_window = state.settings.connection_window // 2
-    while size - position >= HEAD_SIZE:
-        word, flags, stream = read_head(buffer, position)
+    while size - position >= FRAME_HEADER_SIZE:
+        word, flags, stream = read_frame_header(buffer, position)
         if word > _LARGEST_WORD:
             raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "frame above MAX_FRAME_SIZE")
-        start_at = position + HEAD_SIZE
+        start_at = position + FRAME_HEADER_SIZE
         end = start_at + (word >> 8)
         if end > size:
             break
@@ -248,13 +248,13 @@ def _parse(state: ConnectionState, buffer: bytes) -> bytes:
             ):
                 call.phase = _MESSAGE_COMPLETE
                 call.state = _HALF_CLOSED
-                head = call.head
-                method = head.method
+                headers = call.request_headers
+                method = headers.method
                 method.started += 1
                 method.received += 1
                 traffic.received += end - start_at - 5
                 try:
-                    head.handler.start(call, buffer[start_at + 5 : end])
+                    headers.handler.start(call, buffer[start_at + 5 : end])
                 except Exception as problem:
                     handler_failed(state, call, problem)
             elif call is not None and call.phase is _STREAM_IDLE:
@@ -265,24 +265,24 @@ def _parse(state: ConnectionState, buffer: bytes) -> bytes:
             block = buffer[start_at:end]
             if (
                 flags == END_HEADERS
-                and (head_or_none := blocks.get(block)) is not None
+                and (cached_headers := blocks.get(block)) is not None
                 and stream == state.last_stream + 2
-                and head_or_none.direct
+                and cached_headers.fast_path
                 and not state.refusing
             ):
                 state.last_stream = stream
-                timeout = head_or_none.timeout
+                timeout = cached_headers.timeout
                 if timeout is not None:
                     timeout = connection_timers.deadline(state, timeout)
-                streams[stream] = call = GrpcCall(output, stream, head_or_none, timeout)
+                streams[stream] = call = GrpcCall(output, stream, cached_headers, timeout)
                 if len(streams) >= state.max_streams:
                     state.refusing = True
                 if call.phase is _STREAM_IDLE:
                     open_stream(state, call)
             else:
                 on_headers(state, stream & STREAM_MASK, flags, block)
-        elif word == _WINDOW_WORD and on_probe(state, buffer, start_at - HEAD_SIZE):
-            position = start_at - HEAD_SIZE + PROBE_SIZE
+        elif word == _WINDOW_WORD and on_probe(state, buffer, start_at - FRAME_HEADER_SIZE):
+            position = start_at - FRAME_HEADER_SIZE + PROBE_SIZE
         else:
             _HANDLERS.get(kind, on_unknown)(state, stream & STREAM_MASK, flags, buffer[start_at:end])
     return buffer[position:]
@@ -295,12 +295,12 @@ def _read_preface(state: ConnectionState, buffer: bytes) -> bool:
     """
     if not buffer.startswith(PREFACE[: len(buffer)]):
         raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "bogus greeting")
-    if len(buffer) < len(PREFACE) + HEAD_SIZE:
+    if len(buffer) < len(PREFACE) + FRAME_HEADER_SIZE:
         return False
-    word, flags, _stream = read_head(buffer, len(PREFACE))
+    word, flags, _stream = read_frame_header(buffer, len(PREFACE))
     if word & 0xFF != SETTINGS or flags & ACK:
         raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "first frame is not SETTINGS")
-    state.greeted = True
+    state.has_preface = True
     state.preface_at = NEVER
     state.wake_at = state.ping_at
     return True
@@ -318,7 +318,7 @@ def _replenish_window(state: ConnectionState) -> None:
     state.window = whole
 
 
-def _acknowledge(state: ConnectionState) -> None:
+def _acknowledge_pings(state: ConnectionState) -> None:
     """Acknowledge the PING frames that have been received.
 
     A client often sends a PING together with a request. If the server has not responded to the newest request yet, the
@@ -341,8 +341,8 @@ def _start_complete(state: ConnectionState) -> None:
     """
     whole, state.complete_calls = state.complete_calls, []
     for call in whole:
-        refusal = call.head.refusal
-        if refusal is None:
+        rejection = call.request_headers.rejection
+        if rejection is None:
             start(state, call)
         else:
-            call.abandon(*refusal)
+            call.abandon(*rejection)

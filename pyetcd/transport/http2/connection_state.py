@@ -8,7 +8,7 @@ from typing import Final
 
 from pyetcd.transport.http2.frames import MAX_WINDOW
 from pyetcd.transport.http2.header_assembly import BlockAssembly
-from pyetcd.transport.http2.header_cache import HeadCache
+from pyetcd.transport.http2.header_cache import HeaderCache
 from pyetcd.transport.http2.limits import (
     CONTROL,
     LONG_LIVED_SECONDS,
@@ -42,10 +42,40 @@ class ConnectionState:
 
     # Storing this many attributes in a dict would add 0.1 µs to each RPC.
     __slots__ = (
-        "acks_due", "aging_at", "assembly", "closing", "complete_calls", "control", "drain_at", "draining", "greeted",
-        "heads", "heavy", "last_read", "last_stream", "lasting", "lengths", "max_streams", "now", "on_error", "output",
-        "ping_at", "pinged", "pings", "preface_at", "recent", "refusing", "resets", "resolver", "rest", "settings",
-        "silent_since", "skipped", "streams", "wake_at", "window",
+        "acks_due",
+        "aging_at",
+        "assembly",
+        "closing",
+        "complete_calls",
+        "control",
+        "drain_at",
+        "draining",
+        "has_preface",
+        "header_cache",
+        "large_headers",
+        "last_long_lived",
+        "last_read",
+        "last_stream",
+        "lengths",
+        "max_streams",
+        "next_long_lived",
+        "now",
+        "on_error",
+        "output",
+        "ping_at",
+        "pinged",
+        "pings",
+        "preface_at",
+        "refusing",
+        "resets",
+        "resolver",
+        "rest",
+        "settings",
+        "silent_since",
+        "skipped",
+        "streams",
+        "wake_at",
+        "window",
     )  # fmt: skip
 
     def __init__(
@@ -64,12 +94,12 @@ class ConnectionState:
         # input
         self.rest = b""
         """The beginning of a frame whose end has not arrived."""
-        self.greeted = False
+        self.has_preface = False
         """True once the client's connection preface has arrived."""
         self.window = settings.connection_window
         """Bytes of DATA the client may send before it gets a WINDOW_UPDATE."""
         self.assembly: BlockAssembly | None = None
-        self.heads = HeadCache(resolver)
+        self.header_cache = HeaderCache(resolver)
 
         # streams
         self.streams: dict[int, Stream] = output.streams
@@ -80,17 +110,17 @@ class ConnectionState:
         """The calls to start or reject once the current buffer has been parsed."""
         self.lengths: dict[int, int] = {}
         """The remaining bytes of each stream's content-length."""
-        self.heavy: dict[int, int] = {}
+        self.large_headers: dict[int, int] = {}
         """The header size of each stream that has very large headers."""
 
         # limits
         self.refusing = False
         """Whether new calls need a limit check, because of too many streams, too much buffered data, or draining."""
         self.max_streams = min(settings.max_concurrent_streams, MAX_WINDOW)
-        self.lasting = self.recent = -1
-        """Open streams with an ID up to ``lasting`` are long-lived (limits.LONG_LIVED_SECONDS).
+        self.last_long_lived = self.next_long_lived = -1
+        """Open streams with an ID up to ``last_long_lived`` are long-lived (limits.LONG_LIVED_SECONDS).
 
-        Streams with an ID up to ``recent`` become long-lived at the time ``aging_at``.
+        Streams with an ID up to ``next_long_lived`` become long-lived at the time ``aging_at``.
         """
         self.aging_at = now + LONG_LIVED_SECONDS
         self.resets = TokenBucket("resets", RESETS, now)

@@ -36,7 +36,7 @@ def deadline(state: ConnectionState, timeout: float) -> float:
     return timestamp
 
 
-def age(state: ConnectionState) -> None:
+def mark_long_lived(state: ConnectionState) -> None:
     """Mark the streams that have been open for at least LONG_LIVED_SECONDS as long-lived.
 
     The client may reset a long-lived stream without being rate-limited.
@@ -47,8 +47,10 @@ def age(state: ConnectionState) -> None:
     # Runs are at least LONG_LIVED_SECONDS apart, so the streams that were open at the previous run are old enough. The
     # newer streams were all opened before aging_at, because later data triggers a run before it is parsed. Those
     # streams are therefore also old enough once another LONG_LIVED_SECONDS have passed since aging_at.
-    state.lasting = state.last_stream if state.now >= state.aging_at + LONG_LIVED_SECONDS else state.recent
-    state.recent = state.last_stream
+    state.last_long_lived = (
+        state.last_stream if state.now >= state.aging_at + LONG_LIVED_SECONDS else state.next_long_lived
+    )
+    state.next_long_lived = state.last_stream
     state.aging_at = state.now + LONG_LIVED_SECONDS
 
 
@@ -65,7 +67,7 @@ def tick(state: ConnectionState, now: float) -> None:
         return
     if now >= state.drain_at:
         _last_goaway(state)
-    if now >= state.ping_at and not _check_silence(state):
+    if now >= state.ping_at and not _check_keepalive(state):
         lost(state)
         return
     output = state.output
@@ -76,7 +78,7 @@ def tick(state: ConnectionState, now: float) -> None:
     state.wake_at = min(state.preface_at, state.drain_at, state.ping_at, state.acks_due, next_call)
 
 
-def _check_silence(state: ConnectionState) -> bool:
+def _check_keepalive(state: ConnectionState) -> bool:
     """Ping a client that has been idle for ``ping_idle`` seconds. Return False if an earlier ping has timed out."""
     if state.last_read > state.silent_since:
         state.silent_since = state.last_read
@@ -121,7 +123,7 @@ def lost(state: ConnectionState) -> None:
     state.closing = True
     _cancel_all(state)
     state.output.frames.clear()
-    state.output.mute()
+    state.output.stop_notifying()
 
 
 def _cancel_all(state: ConnectionState) -> None:

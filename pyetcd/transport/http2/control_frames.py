@@ -30,17 +30,17 @@ from pyetcd.transport.http2.frames import (
     HTTP2ConnectionError,
     read_u32,
 )
-from pyetcd.transport.http2.limits import ACK_DELAY, MAX_RESUME_COST, TINY_WINDOW, WOKEN
+from pyetcd.transport.http2.limits import ACK_DELAY, MAX_RESUME_COST, RESUMES_PER_TOKEN, TINY_WINDOW
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState
-from pyetcd.transport.http2.streams import apply_input, charge, stream_error
+from pyetcd.transport.http2.streams import apply_input, charge_rate_limit, stream_error
 
 _MAX_ACK_BYTES: Final = 1024
 """The maximum bytes of PING acknowledgments in one buffer. Each new acknowledgment copies the buffer."""
 
 _PROBE: Final = struct.Struct(">9sI9s8s")
 PROBE_SIZE: Final = _PROBE.size
-_WINDOW_HEAD: Final = FRAME.pack(4 << 8 | WINDOW_UPDATE, 0, 0)
-_PING_HEAD: Final = FRAME.pack(8 << 8 | PING, 0, 0)
+_WINDOW_HEADER: Final = FRAME.pack(4 << 8 | WINDOW_UPDATE, 0, 0)
+_PING_HEADER: Final = FRAME.pack(8 << 8 | PING, 0, 0)
 
 
 def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
@@ -56,8 +56,8 @@ def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
     # flood the server, and it is safe to skip the rate limits even if the window increment is tiny.
     if not output.wrote or len(buffer) - at < PROBE_SIZE:
         return False
-    window_head, increment, ping_head, data = _PROBE.unpack_from(buffer, at)
-    if ping_head != _PING_HEAD or window_head != _WINDOW_HEAD or not 0 < increment <= MAX_WINDOW:
+    window_header, increment, ping_header, data = _PROBE.unpack_from(buffer, at)
+    if ping_header != _PING_HEADER or window_header != _WINDOW_HEADER or not 0 < increment <= MAX_WINDOW:
         return False
     output.window_update(increment)
     output.wrote = False
@@ -70,12 +70,12 @@ def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
 
 def on_unknown(state: ConnectionState, _stream: int, _flags: int, _payload: bytes) -> None:
     """Ignore a frame of an unknown type (RFC 9113 §5.5)."""
-    charge(state)
+    charge_rate_limit(state)
 
 
 def on_priority(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
     """Handle a PRIORITY frame. Priorities are ignored, but a stream that depends on itself is reset."""
-    charge(state)
+    charge_rate_limit(state)
     if not stream:
         raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "PRIORITY on stream 0")
     if len(payload) != 5:
@@ -97,19 +97,19 @@ def on_reset(state: ConnectionState, stream: int, _flags: int, payload: bytes) -
     call = state.streams.get(stream)
     if call is None and stream & 1 and stream <= state.last_stream:
         # A Go client resets every finished stream. The state table ignores the frame in all final states.
-        charge(state)
+        charge_rate_limit(state)
         return
     if not apply_input(state, stream, StreamInput.RECV_RESET) or call is None:
         return
     state.output.drop(call, StreamState.CLOSED)
     state.output.cancel(call)
     state.lengths.pop(stream, None)
-    if stream > state.lasting:
+    if stream > state.last_long_lived:
         state.resets.spend(state.now)
 
 
 def on_settings(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
-    charge(state)
+    charge_rate_limit(state)
     if stream:
         raise HTTP2ConnectionError(
             ErrorCode.PROTOCOL_ERROR, f"a SETTINGS frame must use stream 0, but used stream {stream}"
@@ -122,7 +122,7 @@ def on_settings(state: ConnectionState, stream: int, flags: int, payload: bytes)
     for name, value in _parameters(payload):
         if name == INITIAL_WINDOW_SIZE and value != output.initial_window:
             woken = output.initial_window_changed(value)
-            charge(state, min(woken // WOKEN, MAX_RESUME_COST))
+            charge_rate_limit(state, min(woken // RESUMES_PER_TOKEN, MAX_RESUME_COST))
         elif name == MAX_FRAME_SIZE:
             output.max_frame = value
     output.put(SETTINGS_ACK)
@@ -153,7 +153,7 @@ def on_ping(state: ConnectionState, stream: int, flags: int, payload: bytes) -> 
     if len(payload) != 8:
         raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "PING payload is not eight bytes")
     if flags & ACK:
-        charge(state)
+        charge_rate_limit(state)
         if payload == DRAIN_PING:
             drain_acknowledged(state)
         return
@@ -173,7 +173,7 @@ def on_goaway(state: ConnectionState, stream: int, _flags: int, payload: bytes) 
 
     The client opens no new streams, so the frame needs no action.
     """
-    charge(state)
+    charge_rate_limit(state)
     if stream:
         raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "a GOAWAY frame must have stream ID 0")
     if len(payload) < 8:
@@ -185,7 +185,7 @@ def on_window_update(state: ConnectionState, stream: int, _flags: int, payload: 
         raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "WINDOW_UPDATE payload is not four bytes")
     increment = read_u32(payload, 0)[0] & MAX_WINDOW
     if increment < TINY_WINDOW:
-        charge(state)
+        charge_rate_limit(state)
     if not stream:
         if not increment:
             raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "WINDOW_UPDATE of zero")

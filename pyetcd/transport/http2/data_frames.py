@@ -20,7 +20,7 @@ from pyetcd.transport.http2.send_state import Stream
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState
 from pyetcd.transport.http2.streams import (
     apply_input,
-    charge,
+    charge_rate_limit,
     end_of_requests,
     handle_overload,
     handler_failed,
@@ -40,7 +40,7 @@ def on_data(state: ConnectionState, stream: int, flags: int, payload: bytes) -> 
     data = unpadded(flags, payload)
     ended = bool(flags & END_STREAM)
     if not data and not ended:
-        charge(state)
+        charge_rate_limit(state)
     if not apply_input(state, stream, StreamInput.RECV_DATA_END if ended else StreamInput.RECV_DATA):
         return
     call = state.streams[stream]
@@ -100,24 +100,24 @@ def _read(state: ConnectionState, call: Stream, data: bytes) -> None:
     """Split the data of a DATA frame into gRPC messages, and deliver the complete messages to the call."""
     reader = call.reader
     if reader is None:
-        reader = call.reader = call.head.new_reader()
+        reader = call.reader = call.request_headers.new_reader()
         call.phase = CallPhase.GENERAL
     output = state.output
     reader.feed(data)
-    output.held += len(data)
+    output.buffered += len(data)
     try:
         while call.open:
-            before = reader.held
+            before = reader.buffered
             try:
                 message = reader.next()
             finally:
-                output.held -= before - reader.held
+                output.buffered -= before - reader.buffered
             if message is None:
                 break
             _on_message(state, call, message)
     except GrpcStatusError as fault:
         call.abandon(fault.code, fault.text)
-    if output.held > state.settings.max_held:
+    if output.buffered > state.settings.max_buffered:
         handle_overload(state)
 
 

@@ -3,8 +3,8 @@
 A frame has a nine-byte header and a payload. The header contains the payload length (3 bytes), the frame type (1 byte),
 the flags (1 byte) and the stream ID (4 bytes).
 
-``read_head`` parses a header and returns ``(word, flags, stream)``. The integer ``word`` combines the length and the
-type. The length is ``word >> 8``, and the type is ``word & 0xFF``.
+``read_frame_header`` parses a header and returns ``(word, flags, stream)``. The integer ``word`` combines the length
+and the type. The length is ``word >> 8``, and the type is ``word & 0xFF``.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from enum import IntEnum
 from typing import Final
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-HEAD_SIZE: Final = 9
+FRAME_HEADER_SIZE: Final = 9
 STREAM_MASK: Final = 0x7FFF_FFFF
 MAX_WINDOW: Final = 0x7FFF_FFFF
 DEFAULT_WINDOW: Final = 65_535
@@ -28,7 +28,7 @@ SETTING: Final = struct.Struct(">HI")
 PREFIX: Final = struct.Struct(">BI")
 """gRPC's message prefix: compressed flag, length."""
 
-read_head: Final[Callable[[bytes, int], tuple[int, int, int]]] = FRAME.unpack_from
+read_frame_header: Final[Callable[[bytes, int], tuple[int, int, int]]] = FRAME.unpack_from
 read_prefix: Final[Callable[[bytes, int], tuple[int, int]]] = PREFIX.unpack_from
 read_u32: Final[Callable[[bytes, int], tuple[int]]] = U32.unpack_from
 pack_u32: Final = U32.pack

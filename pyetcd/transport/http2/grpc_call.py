@@ -12,10 +12,10 @@ from typing import Final
 from pyetcd.transport.http2.call_interface import BACKLOG_BYTES
 from pyetcd.transport.http2.frames import MIN_MAX_FRAME, pack_message, pack_u32
 from pyetcd.transport.http2.grpc_method import Code
-from pyetcd.transport.http2.message_sender import send_headers, send_messages, send_pieces, send_rope
-from pyetcd.transport.http2.parsed_request_headers import CallPhase, RequestHead
+from pyetcd.transport.http2.message_sender import send_headers, send_lazily, send_messages, send_pieces
+from pyetcd.transport.http2.parsed_request_headers import CallPhase, ParsedHeaders
 from pyetcd.transport.http2.send_state import Output, Stream
-from pyetcd.transport.http2.status import OK_BLOCK, OK_LEAD, trailer_block
+from pyetcd.transport.http2.status import OK_BLOCK, OK_FRAME_PREFIX, trailer_block
 from pyetcd.transport.http2.stream_states import StreamState
 
 MAX_SEND: Final = (1 << 31) - 1
@@ -32,12 +32,12 @@ class GrpcCall(Stream):
 
     __slots__ = ("output",)
 
-    def __init__(self, output: Output, stream: int, head: RequestHead, deadline: float | None) -> None:
+    def __init__(self, output: Output, stream: int, request_headers: ParsedHeaders, deadline: float | None) -> None:
         self.output = output
         self.stream = stream
-        self.head = head
+        self.request_headers = request_headers
         self.deadline = deadline
-        self.phase = head.phase
+        self.phase = request_headers.phase
         self.state = _OPEN
         self.open = True
         self.headers_sent = False
@@ -54,7 +54,7 @@ class GrpcCall(Stream):
 
     @property
     def backlogged(self) -> bool:
-        return self.output.held > BACKLOG_BYTES
+        return self.output.buffered > BACKLOG_BYTES
 
     @property
     def peer(self) -> str:
@@ -66,22 +66,22 @@ class GrpcCall(Stream):
         total = size + 5
         if self.observed is not None:
             self.observed.ended(Code.OK, size, body)
-        if self.phase is not _MESSAGE_COMPLETE or total > output.room or total > output.small:
+        if self.phase is not _MESSAGE_COMPLETE or total > output.room or total > output.max_single_frame:
             self._reply_in_parts(body)
             return
         output.room -= total
-        head = self.head
+        headers = self.request_headers
         stream = self.stream
         stream4 = pack_u32(stream)
         output.frames.append(
             b"".join(
                 (
-                    head.lead,
+                    headers.frame_prefix,
                     stream4,
-                    head.block,
+                    headers.response_block,
                     pack_message(total << 8, 0, stream, 0, size),
                     body,
-                    OK_LEAD,
+                    OK_FRAME_PREFIX,
                     stream4,
                     OK_BLOCK,
                 )
@@ -91,13 +91,13 @@ class GrpcCall(Stream):
         self.state = _CLOSED
         self.open = False
         del output.streams[stream]
-        method = head.method
+        method = headers.method
         method.sent += 1
         method.handled[0] += 1
         output.traffic.sent += size
         output.wrote = True
-        if output.must_announce:
-            output.announce()
+        if output.must_notify:
+            output.notify()
 
     def _reply_in_parts(self, body: bytes) -> None:
         if not self._too_large(len(body)):
@@ -110,7 +110,7 @@ class GrpcCall(Stream):
             self.fail(Code.RESOURCE_EXHAUSTED, text)
         return size > MAX_SEND
 
-    def reply_rope(self, size: int, pieces: Iterator[bytes]) -> None:
+    def reply_lazily(self, size: int, pieces: Iterator[bytes]) -> None:
         """Respond with a large body from the iterator ``pieces``.
 
         If the iterator ends early or raises an exception, the stream is reset with INTERNAL_ERROR.
@@ -118,14 +118,14 @@ class GrpcCall(Stream):
         if self.observed is not None:
             self.observed.ended(Code.OK, size)
         if self.open and not self._too_large(size):
-            send_rope(self.output, self, size, pieces)
+            send_lazily(self.output, self, size, pieces)
             self.finish()
 
     def send(self, body: bytes) -> None:
         if not self.open:
             return
         output = self.output
-        head = self.head
+        headers = self.request_headers
         size = len(body)
         total = size + 5
         if (
@@ -133,7 +133,7 @@ class GrpcCall(Stream):
             or total > MIN_MAX_FRAME
             or total > output.initial_window + self.credit
             or self.send_buffer
-            or head.compress
+            or headers.compress
         ):
             send_messages(output, self, (body,))
             return
@@ -147,13 +147,15 @@ class GrpcCall(Stream):
             self.headers_sent = True
             if self.phase is _MESSAGE_COMPLETE:
                 self.phase = _GENERAL
-            output.frames.append(b"".join((head.lead, pack_u32(stream), head.block, frame, body)))
+            output.frames.append(
+                b"".join((headers.frame_prefix, pack_u32(stream), headers.response_block, frame, body))
+            )
         output.data_frames += 1
         output.wrote = True
-        head.method.sent += 1
+        headers.method.sent += 1
         output.traffic.sent += size
-        if output.must_announce:
-            output.announce()
+        if output.must_notify:
+            output.notify()
 
     def send_many(self, bodies: list[bytes]) -> None:
         if len(bodies) == 1:
@@ -179,13 +181,17 @@ class GrpcCall(Stream):
         if self.open:
             if self.observed is not None:
                 self.observed.ended(Code.OK)
-            self.head.method.handled[0] += 1
-            self.output.end(self, OK_BLOCK if self.headers_sent else self.head.only_block + OK_BLOCK)
+            self.request_headers.method.handled[0] += 1
+            self.output.end(
+                self, OK_BLOCK if self.headers_sent else self.request_headers.trailers_only_prefix + OK_BLOCK
+            )
 
     def fail(self, code: int, text: str) -> None:
         if self.open:
             if self.observed is not None:
                 self.observed.ended(int(code))
-            self.head.method.handled[int(code)] += 1
+            self.request_headers.method.handled[int(code)] += 1
             trailers = trailer_block(code, text)
-            self.output.end(self, trailers if self.headers_sent else self.head.only_block + trailers)
+            self.output.end(
+                self, trailers if self.headers_sent else self.request_headers.trailers_only_prefix + trailers
+            )

@@ -44,12 +44,12 @@ class MessageReader:
         self._encoding = encoding
 
     @property
-    def held(self) -> int:
+    def buffered(self) -> int:
         """The number of buffered bytes of an incomplete message."""
         return len(self._buffer)
 
     @property
-    def cut_off(self) -> bool:
+    def has_partial_message(self) -> bool:
         return len(self._buffer) >= 5
 
     def feed(self, data: bytes) -> None:
@@ -101,11 +101,11 @@ def gunzip(body: bytes, limit: int) -> bytes:
         raise GrpcStatusError(Code.INTERNAL, "grpc: failed to decompress the message: gzip: invalid header")
     rest, out = memoryview(body), bytearray()
     while rest:
-        rest = _next_member(rest, out, limit)
+        rest = _inflate_stream(rest, out, limit)
     return bytes(out)
 
 
-def _next_member(body: memoryview, out: bytearray, limit: int) -> memoryview:
+def _inflate_stream(body: memoryview, out: bytearray, limit: int) -> memoryview:
     """Decompress the first gzip stream in ``body``, append the result to ``out``, and return the rest of ``body``.
 
     A compressed message may consist of several concatenated gzip streams, which the gzip format calls members.

@@ -76,13 +76,13 @@ Interceptor = Callable[[Method, Start], Start]
 class Metadata:
     """The immutable headers of a request. All calls with the same header block share one object."""
 
-    __slots__ = ("_fields", "authority", "has_leader", "path")
+    __slots__ = ("_fields", "authority", "path", "requires_leader")
 
     def __init__(self, path: bytes, authority: bytes, fields: tuple[tuple[bytes, bytes], ...]) -> None:
         self.path = path
         self.authority = authority
         self._fields = fields
-        self.has_leader = self.get(b"hasleader") == b"true"
+        self.requires_leader = self.get(b"hasleader") == b"true"
 
     def get(self, name: bytes) -> bytes | None:
         """Return the first value of a header, or None if there is none."""

@@ -90,7 +90,7 @@ class BlockAssembly:
                 size, body = _number(block, at, 7)
                 if size >= LONG:
                     self._parts.append(block[start:at])
-                    at = start = self._begin(block, at, size, body)
+                    at = start = self._begin_long_string(block, at, size, body)
                 elif body + size > len(block):
                     break
                 else:
@@ -116,7 +116,7 @@ class BlockAssembly:
             raise HTTP2ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "too many header fields")
         return at
 
-    def _begin(self, block: bytes, at: int, size: int, body: int) -> int:
+    def _begin_long_string(self, block: bytes, at: int, size: int, body: int) -> int:
         """Start reading a long HPACK string, which may continue in later frames.
 
         Args:

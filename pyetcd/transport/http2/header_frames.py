@@ -21,8 +21,8 @@ from pyetcd.transport.http2.frames import (
 from pyetcd.transport.http2.grpc_call import GrpcCall
 from pyetcd.transport.http2.grpc_method import Code, Kind
 from pyetcd.transport.http2.header_assembly import BlockAssembly
-from pyetcd.transport.http2.method_lookup import Malformed, check_trailers
-from pyetcd.transport.http2.parsed_request_headers import CallPhase, RequestHead
+from pyetcd.transport.http2.method_lookup import MalformedRequest, check_trailers
+from pyetcd.transport.http2.parsed_request_headers import CallPhase, ParsedHeaders
 from pyetcd.transport.http2.status import trailer_block
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState
 from pyetcd.transport.http2.streams import apply_input, end_of_requests, open_stream, stream_error
@@ -76,27 +76,27 @@ def _on_block(state: ConnectionState, stream: int, flags: int, block: bytes, sel
     if stream <= state.last_stream:
         _on_late_block(state, stream, ended, block)
         return
-    head, timeout = state.heads.resolve_block(block)
-    _remember(state, stream)
+    headers, timeout = state.header_cache.resolve_block(block)
+    _record_stream_id(state, stream)
     output = state.output
     if self_dependent:
         output.reset_stream(stream, ErrorCode.PROTOCOL_ERROR)
-    elif head.reset is not None:
-        output.reset_stream(stream, head.reset)
-    elif head.abort is not None:
-        output.abort(stream, head.abort, ended)
+    elif headers.reset is not None:
+        output.reset_stream(stream, headers.reset)
+    elif headers.abort is not None:
+        output.send_last_frame(stream, headers.abort, ended)
     elif state.draining:
         # Above the GOAWAY's last stream ID, so the client knows that it was not processed.
         output.remember_reset(stream)
     elif (state.refusing and _must_refuse(state)) or not _headers_fit(state, stream, len(block)):
         output.reset_stream(stream, ErrorCode.REFUSED_STREAM)
     elif timeout is not None and timeout <= 0:
-        output.abort(stream, head.only_block + _DEADLINE, ended)
+        output.send_last_frame(stream, headers.trailers_only_prefix + _DEADLINE, ended)
     else:
-        _open(state, stream, head, timeout, ended)
+        _open(state, stream, headers, timeout, ended)
 
 
-def _remember(state: ConnectionState, stream: int) -> None:
+def _record_stream_id(state: ConnectionState, stream: int) -> None:
     """Record ``stream`` as the highest stream ID that the client has opened, and record any skipped IDs.
 
     Stream IDs only increase, so a skipped ID can never be used (RFC 9113 §5.1.1).
@@ -116,7 +116,7 @@ def _must_refuse(state: ConnectionState) -> bool:
     Call this function only if ``state.refusing`` is set, which means that a limit was reached earlier. The function
     clears that flag if the connection is within both limits again.
     """
-    state.refusing = len(state.streams) >= state.max_streams or state.output.held > state.settings.max_held
+    state.refusing = len(state.streams) >= state.max_streams or state.output.buffered > state.settings.max_buffered
     return state.refusing
 
 
@@ -127,31 +127,31 @@ def _headers_fit(state: ConnectionState, stream: int, size: int) -> bool:
     """
     if size <= _LARGE_HEADER_BYTES:
         return True
-    heavy = {known: held for known, held in state.heavy.items() if known in state.streams}
-    state.heavy = heavy
-    if sum(heavy.values()) + size > state.settings.max_held:
+    heavy = {known: held for known, held in state.large_headers.items() if known in state.streams}
+    state.large_headers = heavy
+    if sum(heavy.values()) + size > state.settings.max_buffered:
         return False
     heavy[stream] = size
     return True
 
 
-def _open(state: ConnectionState, stream: int, head: RequestHead, timeout: float | None, ended: bool) -> None:
-    call = GrpcCall(state.output, stream, head, None if timeout is None else deadline(state, timeout))
+def _open(state: ConnectionState, stream: int, headers: ParsedHeaders, timeout: float | None, ended: bool) -> None:
+    call = GrpcCall(state.output, stream, headers, None if timeout is None else deadline(state, timeout))
     state.streams[stream] = call
     if len(state.streams) >= state.max_streams:
         state.refusing = True
-    if head.expected is not None:
-        _record_content_length(state, stream, head.expected)
+    if headers.content_length is not None:
+        _record_content_length(state, stream, headers.content_length)
     if ended:
         call.state = StreamState.HALF_CLOSED
         call.phase = CallPhase.GENERAL
-        if head.expected:
+        if headers.content_length:
             stream_error(state, call, ErrorCode.PROTOCOL_ERROR)
             return
-    if head.refusal is not None:
+    if headers.rejection is not None:
         call.message = b""  # the request body is ignored
         state.complete_calls.append(call)
-    elif head.method.kind is Kind.BIDI:
+    elif headers.method.kind is Kind.BIDI:
         open_stream(state, call)
     if ended:
         state.resolver.ended_with_headers(call)
@@ -175,13 +175,13 @@ def _on_late_block(state: ConnectionState, stream: int, ended: bool, block: byte
     If the stream is still open, the block contains the request trailers. Otherwise, the table in stream_states.py
     determines whether the block is ignored or is an error.
     """
-    fields = state.heads.decode(block)
+    fields = state.header_cache.decode(block)
     if not apply_input(state, stream, StreamInput.RECV_HEADERS_END if ended else StreamInput.RECV_HEADERS):
         return
     call = state.streams[stream]
     try:
         check_trailers(fields, state.settings.max_header_list)
-    except Malformed as problem:
+    except MalformedRequest as problem:
         stream_error(state, call, problem.code)
         return
     end_of_requests(state, call)

@@ -185,7 +185,7 @@ class HeaderDecoder:
                 position = self._literal(block, position, 4, 0x0F, byte & 0x0F, fields)
         return tuple(fields)
 
-    def _literal(self, block: bytes, position: int, prefix: int, full: int, index: int, fields: list[Field]) -> int:
+    def _literal(self, block: bytes, position: int, prefix: int, mask: int, index: int, fields: list[Field]) -> int:
         """Decode the literal header field at ``position`` in ``block``, and return the offset at which the field ends.
 
         The field is appended to ``fields``, except that the value of grpc-timeout is stored in ``self.timeout``.
@@ -194,14 +194,14 @@ class HeaderDecoder:
 
         Args:
             prefix: The number of those low bits, 4 or 6. A field with 6 bits is also added to the dynamic table.
-            full: The value with all of those bits set, 15 or 63.
+            mask: The value with all of those bits set, 15 or 63.
             index: The actual value of those bits. If it is 0, the name follows as a string. If all bits are set, the
                 index continues in the next bytes.
         """
         if index == 0:
             name, position = _string(block, position + 1)
         else:
-            if index == full:
+            if index == mask:
                 index, position = _integer(block, position, prefix)
             else:
                 position += 1

@@ -43,7 +43,7 @@ LONG_LIVED_SECONDS: Final = 0.1
 CONTROL: Final = (10_000, 1_000.0)
 """The limit on other frames that make no progress, as (burst, rate per second)."""
 
-WORK: Final = 4
+TOKENS_PER_WORK: Final = 4
 """The number of rate limit tokens that a client gains for each request and for each DATA frame that it is sent.
 
 A client may send two tiny WINDOW_UPDATE frames per DATA frame.
@@ -55,7 +55,7 @@ TINY_WINDOW: Final = 1_024
 Larger updates are free, because their number is limited by the data that they acknowledge.
 """
 
-WOKEN: Final = 16
+RESUMES_PER_TOKEN: Final = 16
 """A SETTINGS frame that enlarges the stream windows costs one rate limit token per this many calls that it resumes."""
 MAX_RESUME_COST: Final = 1_000
 """The maximum tokens that a SETTINGS frame costs for resuming calls."""
@@ -101,7 +101,7 @@ class ConnectionSettings:
     Each field counts as the size of its name and its value, plus 32 (RFC 9113 §10.5.1).
     """
 
-    max_held: int = 1 << 30
+    max_buffered: int = 1 << 30
     """The limit on request and response bytes that one connection may buffer.
 
     It protects against a client that does not read or does not finish its messages. New calls are refused above the
@@ -145,7 +145,7 @@ class TokenBucket:
         self._tokens -= cost
         if self._tokens >= 0:
             return
-        earned = (now - self._filled_at) * self._rate + (work - self._worked) * WORK
+        earned = (now - self._filled_at) * self._rate + (work - self._worked) * TOKENS_PER_WORK
         self._tokens = min(self._burst, self._tokens + earned)
         self._filled_at = now
         self._worked = work

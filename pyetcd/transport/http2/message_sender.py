@@ -19,7 +19,7 @@ from pyetcd.transport.http2.send_state import Output, Stream
 SLICE: Final = 64 * 1024
 """The bytes that a waiting call may send before the next call may send."""
 
-HELD_WHOLE: Final = 512 * 1024
+SMALL_LAZY_BODY: Final = 512 * 1024
 """A lazily read response body below this size, in bytes, counts in full against the memory limit.
 
 Such bodies are counted because many small bodies together can use a lot of memory.
@@ -40,14 +40,14 @@ def send_headers(output: Output, call: Stream) -> None:
     if call.phase is CallPhase.MESSAGE_COMPLETE:
         call.phase = CallPhase.GENERAL
     output.wrote = True
-    output.put(header_frames(call.stream, call.head.block, False))
+    output.put(header_frames(call.stream, call.request_headers.response_block, False))
 
 
 def send_messages(output: Output, call: Stream, bodies: Sequence[bytes]) -> None:
-    head = call.head
+    headers = call.request_headers
     total = sum(map(len, bodies))
     _count(output, call, len(bodies), total)
-    if head.compress:
+    if headers.compress:
         _send_compressed(output, call, bodies, total)
     elif len(bodies) == 1 and total > SLICE:
         send_data(output, call, PREFIX.pack(0, total))
@@ -64,7 +64,7 @@ def _count(output: Output, call: Stream, messages: int, size: int) -> None:
 
     ``messages`` is the number of messages, and ``size`` is their total size in bytes.
     """
-    call.head.method.sent += messages
+    call.request_headers.method.sent += messages
     output.traffic.sent += size
     if not call.headers_sent:
         send_headers(output, call)
@@ -77,15 +77,15 @@ def _send_compressed(output: Output, call: Stream, bodies: Sequence[bytes], tota
         return
     send_buffer = call.send_buffer = send_buffer or SendBuffer()
     for body in bodies:
-        send_buffer.compressing().add(body)
-    _hold(output, call, send_buffer, total)
+        send_buffer.get_compressor().add(body)
+    _add_buffered(output, call, send_buffer, total)
     _enqueue(output, call)
 
 
 def send_pieces(output: Output, call: Stream, pieces: Sequence[bytes]) -> None:
     """Send one message whose body is in memory as a list of byte strings."""
     size = sum(map(len, pieces))
-    if call.head.compress or size <= SLICE:
+    if call.request_headers.compress or size <= SLICE:
         send_messages(output, call, (b"".join(pieces),))
         return
     _count(output, call, 1, size)
@@ -113,16 +113,16 @@ def send_data(output: Output, call: Stream, data: bytes) -> None:
     if send_buffer is None:
         send_buffer = call.send_buffer = SendBuffer()
     send_buffer.chunks.append(data)
-    _hold(output, call, send_buffer, size)
+    _add_buffered(output, call, send_buffer, size)
     _enqueue(output, call)
 
 
-def send_rope(output: Output, call: Stream, size: int, pieces: Iterator[bytes]) -> None:
+def send_lazily(output: Output, call: Stream, size: int, pieces: Iterator[bytes]) -> None:
     """Send one message of ``size`` bytes, whose body is read lazily from the iterator ``pieces``."""
     _count(output, call, 1, size)
-    if call.head.compress:
+    if call.request_headers.compress:
         call.send_buffer = call.send_buffer or SendBuffer()
-        call.send_buffer.compressing().add_rope(pieces)
+        call.send_buffer.get_compressor().add_lazily(pieces)
         _enqueue(output, call)
         return
     send_data(output, call, PREFIX.pack(0, size))
@@ -133,25 +133,25 @@ def send_rope(output: Output, call: Stream, size: int, pieces: Iterator[bytes]) 
     send_buffer.source = pieces
     send_buffer.source_left = size
     call.pending += size
-    if size < HELD_WHOLE:
-        send_buffer.held += size
-        output.held += size
+    if size < SMALL_LAZY_BODY:
+        send_buffer.buffered += size
+        output.buffered += size
     _enqueue(output, call)
 
 
-def _hold(output: Output, call: Stream, send_buffer: SendBuffer, size: int) -> None:
+def _add_buffered(output: Output, call: Stream, send_buffer: SendBuffer, size: int) -> None:
     call.pending += size
-    send_buffer.held += size
-    output.held += size
+    send_buffer.buffered += size
+    output.buffered += size
 
 
 def _enqueue(output: Output, call: Stream) -> None:
     output.waiting[call] = None
-    if output.must_announce and output.room > 0:
-        output.announce()
+    if output.must_notify and output.room > 0:
+        output.notify()
 
 
-def take(output: Output) -> bytes | list[Piece]:
+def take_output(output: Output) -> bytes | list[Piece]:
     """Remove and return the data for the next socket write.
 
     The data consists of the queued frames, plus as much buffered response data as one write may carry. The result is
@@ -166,7 +166,7 @@ def take(output: Output) -> bytes | list[Piece]:
         frames.insert(0, output.acks)
         output.acks = b""
     output.new_burst()
-    output.must_announce = not (output.waiting and output.room)
+    output.must_notify = not (output.waiting and output.room)
     # Returning a list avoids joining large data. For each join, the kernel would have to allocate and zero several
     # hundred kilobytes, which costs more than sending the data.
     return frames if large and len(frames) <= MAX_PIECES else b"".join(frames)
@@ -239,9 +239,9 @@ def _push_frames(output: Output, call: Stream, send_buffer: SendBuffer, limit: i
         output.room -= size
         call.credit -= size
         call.pending -= size
-        held = min(size, send_buffer.held)
-        send_buffer.held -= held
-        output.held -= held
+        held = min(size, send_buffer.buffered)
+        send_buffer.buffered -= held
+        output.buffered -= held
     output.wrote = True
 
 
@@ -254,7 +254,7 @@ def _compress(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
         output.reset(call, ErrorCode.INTERNAL_ERROR)
         output.on_error(problem)
         return
-    _hold(output, call, send_buffer, more)
+    _add_buffered(output, call, send_buffer, more)
     del output.waiting[call]
     output.waiting[call] = None
     _notify_drained(output, call, before)

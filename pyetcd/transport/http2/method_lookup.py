@@ -1,7 +1,7 @@
 """Validates a request's headers, and finds the gRPC method to call or the reason to reject the request.
 
-The result is a RequestHead, which all calls with identical headers share. The checks run in gRPC-Go's order: malformed
-HTTP/2, content-type, header values, :method, and the service (docs/protocol/grpc.md#refused-requests).
+The result is a ParsedHeaders, which all calls with identical headers share. The checks run in gRPC-Go's order:
+malformed HTTP/2, content-type, header values, :method, and the service (docs/protocol/grpc.md#refused-requests).
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pyetcd.transport.http2.grpc_framing import MessageReader, decompressor_miss
 from pyetcd.transport.http2.grpc_method import Code, Inbound, Kind, Metadata, Method, Router
 from pyetcd.transport.http2.headers import Field, list_size
 from pyetcd.transport.http2.limits import ConnectionSettings
-from pyetcd.transport.http2.parsed_request_headers import CallPhase, RequestHead
+from pyetcd.transport.http2.parsed_request_headers import CallPhase, ParsedHeaders
 from pyetcd.transport.http2.status import CONTENT_TYPE, response_block, trailer_block
 
 _NAME: Final = re.compile(rb"[!#$%&'*+\-.^_`|~0-9a-z]+")
@@ -37,7 +37,7 @@ _HIDDEN: Final = frozenset(
 )
 
 
-class Malformed(Exception):
+class MalformedRequest(Exception):
     """A request that violates HTTP/2. Its stream is reset with ``code``."""
 
     def __init__(self, code: ErrorCode = ErrorCode.PROTOCOL_ERROR) -> None:
@@ -51,49 +51,52 @@ def rejection_block(http_status: int, code: int, text: str, content_type: bytes 
 
 
 def parse_pseudo_headers(fields: tuple[Field, ...]) -> dict[bytes, bytes]:
-    """Return the pseudo-header fields of a request. Raises Malformed if a field violates RFC 9113 §8.2 or §8.3."""
+    """Return the pseudo-header fields of a request.
+
+    Raises MalformedRequest if a field violates RFC 9113 §8.2 or §8.3.
+    """
     pseudo: dict[bytes, bytes] = {}
     regular = False
     for name, value in fields:
         if _BAD_VALUE(value) if len(value) < _LONG_VALUE else len(value.translate(None, _BAD)) < len(value):
-            raise Malformed
+            raise MalformedRequest
         if name[:1] == b":":
             if regular or name not in _PSEUDO or name in pseudo:
-                raise Malformed
+                raise MalformedRequest
             pseudo[name] = value
             continue
         regular = True
         if _NAME.fullmatch(name) is None or name in _CONNECTION_SPECIFIC:
-            raise Malformed
+            raise MalformedRequest
         if name == b"te" and value != b"trailers":
-            raise Malformed
+            raise MalformedRequest
     return pseudo
 
 
 def check_size(fields: tuple[Field, ...], max_header_list: int) -> None:
     if len(fields) > _MAX_FIELDS or list_size(fields) > max_header_list:
-        raise Malformed(ErrorCode.FRAME_SIZE_ERROR)
+        raise MalformedRequest(ErrorCode.FRAME_SIZE_ERROR)
 
 
 def check_trailers(fields: tuple[Field, ...], max_header_list: int) -> None:
     """Check request trailers, which must not contain pseudo-header fields."""
     check_size(fields, max_header_list)
     if parse_pseudo_headers(fields):
-        raise Malformed
+        raise MalformedRequest
 
 
 class RequestResolver:
-    """Validates request header fields and looks up their method in the router, producing a RequestHead."""
+    """Validates request header fields and looks up their method in the router, producing a ParsedHeaders."""
 
     def __init__(self, router: Router, settings: ConnectionSettings) -> None:
         self._router = router
         self._settings = settings
-        self._nothing = Method(b"", Kind.UNARY, _rejecting_handler(Code.UNIMPLEMENTED, ""))
+        self._unknown_method = Method(b"", Kind.UNARY, _rejecting_handler(Code.UNIMPLEMENTED, ""))
         """A placeholder for calls without a known method. Its counters are never read."""
         self._services = {path[1 : path.rindex(b"/")] for path in router.methods}
 
-    def resolve(self, fields: tuple[Field, ...], timeout: bytes | None = None) -> RequestHead:
-        """Validate a request's header fields, and return a RequestHead with either the method to call or a rejection.
+    def resolve(self, fields: tuple[Field, ...], timeout: bytes | None = None) -> ParsedHeaders:
+        """Validate a request's header fields, and return a ParsedHeaders with either the method to call or a rejection.
 
         Args:
             fields: The header fields, normally without grpc-timeout. The caller parses that header separately, because
@@ -101,67 +104,71 @@ class RequestResolver:
             timeout: Normally None. If the caller could not parse grpc-timeout, it passes the invalid value here, and
                 the request is rejected.
         """
-        head = RequestHead()
+        headers = ParsedHeaders()
         try:
             check_size(fields, self._settings.max_header_list)
             pseudo = parse_pseudo_headers(fields)
             self._check_request(pseudo)
-            head.expected = _content_length(fields)
-            self.route_request(head, pseudo, fields, timeout)
-        except Malformed as problem:
-            head.reset = problem.code
-        return head
+            headers.content_length = _content_length(fields)
+            self.route_request(headers, pseudo, fields, timeout)
+        except MalformedRequest as problem:
+            headers.reset = problem.code
+        return headers
 
     @staticmethod
     def _check_request(pseudo: dict[bytes, bytes]) -> None:
         if b":method" not in pseudo:
-            raise Malformed
+            raise MalformedRequest
         connect = pseudo[b":method"] == b"CONNECT" and b":protocol" not in pseudo
         if connect == bool(pseudo.get(b":path")) or connect == bool(pseudo.get(b":scheme")):
-            raise Malformed
+            raise MalformedRequest
 
     def route_request(
-        self, head: RequestHead, pseudo: dict[bytes, bytes], fields: tuple[Field, ...], timeout: bytes | None
+        self, headers: ParsedHeaders, pseudo: dict[bytes, bytes], fields: tuple[Field, ...], timeout: bytes | None
     ) -> None:
         """Check the gRPC headers of a well-formed HTTP/2 request, and look up the gRPC method that the request calls.
 
-        The result is stored in ``head``. If the headers are invalid, ``head.abort`` is set to the error response.
+        The result is stored in ``headers``. If the headers are invalid, ``headers.abort`` is set to the error response.
         """
         hosts = [value for name, value in fields if name == b"host"]
         if len(hosts) > 1:
             count = f"num values of :authority: {int(b':authority' in pseudo)}, num values of host: {len(hosts)}"
-            head.abort = rejection_block(400, Code.INTERNAL, f"{count}, both must only have 1 value as per HTTP/2 spec")
+            headers.abort = rejection_block(
+                400, Code.INTERNAL, f"{count}, both must only have 1 value as per HTTP/2 spec"
+            )
             return
-        content_type = _answer_type(fields)
+        content_type = _response_content_type(fields)
         if isinstance(content_type, str):
-            head.abort = rejection_block(415, Code.INVALID_ARGUMENT, content_type)
+            headers.abort = rejection_block(415, Code.INVALID_ARGUMENT, content_type)
             return
         try:
-            visible = self._values(head, fields if timeout is None else (*fields, (b"grpc-timeout", timeout)))
+            visible = self._visible_fields(
+                headers, fields if timeout is None else (*fields, (b"grpc-timeout", timeout))
+            )
         except ValueError as problem:
-            head.abort = rejection_block(400, Code.INTERNAL, str(problem), content_type)
+            headers.abort = rejection_block(400, Code.INTERNAL, str(problem), content_type)
             return
         if pseudo[b":method"] != b"POST":
             text = f"Received a HEADERS frame with :method {quoted(pseudo[b':method'])} which should be POST"
-            head.abort = rejection_block(405, Code.INTERNAL, text, content_type)
+            headers.abort = rejection_block(405, Code.INTERNAL, text, content_type)
             return
         authority = pseudo.get(b":authority") or (hosts[0] if hosts else b"")
-        self._route(head, Metadata(pseudo[b":path"], authority, visible), content_type, fields)
+        self._route(headers, Metadata(pseudo[b":path"], authority, visible), content_type, fields)
 
     @staticmethod
-    def _values(head: RequestHead, fields: tuple[Field, ...]) -> tuple[Field, ...]:
+    def _visible_fields(headers: ParsedHeaders, fields: tuple[Field, ...]) -> tuple[Field, ...]:
         """Return the header fields that are visible to a handler, with the values of ``-bin`` headers decoded.
 
-        If ``fields`` includes grpc-timeout, the method stores the parsed timeout in ``head.timeout``. Raises ValueError
-        if a ``-bin`` or grpc-timeout value is invalid. If several values are invalid, the error describes the last
-        invalid value.
+        If ``fields`` includes grpc-timeout, the method stores the parsed timeout in ``headers.timeout``. Raises
+        ValueError if a ``-bin`` or grpc-timeout value is invalid. If several values are invalid, the error describes
+        the last invalid value.
         """
         visible: list[Field] = []
         error: ValueError | None = None
         for name, value in fields:
             if name == b"grpc-timeout":
                 try:
-                    head.timeout = decode_timeout(value)
+                    headers.timeout = decode_timeout(value)
                 except ValueError as problem:
                     error = ValueError(f"malformed grpc-timeout: {problem}")
             elif name.endswith(b"-bin"):
@@ -176,32 +183,34 @@ class RequestResolver:
             raise error
         return tuple(visible)
 
-    def _route(self, head: RequestHead, metadata: Metadata, content_type: bytes, fields: tuple[Field, ...]) -> None:
+    def _route(
+        self, headers: ParsedHeaders, metadata: Metadata, content_type: bytes, fields: tuple[Field, ...]
+    ) -> None:
         method = self._router.methods.get(metadata.path)
         encoding = _encoding(fields)
         if method is None:
-            head.refusal = Code.UNIMPLEMENTED, self._unknown(metadata.path)
+            headers.rejection = Code.UNIMPLEMENTED, self._unknown(metadata.path)
         elif encoding not in (None, b"gzip"):
-            head.refusal = decompressor_missing(encoding or b"")
-        head.metadata = metadata
-        if head.refusal is not None or method is None:
-            head.method = head.handler = self._nothing
-            head.answer_with(content_type, None)
+            headers.rejection = decompressor_missing(encoding or b"")
+        headers.metadata = metadata
+        if headers.rejection is not None or method is None:
+            headers.method = headers.handler = self._unknown_method
+            headers.set_response_headers(content_type, None)
             return
         method = self._router.variant(metadata, method)
-        head.method = head.handler = method
-        head.answer_with(content_type, encoding)
+        headers.method = headers.handler = method
+        headers.set_response_headers(content_type, encoding)
         max_receive = self._settings.max_receive
-        head.new_reader = lambda: MessageReader(max_receive, encoding)
-        refusal = None if metadata.has_leader else self._router.admit(metadata, method)
-        if metadata.has_leader:
-            head.handler = Method(method.path, method.kind, partial(self._start_admitted, metadata, method))
-        if refusal is not None:
-            head.handler = Method(method.path, method.kind, _rejecting_handler(*refusal))
-        elif encoding is None and head.expected is None:
-            head.phase = CallPhase.STREAM_IDLE if method.kind is Kind.BIDI else CallPhase.AWAITING_MESSAGE
-        usual = head.expected is None and (head.timeout is None or head.timeout > 0)
-        head.direct = usual and (method.kind is not Kind.BIDI or head.phase is CallPhase.STREAM_IDLE)
+        headers.new_reader = lambda: MessageReader(max_receive, encoding)
+        rejection = None if metadata.requires_leader else self._router.admit(metadata, method)
+        if metadata.requires_leader:
+            headers.handler = Method(method.path, method.kind, partial(self._start_admitted, metadata, method))
+        if rejection is not None:
+            headers.handler = Method(method.path, method.kind, _rejecting_handler(*rejection))
+        elif encoding is None and headers.content_length is None:
+            headers.phase = CallPhase.STREAM_IDLE if method.kind is Kind.BIDI else CallPhase.AWAITING_MESSAGE
+        usual = headers.content_length is None and (headers.timeout is None or headers.timeout > 0)
+        headers.fast_path = usual and (method.kind is not Kind.BIDI or headers.phase is CallPhase.STREAM_IDLE)
 
     def _start_admitted(self, metadata: Metadata, method: Method, call: Call, *message: bytes) -> Inbound | None:
         """Start a call if the router allows it, and otherwise fail the call with the router's status.
@@ -209,10 +218,10 @@ class RequestResolver:
         The router is asked for every call, because the answer can change, for example when the cluster loses its
         leader.
         """
-        refusal = self._router.admit(metadata, method)
-        if refusal is None:
+        rejection = self._router.admit(metadata, method)
+        if rejection is None:
             return method.start(call, *message)
-        call.fail(*refusal)
+        call.fail(*rejection)
         return None
 
     def ended_with_headers(self, call: Call) -> None:
@@ -253,11 +262,11 @@ def _content_length(fields: tuple[Field, ...]) -> int | None:
     if not values:
         return None
     if len(values) > 1 or not (value := values.pop()).isdigit() or len(value) > 18:
-        raise Malformed
+        raise MalformedRequest
     return int(value)
 
 
-def _answer_type(fields: tuple[Field, ...]) -> bytes | str:
+def _response_content_type(fields: tuple[Field, ...]) -> bytes | str:
     """Return the response's content-type as bytes, or an error message if the request's content-type is not gRPC."""
     good: bytes | None = None
     bad = b""

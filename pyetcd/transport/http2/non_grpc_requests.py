@@ -17,7 +17,7 @@ from pyetcd.transport.http2.headers import Field
 from pyetcd.transport.http2.limits import ConnectionSettings
 from pyetcd.transport.http2.message_sender import send_data
 from pyetcd.transport.http2.method_lookup import RequestResolver
-from pyetcd.transport.http2.parsed_request_headers import CallPhase, RequestHead
+from pyetcd.transport.http2.parsed_request_headers import CallPhase, ParsedHeaders
 from pyetcd.transport.http2.status import literal
 
 _GRPC: Final = b"application/grpc"
@@ -34,12 +34,12 @@ class Receiver(Protocol):
 class PlainStream:
     """A plain HTTP request on an HTTP/2 stream. This object receives the request body and sends the response."""
 
-    def __init__(self, call: GrpcCall, answer: Callable[[PlainStream], Receiver]) -> None:
+    def __init__(self, call: GrpcCall, on_request: Callable[[PlainStream], Receiver]) -> None:
         self.call = call
         self._piece = b""
         self._given = 0
         call.deadline = None  # grpc-timeout is an ordinary header here
-        self._receiver = answer(self)
+        self._receiver = on_request(self)
 
     @property
     def fields(self) -> list[Field]:
@@ -49,7 +49,7 @@ class PlainStream:
     # -- BodyReader and Inbound: the connection calls these ----------------------------------------------------------
 
     @property
-    def held(self) -> int:
+    def buffered(self) -> int:
         """The number of bytes of this request's body that have been received so far.
 
         These bytes count against the memory limit of the whole connection. This class does not limit the size of an
@@ -57,7 +57,7 @@ class PlainStream:
         """
         return len(self._piece) + self._given
 
-    cut_off = False
+    has_partial_message = False
 
     def feed(self, data: bytes) -> None:
         self._piece = data
@@ -77,7 +77,7 @@ class PlainStream:
 
     # -- the response ----------------------------------------------------------------------------------------------
 
-    def head(self, status: int, fields: Iterable[Field], *, last: bool = False) -> None:
+    def send_headers(self, status: int, fields: Iterable[Field], *, last: bool = False) -> None:
         """Send the response headers. Set ``last`` if the response has no body."""
         call = self.call
         if not call.open:
@@ -110,23 +110,25 @@ def _block(fields: Iterable[Field]) -> bytes:
 class MixedResolver(RequestResolver):
     """A RequestResolver for a connection that carries both gRPC calls and plain HTTP requests.
 
-    The callback ``answer`` is called for each plain HTTP request, and must return a Receiver for the request body.
+    The callback ``on_request`` is called for each plain HTTP request, and must return a Receiver for the request body.
     """
 
-    def __init__(self, router: Router, settings: ConnectionSettings, answer: Callable[[PlainStream], Receiver]) -> None:
+    def __init__(
+        self, router: Router, settings: ConnectionSettings, on_request: Callable[[PlainStream], Receiver]
+    ) -> None:
         super().__init__(router, settings)
-        self._answer = answer
+        self._on_request = on_request
         self._plain = Method(b"", Kind.BIDI, self._open)
 
     def route_request(
-        self, head: RequestHead, pseudo: dict[bytes, bytes], fields: tuple[Field, ...], timeout: bytes | None
+        self, headers: ParsedHeaders, pseudo: dict[bytes, bytes], fields: tuple[Field, ...], timeout: bytes | None
     ) -> None:
         if self.is_grpc(fields):
-            super().route_request(head, pseudo, fields, timeout)
+            super().route_request(headers, pseudo, fields, timeout)
             return
-        head.metadata = Metadata(pseudo.get(b":path", b""), pseudo.get(b":authority", b""), fields)
-        head.method = head.handler = self._plain
-        head.phase = CallPhase.GENERAL
+        headers.metadata = Metadata(pseudo.get(b":path", b""), pseudo.get(b":authority", b""), fields)
+        headers.method = headers.handler = self._plain
+        headers.phase = CallPhase.GENERAL
 
     def is_grpc(self, fields: tuple[Field, ...]) -> bool:
         return any(name == b"content-type" and _GRPC in value for name, value in fields)
@@ -136,7 +138,7 @@ class MixedResolver(RequestResolver):
             call.inbound.half_close()
 
     def _open(self, call: GrpcCall) -> Inbound:
-        plain = PlainStream(call, self._answer)
+        plain = PlainStream(call, self._on_request)
         call.reader = plain
         return plain
 

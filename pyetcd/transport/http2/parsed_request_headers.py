@@ -1,6 +1,6 @@
-"""RequestHead, the parsed and routed form of a request header block.
+"""ParsedHeaders, the parsed and routed form of a request header block.
 
-All calls with the same header block share one RequestHead.
+All calls with the same header block share one ParsedHeaders.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Protocol
 
 from pyetcd.transport.http2.frames import ErrorCode
 from pyetcd.transport.http2.grpc_method import Metadata, Method
-from pyetcd.transport.http2.status import CONTENT_TYPE, lead, response_block
+from pyetcd.transport.http2.status import CONTENT_TYPE, headers_frame_prefix, response_block
 
 
 class CallPhase(IntEnum):
@@ -38,12 +38,12 @@ class BodyReader(Protocol):
     """
 
     @property
-    def held(self) -> int:
+    def buffered(self) -> int:
         """The number of buffered bytes."""
         ...
 
     @property
-    def cut_off(self) -> bool:
+    def has_partial_message(self) -> bool:
         """True if a message has started to arrive but is not complete yet."""
         ...
 
@@ -52,35 +52,36 @@ class BodyReader(Protocol):
     def next(self) -> bytes | None: ...
 
 
-class RequestHead:
+class ParsedHeaders:
     """A parsed request header block, with the method that it selects or the reason for rejecting the request.
 
     A request can be rejected in three ways, and each way has its own attribute:
 
     - ``reset`` is an HTTP/2 error code with which the stream is reset immediately.
     - ``abort`` is a response header block that is sent immediately to end the stream.
-    - ``refusal`` is a gRPC status code and message with which the call fails once all received bytes have been parsed.
+    - ``rejection`` is a gRPC status code and message with which the call fails once all received bytes have been
+      parsed.
 
     If none of these attributes is set, the request is accepted, and the attribute ``handler`` is the Method that serves
-    it. If the attribute ``direct`` is true, connection.py may use its fast path for HEADERS frames to open the call.
+    it. If the attribute ``fast_path`` is true, connection.py may use its fast path for HEADERS frames to open the call.
     """
 
     __slots__ = (
         "abort",
-        "block",
         "compress",
-        "direct",
-        "expected",
+        "content_length",
+        "fast_path",
+        "frame_prefix",
         "handler",
-        "lead",
         "metadata",
         "method",
         "new_reader",
-        "only_block",
         "phase",
-        "refusal",
+        "rejection",
         "reset",
+        "response_block",
         "timeout",
+        "trailers_only_prefix",
     )
 
     metadata: Metadata
@@ -92,18 +93,18 @@ class RequestHead:
     def __init__(self) -> None:
         self.reset: ErrorCode | None = None
         self.abort: bytes | None = None
-        self.refusal: tuple[int, str] | None = None
-        self.direct = False
+        self.rejection: tuple[int, str] | None = None
+        self.fast_path = False
         self.phase = CallPhase.GENERAL
         self.compress = False
-        self.expected: int | None = None
+        self.content_length: int | None = None
         """The value of the content-length header, or None if the request has no such header."""
         self.timeout: float | None = None
         """The grpc-timeout in seconds, if it is one of the fields that repeat with the block."""
-        self.answer_with(CONTENT_TYPE, None)
+        self.set_response_headers(CONTENT_TYPE, None)
 
-    def answer_with(self, content_type: bytes, encoding: bytes | None) -> None:
-        self.only_block = response_block(200, content_type)
-        self.block = response_block(200, content_type, encoding)
-        self.lead = lead(self.block)
+    def set_response_headers(self, content_type: bytes, encoding: bytes | None) -> None:
+        self.trailers_only_prefix = response_block(200, content_type)
+        self.response_block = response_block(200, content_type, encoding)
+        self.frame_prefix = headers_frame_prefix(self.response_block)
         self.compress = encoding is not None

@@ -34,12 +34,12 @@ class Compressor:
     """Compresses the queued response messages of one call incrementally.
 
     Attributes:
-        held: The number of buffered bytes, both compressed and uncompressed. For a message that comes from an iterator
-            (``add_rope``), only the compressed bytes count.
+        buffered: The number of buffered bytes, both compressed and uncompressed. For a message that comes from an
+            iterator (``add_lazily``), only the compressed bytes count.
         done: The compressed data that is ready to send. The caller removes the byte strings from this list.
     """
 
-    __slots__ = ("_empty", "_engine", "_messages", "_packed", "_piece", "done", "held")
+    __slots__ = ("_empty", "_engine", "_messages", "_packed", "_piece", "buffered", "done")
 
     def __init__(self) -> None:
         self._messages: deque[tuple[Iterator[bytes], bool]] = deque()
@@ -48,16 +48,16 @@ class Compressor:
         self._piece = memoryview(b"")
         self._empty = True
         self.done: list[bytes] = []
-        self.held = 0
+        self.buffered = 0
 
     def __bool__(self) -> bool:
         return bool(self._messages)
 
     def add(self, body: bytes) -> None:
         self._messages.append((iter((body,)), True))
-        self.held += len(body)
+        self.buffered += len(body)
 
-    def add_rope(self, pieces: Iterator[bytes]) -> None:
+    def add_lazily(self, pieces: Iterator[bytes]) -> None:
         """Queue one message for compression. The iterator ``pieces`` yields the parts of the message on demand."""
         self._messages.append((pieces, False))
 
@@ -78,12 +78,12 @@ class Compressor:
             self._empty = False
             self._pack(self._engine.compress(part))
             if counted:
-                self.held -= len(part)
+                self.buffered -= len(part)
 
     def _pack(self, packed: bytes) -> None:
         if packed:
             self._packed.append(packed)
-            self.held += len(packed)
+            self.buffered += len(packed)
 
     def _finish(self) -> None:
         """Finish compressing the first queued message, and move it to ``done``.
@@ -94,7 +94,7 @@ class Compressor:
         if not self._empty:
             self._pack(self._engine.flush())
         size = sum(map(len, self._packed))
-        self.held += PREFIX.size
+        self.buffered += PREFIX.size
         self.done += (PREFIX.pack(0 if self._empty else 1, size), *self._packed)
         self._packed, self._empty = [], True
         self._engine = zlib.compressobj(wbits=31)
@@ -107,13 +107,13 @@ class SendBuffer:
     ``source`` or compressed by ``compressor``. The trailers are sent last.
     """
 
-    __slots__ = ("chunks", "compressor", "held", "offset", "source", "source_left", "trailers")
+    __slots__ = ("buffered", "chunks", "compressor", "offset", "source", "source_left", "trailers")
 
     def __init__(self) -> None:
         self.chunks: deque[bytes] = deque()
         self.offset = 0
         """The bytes of the first chunk that have been sent."""
-        self.held = 0
+        self.buffered = 0
         """The buffered bytes that count against the memory limit. The pieces of a large lazy source are not counted."""
         self.source: Iterator[bytes] | None = None
         self.source_left = 0
@@ -123,7 +123,7 @@ class SendBuffer:
     def __bool__(self) -> bool:
         return bool(self.chunks) or self.source is not None or self.compressor is not None
 
-    def compressing(self) -> Compressor:
+    def get_compressor(self) -> Compressor:
         """Return the compressor, creating it if necessary."""
         if self.compressor is None:
             self.compressor = Compressor()
@@ -136,11 +136,11 @@ class SendBuffer:
         """
         compressor = self.compressor
         assert compressor is not None
-        before = compressor.held
+        before = compressor.buffered
         compressor.step()
-        more = compressor.held - before
+        more = compressor.buffered - before
         self.chunks += compressor.done
-        compressor.held -= sum(map(len, compressor.done))
+        compressor.buffered -= sum(map(len, compressor.done))
         compressor.done = []
         if not compressor:
             self.compressor = None

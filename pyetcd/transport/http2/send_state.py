@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from pyetcd.transport.http2.call_interface import Call, Observed
+from pyetcd.transport.http2.call_interface import Call, CallEndHook
 from pyetcd.transport.http2.frames import (
     DEFAULT_WINDOW,
     END_STREAM,
@@ -22,15 +22,15 @@ from pyetcd.transport.http2.frames import (
     reset_frame,
 )
 from pyetcd.transport.http2.grpc_method import Inbound, Metadata, Method
-from pyetcd.transport.http2.parsed_request_headers import BodyReader, CallPhase, RequestHead
+from pyetcd.transport.http2.parsed_request_headers import BodyReader, CallPhase, ParsedHeaders
 from pyetcd.transport.http2.send_buffer import Piece, SendBuffer, Traffic
-from pyetcd.transport.http2.status import OK_BLOCK, OK_LEAD
+from pyetcd.transport.http2.status import OK_BLOCK, OK_FRAME_PREFIX
 from pyetcd.transport.http2.stream_states import StreamState
 
 BURST: Final = 512 * 1024
 """The maximum DATA bytes per write (a burst), so that one connection cannot block an event loop iteration."""
 
-REMEMBERED: Final = 1024
+MAX_RECENT_RESETS: Final = 1024
 """The number of server-reset streams for which late frames are still dropped."""
 
 
@@ -45,7 +45,16 @@ class Stream(Call):
     """
 
     __slots__ = (
-        "credit", "head", "headers_sent", "message", "pending", "phase", "reader", "received", "send_buffer", "state",
+        "credit",
+        "headers_sent",
+        "message",
+        "pending",
+        "phase",
+        "reader",
+        "received",
+        "request_headers",
+        "send_buffer",
+        "state",
         "stream",
     )  # fmt: skip
 
@@ -54,11 +63,11 @@ class Stream(Call):
     inbound: Inbound | None
     on_cancel: Callable[[], None] | None
     on_drain: Callable[[], None] | None
-    observed: Observed | None
+    observed: CallEndHook | None
 
     stream: int
     """The stream ID."""
-    head: RequestHead
+    request_headers: ParsedHeaders
     phase: CallPhase
     state: StreamState
     headers_sent: bool
@@ -77,11 +86,11 @@ class Stream(Call):
 
     @property
     def metadata(self) -> Metadata:
-        return self.head.metadata
+        return self.request_headers.metadata
 
     @property
     def method(self) -> Method:
-        return self.head.method
+        return self.request_headers.method
 
 
 class Output:
@@ -99,19 +108,39 @@ class Output:
     """
 
     __slots__ = (
-        "_announce", "_burst", "_granted", "_most_credit", "_window", "acks", "data_frames", "frames", "held",
-        "initial_window", "max_frame", "must_announce", "on_error", "peer", "recently_reset", "room", "small",
-        "stalled", "streams", "traffic", "waiting", "writable", "wrote",
+        "_burst",
+        "_granted",
+        "_most_credit",
+        "_notify",
+        "_window",
+        "acks",
+        "buffered",
+        "data_frames",
+        "frames",
+        "initial_window",
+        "max_frame",
+        "max_single_frame",
+        "must_notify",
+        "on_error",
+        "peer",
+        "recently_reset",
+        "room",
+        "stalled",
+        "streams",
+        "traffic",
+        "waiting",
+        "writable",
+        "wrote",
     )  # fmt: skip
 
     def __init__(
-        self, peer: str, traffic: Traffic, announce: Callable[[], None], on_error: Callable[[Exception], None]
+        self, peer: str, traffic: Traffic, notify: Callable[[], None], on_error: Callable[[Exception], None]
     ) -> None:
         self.peer = peer
         self.traffic = traffic
         self.on_error = on_error
-        self._announce = announce
-        self.must_announce = False
+        self._notify = notify
+        self.must_notify = False
         """Whether new output must trigger the output callback, because no write is scheduled yet."""
         self.streams: dict[int, Stream] = {}
         """Calls whose stream has not ended."""
@@ -121,7 +150,7 @@ class Output:
         """Pending PING acknowledgments. They are sent ahead of the next frames."""
         self.data_frames = 0
         """The number of DATA frames sent so far."""
-        self.held = 0
+        self.buffered = 0
         """The request and response bytes that are buffered for the client."""
         self.wrote = False
         """True if headers or data were sent since the client's last PING."""
@@ -130,7 +159,7 @@ class Output:
         self.stalled: dict[Stream, None] = {}
         self.max_frame = MIN_MAX_FRAME
         self.initial_window = DEFAULT_WINDOW
-        self.small = MIN_MAX_FRAME
+        self.max_single_frame = MIN_MAX_FRAME
         """The largest DATA size in bytes that fits both in one frame and in the window of a new stream."""
         self._most_credit = 0
         """An upper bound for the ``credit`` attribute (the extra flow control window) of every call."""
@@ -138,11 +167,11 @@ class Output:
         self._window = DEFAULT_WINDOW
         self._burst = BURST
         self._granted = self.room = 0
-        self._grant()
+        self._update_room()
 
     # -- windows ---------------------------------------------------------------------------------------------------
 
-    def _grant(self) -> None:
+    def _update_room(self) -> None:
         """Recompute ``room``, the number of DATA bytes that may be queued before the next socket write.
 
         ``room`` is the smaller of two limits: the connection's flow control window (``_window``) and the space left in
@@ -155,21 +184,21 @@ class Output:
         room = self._burst if self._burst < self._window else self._window
         self._granted = self.room = room if room > 0 and self.writable else 0
 
-    def transport_writable(self, yes: bool) -> None:
-        """Resume sending if ``yes`` is true. If ``yes`` is false, the transport is full, so pause sending."""
+    def transport_writable(self, writable: bool) -> None:
+        """Resume sending if ``writable`` is true. If ``writable`` is false, the transport is full, so pause sending."""
         used = self._granted - self.room
         self._window -= used
         self._burst -= used
-        self.writable = yes
-        self._grant()
-        if yes and self.waiting:
-            self.announce()
+        self.writable = writable
+        self._update_room()
+        if writable and self.waiting:
+            self.notify()
 
     def new_burst(self) -> None:
         """Reset the limit on DATA bytes per socket write. Call this method after taking the output for one write."""
         self._window -= self._granted - self.room
         self._burst = BURST
-        self._grant()
+        self._update_room()
 
     def window_update(self, increment: int) -> None:
         """Apply the peer's WINDOW_UPDATE for the connection."""
@@ -180,7 +209,7 @@ class Output:
             raise HTTP2ConnectionError(
                 ErrorCode.FLOW_CONTROL_ERROR, "WINDOW_UPDATE raised the connection's flow-control window above 2^31-1"
             )
-        self._grant()
+        self._update_room()
 
     def stream_window_update(self, call: Stream, increment: int) -> bool:
         """Apply the peer's WINDOW_UPDATE for one stream. Return False if the window would exceed 2^31-1."""
@@ -205,7 +234,7 @@ class Output:
         # client could open many streams and then keep the server busy with small SETTINGS frames (CVE-2026-78669).
         grown = size > self.initial_window
         self.initial_window = size
-        self.small = min(MIN_MAX_FRAME, size)
+        self.max_single_frame = min(MIN_MAX_FRAME, size)
         if size + self._most_credit > MAX_WINDOW:
             self._most_credit = max((call.credit for call in self.streams.values()), default=0)
             if size + self._most_credit > MAX_WINDOW:
@@ -221,30 +250,30 @@ class Output:
 
     # -- frames ----------------------------------------------------------------------------------------------------
 
-    def announce(self) -> None:
-        if self.must_announce:
-            self.must_announce = False
-            self._announce()
+    def notify(self) -> None:
+        if self.must_notify:
+            self.must_notify = False
+            self._notify()
 
-    def mute(self) -> None:
+    def stop_notifying(self) -> None:
         """Stop reporting new output. Call this method after the connection has closed, so that it can be freed."""
         # The callback forms a reference cycle with the connection. Only a full garbage collection is sure to free a
         # cycle, and the server tunes the garbage collector so that full collections almost never run.
-        self._announce = _ignore
+        self._notify = _ignore
 
     def put(self, frame: bytes) -> None:
         """Queue a frame that is not subject to flow control."""
         self.frames.append(frame)
-        if self.must_announce:
-            self.announce()
+        if self.must_notify:
+            self.notify()
 
     def acknowledge(self) -> None:
         """Put any delayed PING acknowledgments at the front of the next socket write."""
         acks, self.acks = self.acks, b""
         if acks:
             self.frames.insert(0, acks)
-            if self.must_announce:
-                self.announce()
+            if self.must_notify:
+                self.notify()
 
     # -- stream termination ----------------------------------------------------------------------------------------
 
@@ -267,14 +296,14 @@ class Output:
         self.streams.pop(call.stream, None)
         call.inbound = None  # break the reference cycle between the call and its handler
         if call.reader is not None:
-            self.held -= call.reader.held
+            self.buffered -= call.reader.buffered
             call.reader = None
         self.wrote = True
         ended = call.state is StreamState.HALF_CLOSED
         call.state = StreamState.CLOSED if ended else StreamState.RESET
-        self.abort(call.stream, block, ended)
+        self.send_last_frame(call.stream, block, ended)
 
-    def abort(self, stream: int, block: bytes, ended: bool) -> None:
+    def send_last_frame(self, stream: int, block: bytes, ended: bool) -> None:
         """Send the last frame of a response immediately, with the END_STREAM flag.
 
         Args:
@@ -284,7 +313,7 @@ class Output:
             ended: Whether the client has finished its request. If false, RST_STREAM(NO_ERROR) is also sent.
         """
         if block is OK_BLOCK:
-            self.put(OK_LEAD + pack_u32(stream) + OK_BLOCK)
+            self.put(OK_FRAME_PREFIX + pack_u32(stream) + OK_BLOCK)
         else:
             self.put(header_frames(stream, block, True) if block else FRAME.pack(0, END_STREAM, stream))
         if not ended:
@@ -301,7 +330,7 @@ class Output:
         """
         recently_reset = self.recently_reset
         recently_reset[stream] = None
-        if len(recently_reset) > REMEMBERED:
+        if len(recently_reset) > MAX_RECENT_RESETS:
             del recently_reset[next(iter(recently_reset))]
 
     def reset(self, call: Stream, code: int) -> None:
@@ -317,11 +346,11 @@ class Output:
         self.stalled.pop(call, None)
         send_buffer = call.send_buffer
         if send_buffer is not None:
-            self.held -= send_buffer.held
+            self.buffered -= send_buffer.buffered
             call.send_buffer = None
         call.inbound = None
         if call.reader is not None:
-            self.held -= call.reader.held
+            self.buffered -= call.reader.buffered
             call.reader = None
         call.pending = 0
         call.state = state
@@ -332,7 +361,7 @@ class Output:
         if not call.open:
             return
         call.open = False
-        call.head.method.handled[code] += 1
+        call.request_headers.method.handled[code] += 1
         if call.observed is not None:
             call.observed.ended(code)
         callback, call.on_cancel = call.on_cancel, None

@@ -22,7 +22,7 @@ def literal(name: bytes, value: bytes) -> bytes:
     return b"\x00" + encode_integer(len(name), 7) + name + encode_integer(len(value), 7) + value
 
 
-def lead(block: bytes, end_stream: bool = False) -> bytes:
+def headers_frame_prefix(block: bytes, end_stream: bool = False) -> bytes:
     """Return the first five bytes (length, type and flags) of the HEADERS frame that carries ``block``.
 
     The header block must fit in one frame.
@@ -58,4 +58,4 @@ def trailer_block(code: int, text: str) -> bytes:
 
 
 OK_BLOCK: Final = trailer_block(0, "")
-OK_LEAD: Final = lead(OK_BLOCK, end_stream=True)
+OK_FRAME_PREFIX: Final = headers_frame_prefix(OK_BLOCK, end_stream=True)

@@ -46,7 +46,7 @@ class StreamInput(IntEnum):
     RECV_PRIORITY = 6
 
 
-class Verdict(Enum):
+class FrameEffect(Enum):
     """The effect of a received frame on a stream: a state transition, no change, or an error."""
 
     MOVE = "move"
@@ -56,7 +56,7 @@ class Verdict(Enum):
 
 
 class Outcome(NamedTuple):
-    verdict: Verdict
+    effect: FrameEffect
     state: StreamState
     """The state of the stream after the frame."""
     code: ErrorCode = ErrorCode.NO_ERROR
@@ -68,19 +68,19 @@ _E: Final = ErrorCode
 
 
 def _move(state: StreamState) -> Outcome:
-    return Outcome(Verdict.MOVE, state)
+    return Outcome(FrameEffect.MOVE, state)
 
 
 def _stay(state: StreamState) -> Outcome:
-    return Outcome(Verdict.IGNORE, state)
+    return Outcome(FrameEffect.IGNORE, state)
 
 
 def _reset(code: ErrorCode) -> Outcome:
-    return Outcome(Verdict.STREAM_ERROR, _S.RESET, code)
+    return Outcome(FrameEffect.STREAM_ERROR, _S.RESET, code)
 
 
 def _fatal(state: StreamState, code: ErrorCode) -> Outcome:
-    return Outcome(Verdict.CONNECTION_ERROR, state, code)
+    return Outcome(FrameEffect.CONNECTION_ERROR, state, code)
 
 
 TABLE: Final[dict[tuple[StreamState, StreamInput], Outcome]] = {

@@ -9,7 +9,7 @@ from pyetcd.transport.http2.frames import ErrorCode, HTTP2ConnectionError
 from pyetcd.transport.http2.grpc_method import Code, Kind
 from pyetcd.transport.http2.parsed_request_headers import CallPhase
 from pyetcd.transport.http2.send_state import Stream
-from pyetcd.transport.http2.stream_states import TABLE, StreamInput, StreamState, Verdict
+from pyetcd.transport.http2.stream_states import TABLE, FrameEffect, StreamInput, StreamState
 
 _NO_MESSAGE: Final = "cardinality violation: received no request message from non-client-streaming RPC"
 
@@ -17,7 +17,7 @@ _NO_MESSAGE: Final = "cardinality violation: received no request message from no
 # -- rules -------------------------------------------------------------------------------------------------------------
 
 
-def charge(state: ConnectionState, cost: int = 1) -> None:
+def charge_rate_limit(state: ConnectionState, cost: int = 1) -> None:
     """Count a frame against the client's rate limit, which protects the server against frame floods.
 
     Call this function for a frame that does not help any request make progress. Pass a ``cost`` above 1 to count an
@@ -51,18 +51,18 @@ def apply_input(state: ConnectionState, stream: int, stream_input: StreamInput) 
     """
     call = state.streams.get(stream)
     outcome = TABLE[call.state if call is not None else stream_state(state, stream), stream_input]
-    verdict = outcome.verdict
-    if verdict is Verdict.MOVE:
+    effect = outcome.effect
+    if effect is FrameEffect.MOVE:
         if call is not None:
             call.state = outcome.state
         return True
-    charge(state)
-    if verdict is Verdict.STREAM_ERROR:
+    charge_rate_limit(state)
+    if effect is FrameEffect.STREAM_ERROR:
         if call is not None:
             stream_error(state, call, outcome.code)
         else:
             state.output.reset_stream(stream, outcome.code)
-    elif verdict is Verdict.CONNECTION_ERROR:
+    elif effect is FrameEffect.CONNECTION_ERROR:
         raise HTTP2ConnectionError(
             outcome.code, f"the event {stream_input.name} is not allowed in stream state {outcome.state.name}"
         )
@@ -85,7 +85,7 @@ def handle_overload(state: ConnectionState) -> None:
     If the buffered data exceeds twice the limit, close the connection instead.
     """
     state.refusing = True
-    if state.output.held > 2 * state.settings.max_held:
+    if state.output.buffered > 2 * state.settings.max_buffered:
         raise HTTP2ConnectionError(
             ErrorCode.ENHANCE_YOUR_CALM, "the server has buffered too much unsent data for this connection"
         )
@@ -102,10 +102,10 @@ def handler_failed(state: ConnectionState, call: Stream, problem: Exception) -> 
 
 def open_stream(state: ConnectionState, call: Stream) -> None:
     """Start the handler of a bidirectional call. The handler receives the messages as they arrive."""
-    method = call.head.method
+    method = call.request_headers.method
     method.started += 1
     try:
-        call.inbound = call.head.handler.start(call)
+        call.inbound = call.request_headers.handler.start(call)
     except Exception as problem:
         handler_failed(state, call, problem)
 
@@ -115,14 +115,14 @@ def start(state: ConnectionState, call: Stream) -> None:
     message = call.message
     if not call.open or message is None:
         return
-    head = call.head
-    head.method.started += 1
-    head.method.received += 1
+    headers = call.request_headers
+    headers.method.started += 1
+    headers.method.received += 1
     state.output.traffic.received += len(message)
-    if call.state is StreamState.HALF_CLOSED and not head.compress:
+    if call.state is StreamState.HALF_CLOSED and not headers.compress:
         call.phase = CallPhase.MESSAGE_COMPLETE
     try:
-        head.handler.start(call, message)
+        headers.handler.start(call, message)
     except Exception as problem:
         handler_failed(state, call, problem)
 
@@ -138,12 +138,12 @@ def end_of_requests(state: ConnectionState, call: Stream) -> None:
         return
     if not call.open:
         return
-    cut_off = call.reader is not None and call.reader.cut_off
+    truncated = call.reader is not None and call.reader.has_partial_message
     kind = call.method.kind
     if kind is Kind.UNARY:
         if call.message is None:
-            call.abandon(Code.UNKNOWN, "unexpected EOF" if cut_off else "EOF")
-    elif cut_off:
+            call.abandon(Code.UNKNOWN, "unexpected EOF" if truncated else "EOF")
+    elif truncated:
         call.abandon(Code.INTERNAL, "unexpected EOF")
     elif kind is Kind.SERVER_STREAM:
         if call.message is None:

@@ -47,7 +47,7 @@ def parse_url(url: str) -> Address:
 
 
 def bind(
-    address: Address, reuse_port: bool = False, *, listen: bool = True, beside: Iterable[socket.socket] = ()
+    address: Address, reuse_port: bool = False, *, listen: bool = True, other_sockets: Iterable[socket.socket] = ()
 ) -> socket.socket:
     """Return a non-blocking socket that is bound to ``address`` and, by default, is listening.
 
@@ -58,8 +58,8 @@ def bind(
     Args:
         reuse_port: Whether other sockets may listen on the same port.
         listen: If false, connections are refused until the caller calls ``listen`` on the socket.
-        beside: Other bound sockets. Unless ``reuse_port`` is true, the function fails if any of them has the same
-            address.
+        other_sockets: Other bound sockets. Unless ``reuse_port`` is true, the function fails if any of them has the
+            same address.
 
     Raises:
         CannotListen: If the host name cannot be resolved or the address cannot be bound, for example because the
@@ -70,7 +70,7 @@ def bind(
     try:
         listening = _bind_host(address, reuse_port, listen)
         # Linux does not report a conflict with a socket that is bound but not yet listening.
-        if not reuse_port and any(_overlap(listening, other) for other in beside):
+        if not reuse_port and any(_overlap(listening, other) for other in other_sockets):
             listening.close()
             raise OSError(EADDRINUSE, os.strerror(EADDRINUSE))
         return listening
@@ -181,7 +181,7 @@ _PROBES = (("TCP_KEEPIDLE", 30), ("TCP_KEEPINTVL", 15), ("TCP_KEEPCNT", 9))
 """etcd's TCP keepalive: idle seconds before the first probe, seconds between probes, and the probe count."""
 
 
-def tune(connected: socket.socket, user_timeout: float = 0) -> None:
+def set_tcp_options(connected: socket.socket, user_timeout: float = 0) -> None:
     """Disable Nagle's algorithm and enable TCP keepalive on a connected socket.
 
     ``user_timeout`` sets TCP_USER_TIMEOUT, the number of seconds for which sent data may remain unacknowledged. Leave
@@ -210,7 +210,7 @@ def format_peer(name: object) -> str:
     return str(name) if name else "@"
 
 
-def printed_address(address: Any) -> str:
+def format_address(address: Any) -> str:
     """Format a Twisted IAddress as gRPC prints a peer address (see ``format_peer``)."""
     return format_peer((address.host, address.port) if hasattr(address, "host") else address.name)
 

@@ -53,7 +53,7 @@ class Session(Protocol):
     def dataReceived(self, data: bytes) -> None:
         self.connection.receive(data, self._clock())
         if not self._dirty and self._wants_flush():
-            self._mark()
+            self._schedule_flush()
 
     def _wants_flush(self) -> bool:
         """Return whether ``flush`` must run for this connection at the end of this event loop iteration.
@@ -79,7 +79,7 @@ class Session(Protocol):
     def resumeProducing(self) -> None:
         self.connection.transport_writable(True)
         self.transport.resumeProducing()
-        self._mark()
+        self._schedule_flush()
 
     def stopProducing(self) -> None: ...
 
@@ -95,12 +95,12 @@ class Session(Protocol):
     def _on_output(self, _connection: Connection) -> None:
         if not self._dirty:
             self._dirty = True
-            self._port.mark(self)
+            self._port.schedule_flush(self)
 
-    def _mark(self) -> None:
+    def _schedule_flush(self) -> None:
         if not self._dirty:
             self._dirty = True
-            self._port.mark(self)
+            self._port.schedule_flush(self)
 
     def flush(self) -> None:
         """Send all output of this event loop iteration in one write."""
@@ -109,16 +109,16 @@ class Session(Protocol):
         state = connection.state
         output = state.output
         if output.writable or state.closing:
-            data = connection.take()
+            data = connection.take_output()
             if data and not self._finishing:
                 if isinstance(data, list):
                     self.transport.writeSequence(data)
                 else:
                     self.transport.write(data)
-            if not output.must_announce and output.writable:
-                self._mark()
+            if not output.must_notify and output.writable:
+                self._schedule_flush()
         if state.wake_at < self.wake_scheduled and not state.closing:
-            self._port.wheel.wake(self, state.wake_at)
+            self._port.wheel.schedule(self, state.wake_at)
         if state.closing:
             self._finish()
 

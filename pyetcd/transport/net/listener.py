@@ -22,8 +22,8 @@ def listen_on(
     http_factory: Any = None,
     *,
     reactor: Reactor,
-    greeting: ProtocolDetection = ProtocolDetection.DETECT,
-    secured: TLSOptions | None = None,
+    detection: ProtocolDetection = ProtocolDetection.DETECT,
+    tls_options: TLSOptions | None = None,
 ) -> Port:
     """Accept gRPC and HTTP connections on the socket ``listening`` once the reactor runs, and return the Port.
 
@@ -32,12 +32,12 @@ def listen_on(
         new_connection: Creates the HTTP/2 ``Connection`` object for each unencrypted gRPC client. Pass None if the port
             does not serve unencrypted gRPC.
         http_factory: An IProtocolFactory for HTTP/1.1 connections, or None if HTTP/1.1 is not served.
-        greeting: The rule that selects gRPC or HTTP/1.1 for an unencrypted connection. By default, the protocol is
+        detection: The rule that selects gRPC or HTTP/1.1 for an unencrypted connection. By default, the protocol is
             detected from the connection's first bytes.
-        secured: The TLS options of the port, or None if the port does not serve TLS.
+        tls_options: The TLS options of the port, or None if the port does not serve TLS.
     """
     name = format_peer(listening.getsockname())
-    port = Port(ReactorLoop(reactor), new_connection, http_factory, name, greeting=greeting, secured=secured)
+    port = Port(ReactorLoop(reactor), new_connection, http_factory, name, detection=detection, tls_options=tls_options)
     accepting = reactor.adoptStreamPort(listening.fileno(), listening.family, PortFactory(port))
 
     def close() -> None:

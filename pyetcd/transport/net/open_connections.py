@@ -14,7 +14,7 @@ from twisted.internet.defer import Deferred
 from pyetcd.event_loop_interface import EventLoop
 from pyetcd.transport.net.timer_wheel import TimerTarget, TimerWheel
 
-LAST_TURNS: Final = 0.1
+ABORT_WAIT_SECONDS: Final = 0.1
 """Seconds to wait for aborted connections to close."""
 
 
@@ -59,14 +59,14 @@ class Connections:
 
     def remove(self, session: GRPCConnection) -> None:
         self.sessions.discard(session)
-        self.wheel.forget(session)
+        self.wheel.unschedule(session)
         self._check_stopped()
 
     def remove_other(self, connection: OpenConnection) -> None:
         self.others.discard(connection)
         self._check_stopped()
 
-    def mark(self, session: GRPCConnection) -> None:
+    def schedule_flush(self, session: GRPCConnection) -> None:
         """Schedule the pending output of ``session`` to be written at the end of this event loop iteration."""
         if not self._dirty:
             self.loop.soon(self.flush)
@@ -84,17 +84,17 @@ class Connections:
 
     # -- shutdown --------------------------------------------------------------------------------------------------
 
-    def stop(self, limit: float) -> Deferred[None]:
+    def stop(self, timeout: float) -> Deferred[None]:
         """Stop gracefully. Every gRPC client receives GOAWAY, and in-flight requests may finish.
 
-        Connections that remain after ``limit`` seconds are aborted. The Deferred fires when the last connection has
+        Connections that remain after ``timeout`` seconds are aborted. The Deferred fires when the last connection has
         closed, or shortly after the limit at the latest.
         """
         stopped: Deferred[None] = Deferred()
         self._waiting.append(stopped)
         if not self.stopping:
             self.stopping = True
-            self._cancel_limit = self.loop.later(limit, self._abort_remaining)
+            self._cancel_limit = self.loop.later(timeout, self._abort_remaining)
             for connection in (*self.others, *self.sessions):
                 connection.shut_down()
         self._check_stopped()
@@ -107,7 +107,7 @@ class Connections:
 
     def _abort_remaining(self) -> None:
         """Abort the remaining connections, and allow them a short time to close before the graceful stop completes."""
-        self._cancel_limit = self.loop.later(LAST_TURNS, self._end)
+        self._cancel_limit = self.loop.later(ABORT_WAIT_SECONDS, self._end)
         self.abort()
 
     def _check_stopped(self) -> None:

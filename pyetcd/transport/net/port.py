@@ -15,7 +15,7 @@ from pyetcd.transport.net.http_connection import HTTPConnection
 from pyetcd.transport.net.open_connections import Connections
 
 if TYPE_CHECKING:  # plain ports do not need the certificate libraries
-    from pyetcd.transport.tls.listener_policy import Security
+    from pyetcd.transport.tls.listener_policy import TLSPolicy
 
 DETECTION_TIMEOUT: Final = 300.0
 """Seconds a new connection may take to show which protocol it speaks (etcd's ReadHeaderTimeout)."""
@@ -35,20 +35,20 @@ class TLSOptions:
     Attributes:
         new_connection: Creates the ``Connection`` object for a client that negotiates HTTP/2. If this attribute is
             None, all clients are served with HTTP/1.1.
-        only: True if the port requires TLS, and False if the port also serves unencrypted connections.
+        required: True if the port requires TLS, and False if the port also serves unencrypted connections.
     """
 
     def __init__(
         self,
-        security: Security,
+        policy: TLSPolicy,
         handshakes: HandshakeQueue,
         new_connection: ConnectionFactory | None = None,
-        only: bool = True,
+        required: bool = True,
     ) -> None:
-        self.security = security
+        self.policy = policy
         self.handshakes = handshakes
         self.new_connection = new_connection
-        self.only = only
+        self.required = required
 
 
 class Port(Connections):
@@ -66,8 +66,8 @@ class Port(Connections):
         http_factory: Any,
         name: str,
         *,
-        greeting: ProtocolDetection = ProtocolDetection.DETECT,
-        secured: TLSOptions | None = None,
+        detection: ProtocolDetection = ProtocolDetection.DETECT,
+        tls_options: TLSOptions | None = None,
     ) -> None:
         super().__init__(loop)
         self.new_connection = new_connection
@@ -76,8 +76,8 @@ class Port(Connections):
         """The IProtocolFactory for connections without the HTTP/2 preface. If it is None, they are closed."""
         self.name = name
         """The ``host:port`` address on which the port listens."""
-        self.greeting = greeting
-        self.secured = secured
+        self.detection = detection
+        self.tls_options = tls_options
         self.close_listener: Callable[[], None] = lambda: None
 
     def new_http(self, transport: Any, peer: str) -> HTTPConnection | None:
@@ -88,8 +88,8 @@ class Port(Connections):
         channel.peer_name = peer
         return HTTPConnection(self, channel)
 
-    def stop(self, limit: float) -> Deferred[None]:
+    def stop(self, timeout: float) -> Deferred[None]:
         """Stop accepting connections, and close the open connections gracefully as ``Connections.stop`` does."""
         close, self.close_listener = self.close_listener, lambda: None
         close()
-        return super().stop(limit)
+        return super().stop(timeout)

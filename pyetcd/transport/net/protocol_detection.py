@@ -17,7 +17,7 @@ from typing import Any, Final, Literal
 from twisted.internet.protocol import Protocol
 
 from pyetcd.transport.http2.frames import PREFACE
-from pyetcd.transport.net.address import printed_address, tune
+from pyetcd.transport.net.address import format_address, set_tcp_options
 from pyetcd.transport.net.http2_session import ConnectionFactory, Session
 from pyetcd.transport.net.port import DETECTION_TIMEOUT, Port, ProtocolDetection, TLSOptions
 
@@ -63,13 +63,13 @@ class ProtocolDetector(Protocol):
             return
         port.opened += 1
         port.others.add(self)
-        tune(connected)
-        if port.secured is not None and port.secured.only:
-            self._to_tls(port.secured)
+        set_tcp_options(connected)
+        if port.tls_options is not None and port.tls_options.required:
+            self._to_tls(port.tls_options)
             return
         self._cancel_timeout = port.loop.later(DETECTION_TIMEOUT, self.abort)
-        if port.greeting is not ProtocolDetection.DETECT:
-            self._decide("grpc" if port.greeting is ProtocolDetection.GRPC else "http")
+        if port.detection is not ProtocolDetection.DETECT:
+            self._decide("grpc" if port.detection is ProtocolDetection.GRPC else "http")
 
     def dataReceived(self, data: bytes) -> None:
         self._first += data
@@ -93,19 +93,19 @@ class ProtocolDetector(Protocol):
             self._to_session(port.new_connection)
         elif protocol == "http":
             self._to_http()
-        elif protocol == "neither" and port.secured is not None:
-            self._to_tls(port.secured)
+        elif protocol == "neither" and port.tls_options is not None:
+            self._to_tls(port.tls_options)
         else:
             self.transport.loseConnection()
 
-    def _to_tls(self, secured: TLSOptions) -> None:
+    def _to_tls(self, tls_options: TLSOptions) -> None:
         # Imported late, because only TLS ports need its libraries.
         from pyetcd.transport.net.tls_handshake import ServerHandshake
 
-        self._switch_protocol(ServerHandshake(self._port, secured))
+        self._switch_protocol(ServerHandshake(self._port, tls_options))
 
     def _to_session(self, new_connection: ConnectionFactory) -> None:
-        session = Session(self._port, printed_address(self.transport.getPeer()), new_connection)
+        session = Session(self._port, format_address(self.transport.getPeer()), new_connection)
         self._switch_protocol(session)
         if not self._first:
             session.flush()  # gRPC-Go sends its settings before the client sends anything
@@ -113,7 +113,7 @@ class ProtocolDetector(Protocol):
             session.shut_down()
 
     def _to_http(self) -> None:
-        connection = self._port.new_http(self.transport, printed_address(self.transport.getPeer()))
+        connection = self._port.new_http(self.transport, format_address(self.transport.getPeer()))
         if connection is None:
             self.abort()
         else:

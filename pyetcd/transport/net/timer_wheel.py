@@ -37,12 +37,12 @@ class TimerWheel:
         self._cancel: Callable[[], None] = lambda: None
         self._armed = inf
 
-    def wake(self, target: TimerTarget, at: float) -> None:
+    def schedule(self, target: TimerTarget, at: float) -> None:
         """Schedule a call to ``target.tick``, and cancel any call that was already scheduled for ``target``.
 
         ``at`` is the time of the call, on the event loop's clock. The time is rounded up to a multiple of GRANULARITY.
         """
-        self.forget(target)
+        self.unschedule(target)
         target.wake_scheduled = at
         bucket = _bucket(at)
         targets = self._buckets.get(bucket)
@@ -52,7 +52,7 @@ class TimerWheel:
             self._arm()
         targets[target] = None
 
-    def forget(self, target: TimerTarget) -> None:
+    def unschedule(self, target: TimerTarget) -> None:
         """Cancel the wakeup of ``target`` and release the reference to it."""
         if target.wake_scheduled != inf:
             targets = self._buckets.get(_bucket(target.wake_scheduled))

@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IHalfCloseableProtocol
 from twisted.internet.protocol import Protocol
 from zope.interface import classImplements
 
-from pyetcd.transport.net.address import address_host, printed_address
+from pyetcd.transport.net.address import address_host, format_address
 from pyetcd.transport.net.disconnect_reason import describe_cause
 from pyetcd.transport.net.http2_session import Session
 from pyetcd.transport.net.port import Port, TLSOptions
@@ -28,7 +28,7 @@ from pyetcd.transport.tls.listener_policy import ClientRejected, Rejection
 HANDSHAKE_TIMEOUT: Final = 10.0
 """Seconds from the first byte, or from accepting the connection, to the end of the handshake (etcd's limit)."""
 
-_EARLY: Final = 256 * 1024
+_MAX_BUFFERED_BYTES: Final = 256 * 1024
 """The maximum bytes buffered during a handshake, enough for the longest chain and the first requests."""
 
 
@@ -40,10 +40,10 @@ class ServerHandshake(Protocol):
 
     transport: Any
 
-    def __init__(self, port: Port, secured: TLSOptions) -> None:
+    def __init__(self, port: Port, tls_options: TLSOptions) -> None:
         self._port = port
-        self._secured = secured
-        self._security = secured.security
+        self._tls_options = tls_options
+        self._policy = tls_options.policy
         self._first = b""
         self._server_name = ""
         self._tls: ssl.SSLObject | None = None
@@ -67,7 +67,7 @@ class ServerHandshake(Protocol):
             self._read_hello()
         else:
             self._incoming.write(data)
-            self._pause(self._incoming.pending > _EARLY)
+            self._pause(self._incoming.pending > _MAX_BUFFERED_BYTES)
             self._step_soon()
 
     def readConnectionLost(self) -> None:
@@ -79,7 +79,7 @@ class ServerHandshake(Protocol):
     def connectionLost(self, reason: Any = None) -> None:
         self._cancel_timeout()
         cause = describe_cause(reason)
-        self._reject(f"read {self._ends()}: read: {cause}" if cause else EOF)
+        self._reject(f"read {self._endpoints()}: read: {cause}" if cause else EOF)
         self._done = True
         self._tls = None
         self._port.remove_other(self)
@@ -113,7 +113,7 @@ class ServerHandshake(Protocol):
 
     def _begin(self, hello: ClientHello) -> None:
         try:
-            context = self._security.begin(hello)
+            context = self._policy.select_context(hello)
         except ClientRejected as refusal:
             self._reject(str(refusal))
             self.transport.write(b"\x15\x03\x03\x00\x02\x02" + bytes((refusal.alert or 80,)))
@@ -129,7 +129,7 @@ class ServerHandshake(Protocol):
     def _step_soon(self) -> None:
         if not self._stepping and not self._handshaken:
             self._stepping = True
-            self._secured.handshakes.soon(self._step)
+            self._tls_options.handshakes.soon(self._step)
 
     def _step(self) -> None:
         self._stepping = False
@@ -148,40 +148,40 @@ class ServerHandshake(Protocol):
         else:
             self._flush()
             self._handshaken = True
-            self._security.check_client(tls, address_host(self.transport.getPeer()), self._client_checked)
+            self._policy.check_client(tls, address_host(self.transport.getPeer()), self._client_checked)
 
     def _flush(self) -> None:
         data = self._outgoing.read()
         if data:
             self.transport.write(data)
 
-    def _pause(self, yes: bool) -> None:
-        """Pause reading from the socket if ``yes`` is true, and otherwise resume reading.
+    def _pause(self, paused: bool) -> None:
+        """Pause reading from the socket if ``paused`` is true, and otherwise resume reading.
 
         Pausing limits how much data a client can make the server buffer before the handshake is complete.
         """
-        if yes != self._paused:
-            self._paused = yes
-            (self.transport.pauseProducing if yes else self.transport.resumeProducing)()
+        if paused != self._paused:
+            self._paused = paused
+            (self.transport.pauseProducing if paused else self.transport.resumeProducing)()
 
     # -- completion ------------------------------------------------------------------------------------------------
 
-    def _client_checked(self, verdict: Any) -> None:
+    def _client_checked(self, result: Any) -> None:
         if self._done or self.transport.disconnecting:
             return
-        if isinstance(verdict, Exception):
-            self._reject(str(verdict), getattr(verdict, "certificate", None))
+        if isinstance(result, Exception):
+            self._reject(str(result), getattr(result, "certificate", None))
             self._switch_protocol(None)
             return
-        name = None if verdict is None else verdict.common_name
-        self._switch_protocol(self._create_protocol(SecurePeer(printed_address(self.transport.getPeer()), name)))
+        name = None if result is None else result.common_name
+        self._switch_protocol(self._create_protocol(SecurePeer(format_address(self.transport.getPeer()), name)))
 
     def _create_protocol(self, peer: SecurePeer) -> Protocol | None:
         """Create the Twisted protocol for HTTP/2 or HTTP/1.1, whichever the TLS handshake has negotiated.
 
         Return None if the port does not serve that protocol, or if HTTP/2 forbids the negotiated cipher.
         """
-        tls, new_connection = self._tls, self._secured.new_connection
+        tls, new_connection = self._tls, self._tls_options.new_connection
         assert tls is not None
         if tls.selected_alpn_protocol() != "h2" or new_connection is None:
             return self._port.new_http(self.transport, peer)
@@ -204,12 +204,12 @@ class ServerHandshake(Protocol):
         if successor is None:
             above.loseConnection()
             return
-        above.carry(successor)
+        above.attach_protocol(successor)
         if self._port.stopping and isinstance(successor, Session):
             successor.shut_down()
 
     def _expired(self) -> None:
-        self._reject(f"read {self._ends()}: i/o timeout")
+        self._reject(f"read {self._endpoints()}: i/o timeout")
         self.transport.abortConnection()
 
     def _reject(self, error: str, certificate: Any = None) -> None:
@@ -217,11 +217,11 @@ class ServerHandshake(Protocol):
         if self._done:
             return
         self._done = True
-        remote = printed_address(self.transport.getPeer())
-        self._security.rejected(Rejection(remote, self._server_name, certificate, error, error == EOF))
+        remote = format_address(self.transport.getPeer())
+        self._policy.rejected(Rejection(remote, self._server_name, certificate, error, error == EOF))
 
-    def _ends(self) -> str:
-        own, other = map(printed_address, (self.transport.getHost(), self.transport.getPeer()))
+    def _endpoints(self) -> str:
+        own, other = map(format_address, (self.transport.getHost(), self.transport.getPeer()))
         return f"tcp {own}->{other}"
 
 

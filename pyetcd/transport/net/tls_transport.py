@@ -37,7 +37,7 @@ class TLSTransport(Protocol):
         self._incoming = incoming
         self._outgoing = outgoing
 
-    def carry(self, protocol: Protocol) -> None:
+    def attach_protocol(self, protocol: Protocol) -> None:
         """Connect the application protocol ``protocol``, and pass it any data that has already arrived."""
         self.protocol = protocol
         protocol.makeConnection(self)
@@ -71,7 +71,7 @@ class TLSTransport(Protocol):
         try:
             data = self._read(_RECORD)
             if incoming.pending:
-                data, ended = self._read_on(data)
+                data, ended = self._decrypt_remaining(data)
             elif not data:
                 ended = True
         except ssl.SSLWantReadError:
@@ -85,7 +85,7 @@ class TLSTransport(Protocol):
         if ended and self.protocol is not None:
             self.readConnectionLost()
 
-    def _read_on(self, first: bytes) -> tuple[bytes, bool]:
+    def _decrypt_remaining(self, first: bytes) -> tuple[bytes, bool]:
         """Decrypt the remaining buffered TLS records.
 
         Args:

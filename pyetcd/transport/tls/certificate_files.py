@@ -129,7 +129,7 @@ def read_pair(cert_file: str, key_file: str) -> tuple[bytes, bytes]:
     return pair
 
 
-def authorities(path: str) -> bytes:
+def read_ca_certs(path: str) -> bytes:
     """Return all certificates in a file as concatenated DER. The result is empty if there are none."""
     return b"".join(
         _certificate(text.replace(kind.encode("latin-1"), b"CERTIFICATE")).public_bytes(_ENCODING)

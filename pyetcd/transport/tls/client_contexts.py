@@ -68,8 +68,8 @@ class ClientContexts:
 
     def _new_context(self) -> ssl.SSLContext:
         """Create a client TLS context from the current certificate files and settings."""
-        from pyetcd.transport.tls.certificate_files import authorities
-        from pyetcd.transport.tls.contexts import choose_suites, load_pair, trust
+        from pyetcd.transport.tls.certificate_files import read_ca_certs
+        from pyetcd.transport.tls.contexts import choose_suites, load_pair, require_trusted_cert
 
         info = self._info
         # The context offers no application protocols (ALPN). If it offered h2, an etcd peer would select h2, although
@@ -79,7 +79,9 @@ class ClientContexts:
         if self._pair[0]:
             load_pair(context, *self._pair)
         if self._verify:
-            trust(context, authorities(info.trusted_ca_file) if info.trusted_ca_file else None, ssl.Purpose.SERVER_AUTH)
+            require_trusted_cert(
+                context, read_ca_certs(info.trusted_ca_file) if info.trusted_ca_file else None, ssl.Purpose.SERVER_AUTH
+            )
         else:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE

@@ -10,7 +10,7 @@ import struct
 from dataclasses import dataclass
 
 HANDSHAKE, ALERT = 22, 21
-RECORD_HEAD = 5
+RECORD_HEADER_SIZE = 5
 _LARGEST_RECORD = 16384 + 2048
 _SERVER_NAME, _ALPN, _VERSIONS = 0, 16, 43
 
@@ -32,10 +32,10 @@ def looks_like_tls(first: bytes) -> bool:
 
 def hello_size(first: bytes) -> int | None:
     """Return the size in bytes of the TLS record at the start of ``first``, or None if its header is incomplete."""
-    if len(first) < RECORD_HEAD:
+    if len(first) < RECORD_HEADER_SIZE:
         return None
     length: int = struct.unpack_from(">H", first, 3)[0]
-    return RECORD_HEAD + min(length, _LARGEST_RECORD)
+    return RECORD_HEADER_SIZE + min(length, _LARGEST_RECORD)
 
 
 def read_hello(first: bytes) -> ClientHello:
@@ -44,7 +44,7 @@ def read_hello(first: bytes) -> ClientHello:
     If the record is malformed, return an empty ClientHello, so that OpenSSL reports the error.
     """
     try:
-        return _read(memoryview(first)[RECORD_HEAD:])
+        return _read(memoryview(first)[RECORD_HEADER_SIZE:])
     except (IndexError, struct.error, UnicodeDecodeError):
         return ClientHello()
 

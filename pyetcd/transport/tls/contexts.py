@@ -16,9 +16,9 @@ from pyetcd.log_interface import LineLog
 from pyetcd.transport.tls.certificate_files import (
     FileMissing,
     TLSError,
-    authorities,
     blocks,
     check_pair,
+    read_ca_certs,
     read_file,
     read_pair,
 )
@@ -44,7 +44,7 @@ class ServerContexts:
         check_settings(info)
         self._pair = read_pair(info.cert_file, info.key_file)
         check_client_pair(info)
-        self._authorities = authorities(info.trusted_ca_file) if info.trusted_ca_file else None
+        self._ca_certs = read_ca_certs(info.trusted_ca_file) if info.trusted_ca_file else None
         self._context = self._new_context()
 
     def current(self) -> ssl.SSLContext:
@@ -76,22 +76,22 @@ class ServerContexts:
         context.options &= ~ssl.OP_CIPHER_SERVER_PREFERENCE
         context.num_tickets = 0
         if info.demands_certificate:
-            trust(context, self._authorities, ssl.Purpose.CLIENT_AUTH)
+            require_trusted_cert(context, self._ca_certs, ssl.Purpose.CLIENT_AUTH)
         return context
 
 
-def trust(context: ssl.SSLContext, known: bytes | None, purpose: ssl.Purpose) -> None:
+def require_trusted_cert(context: ssl.SSLContext, ca_certs: bytes | None, purpose: ssl.Purpose) -> None:
     """Configure ``context`` to require a certificate that is signed by a trusted CA.
 
-    Pass the trusted CA certificates in DER format as ``known``, or pass None to trust the system's CAs.
+    Pass the trusted CA certificates in DER format as ``ca_certs``, or pass None to trust the system's CAs.
     """
     context.verify_mode = ssl.CERT_REQUIRED
     # Go trusts every certificate in the file, even if it is not a root.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    if known is None:
+    if ca_certs is None:
         context.load_default_certs(purpose)
-    elif known:
-        context.load_verify_locations(cadata=known)
+    elif ca_certs:
+        context.load_verify_locations(cadata=ca_certs)
 
 
 def _no_password() -> str:

@@ -48,10 +48,10 @@ RunOnThread = Callable[[Callable[[], object], Callable[[BaseException | None], N
 """A function ``run_on_thread(job, done)`` that runs ``job`` on another thread and calls ``done`` back on this one."""
 
 
-class Security:
+class TLSPolicy:
     """Accepts or rejects the TLS clients of one listening port.
 
-    If ``own_address_only`` is true, a client's certificate must match the client's source address. The peer ports and
+    If ``verify_address`` is true, a client's certificate must match the client's source address. The peer ports and
     the metrics ports use this option.
     """
 
@@ -60,19 +60,19 @@ class Security:
         contexts: ServerContexts,
         rejected: Callable[[Rejection], None],
         *,
-        own_address_only: bool = False,
+        verify_address: bool = False,
         run_on_thread: RunOnThread,
     ) -> None:
         self.rejected = rejected
         self._contexts = contexts
         self._info = contexts.info
-        self._own_address_only = own_address_only
+        self._verify_address = verify_address
         self._run_on_thread = run_on_thread
         lowest = _NUMBERS[contexts.info.min_version or "TLS1.2"]
         highest = _NUMBERS[contexts.info.max_version or "TLS1.3"]
         self._versions = frozenset(range(lowest, highest + 1))
 
-    def begin(self, hello: ClientHello) -> ssl.SSLContext:
+    def select_context(self, hello: ClientHello) -> ssl.SSLContext:
         """Return the context for a client that sent ``hello``.
 
         Raises ClientRejected if the client offers only unsupported TLS versions, or only application protocols other
@@ -110,7 +110,7 @@ class Security:
             chain = _chain(tls, leaf)
             certificate = read_certificate(chain[0])
             check_allowed(certificate, self._info.allowed_cns, self._info.allowed_hostnames)
-            names = check_address(certificate, address) if self._own_address_only else ()
+            names = check_address(certificate, address) if self._verify_address else ()
         except (TLSError, ValueError) as problem:
             done(ClientRejected(str(problem), None, certificate))
             return

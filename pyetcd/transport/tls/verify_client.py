@@ -80,7 +80,7 @@ def check_names(address: str, names: tuple[str, ...]) -> None:
     """
     error_text = ""
     try:
-        if _named(socket.gethostbyaddr(address), names):
+        if _reverse_lookup_matches(socket.gethostbyaddr(address), names):
             return
     except OSError:
         error_text = f" (lookup {address}: no such host)"
@@ -96,7 +96,7 @@ def check_names(address: str, names: tuple[str, ...]) -> None:
     raise TLSError(f'tls: "{address}" does not match any of DNSNames [{listed}]{error_text}')
 
 
-def _named(found: tuple[str, list[str], list[str]], names: tuple[str, ...]) -> bool:
+def _reverse_lookup_matches(found: tuple[str, list[str], list[str]], names: tuple[str, ...]) -> bool:
     """Return whether a reverse DNS lookup has found a host name that matches any of ``names``.
 
     ``found`` is the result of ``socket.gethostbyaddr``. A wildcard in ``names`` matches any number of labels.

@@ -56,7 +56,7 @@ def exchange(handler: Callable[[Request, Done], None]) -> list[str]:
         1, [(":method", "GET"), (":scheme", "https"), (":path", "/x"), (":authority", "h")], end_stream=True
     )
     server.receive(client.data_to_send(), 0.0)
-    sent = server.take()
+    sent = server.take_output()
     events = client.receive_data(sent if isinstance(sent, bytes) else b"".join(sent))
     return [type(event).__name__ for event in events if getattr(event, "stream_id", 0) == 1]
 

@@ -31,7 +31,7 @@ class RecordedCall(RecordedSink):
         self.send(body)
         self.finish()
 
-    def reply_rope(self, size: int, pieces: Iterator[bytes]) -> None:
+    def reply_lazily(self, size: int, pieces: Iterator[bytes]) -> None:
         body = b"".join(pieces)
         assert len(body) == size
         self.reply(body)

@@ -31,7 +31,7 @@ from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.twisted_event_loop import ReactorLoop
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts
-from pyetcd.transport.tls.listener_policy import Rejection, Security
+from pyetcd.transport.tls.listener_policy import Rejection, TLSPolicy
 from pyetcd.transport.tls.settings import TLSInfo
 from tests.plugins.cleanup import after_test
 
@@ -93,7 +93,7 @@ class Follower:
             self.transport.add_peer(id, [url])
 
     def _secured(self, tls: TLSInfo) -> TLSOptions:
-        security = Security(ServerContexts(tls, self.log), self.rejected.append, run_on_thread=lambda job, done: None)
+        security = TLSPolicy(ServerContexts(tls, self.log), self.rejected.append, run_on_thread=lambda job, done: None)
         return TLSOptions(security, HandshakeQueue(ReactorLoop(self.reactor)))
 
     def _serve(self, own: MemberIdentity, secured: TLSOptions | None) -> Any:
@@ -101,7 +101,9 @@ class Follower:
         site = peer_site(member, Status(), own.version, self.log, self.transport, reactor=self.reactor)
         site.timeout = None
         listening = bind(parse_url(own.peer_urls[0]))
-        return listen_on(listening, None, site, reactor=self.reactor, greeting=ProtocolDetection.HTTP, secured=secured)
+        return listen_on(
+            listening, None, site, reactor=self.reactor, detection=ProtocolDetection.HTTP, tls_options=secured
+        )
 
     def close(self) -> None:
         self.transport.close()

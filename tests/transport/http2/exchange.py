@@ -104,6 +104,6 @@ def in_memory(connect: Callable[[], Any], request: Request) -> list[str]:
     for now in (0.0, 0.7):
         connection.tick(now)
         while has_output(connection):
-            data = connection.take()
+            data = connection.take_output()
             said += data if isinstance(data, bytes) else b"".join(data)
     return describe_frames(parse_frames(said))

@@ -93,7 +93,7 @@ class EchoRouter:
         call.finish()
 
     def _rope(self, call: Call, _body: bytes) -> None:
-        call.reply_rope(self.rope_size, self._pieces(self.rope_size))
+        call.reply_lazily(self.rope_size, self._pieces(self.rope_size))
 
     def _pieces(self, left: int) -> Iterator[bytes]:
         while left:
@@ -140,7 +140,7 @@ class Raw:
     def take(self) -> list[tuple[int, int, int, bytes]]:
         new: list[tuple[int, int, int, bytes]] = []
         while has_output(self.connection):
-            data = self.connection.take()
+            data = self.connection.take_output()
             new += parse_frames(data if isinstance(data, bytes) else b"".join(data))
         self.sent += new
         return new
@@ -210,7 +210,7 @@ class H2Client:
                 self.connection.receive(piece, self.connection.state.now)
             moved = bool(up)
             while has_output(self.connection):
-                down = self.connection.take()
+                down = self.connection.take_output()
                 moved = moved or bool(down)
                 for piece in cut(down if isinstance(down, bytes) else b"".join(down)):
                     self._on_events(self.client.receive_data(piece))

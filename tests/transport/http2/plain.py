@@ -12,7 +12,7 @@ from pyetcd.transport.http2.headers import Field
 from pyetcd.transport.http2.limits import ConnectionSettings
 from pyetcd.transport.http2.message_sender import send_data
 from pyetcd.transport.http2.method_lookup import RequestResolver
-from pyetcd.transport.http2.parsed_request_headers import CallPhase, RequestHead
+from pyetcd.transport.http2.parsed_request_headers import CallPhase, ParsedHeaders
 from pyetcd.transport.http2.status import literal
 
 BODY = b"an answer with a body\n"
@@ -21,8 +21,8 @@ BODY = b"an answer with a body\n"
 class RawReader:
     """Passes on DATA payloads without parsing gRPC's length prefixes."""
 
-    held = 0
-    cut_off = False
+    buffered = 0
+    has_partial_message = False
 
     def __init__(self) -> None:
         self._data = b""
@@ -72,13 +72,13 @@ class PlainResolver(RequestResolver):
         self._method = Method(b"*", Kind.BIDI, Answer)
 
     def route_request(
-        self, head: RequestHead, pseudo: dict[bytes, bytes], fields: tuple[Field, ...], timeout: bytes | None
+        self, headers: ParsedHeaders, pseudo: dict[bytes, bytes], fields: tuple[Field, ...], timeout: bytes | None
     ) -> None:
-        head.metadata = Metadata(pseudo.get(b":path", b""), pseudo.get(b":authority", b""), fields)
-        head.method = head.handler = self._method
-        head.new_reader = RawReader
-        head.phase = CallPhase.GENERAL
-        head.block = literal(b":status", b"200") + literal(b"content-type", b"text/plain")
+        headers.metadata = Metadata(pseudo.get(b":path", b""), pseudo.get(b":authority", b""), fields)
+        headers.method = headers.handler = self._method
+        headers.new_reader = RawReader
+        headers.phase = CallPhase.GENERAL
+        headers.response_block = literal(b":status", b"200") + literal(b"content-type", b"text/plain")
 
     def ended_with_headers(self, call: Call) -> None:
         if call.inbound is not None:

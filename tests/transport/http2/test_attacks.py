@@ -152,16 +152,16 @@ def test_server_responds_to_a_ping_flood_with_a_goaway_frame() -> None:
 
 def test_memory_is_bounded_when_the_client_keeps_its_flow_control_window_at_zero() -> None:
     """While responses cannot be sent, memory stays below the limit and new requests are rejected."""
-    raw = Raw(ConnectionSettings(max_held=1_000_000))
+    raw = Raw(ConnectionSettings(max_buffered=1_000_000))
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 0}))
     refused = 0
     for stream in range(1, 400, 2):
         raw.feed(raw.call(stream, bytes(10_000)))
         refused += raw.answers(stream)[:1] == [("reset", f.ErrorCode.REFUSED_STREAM)]
-    assert raw.connection.output.held <= 1_020_000
+    assert raw.connection.output.buffered <= 1_020_000
     assert 90 <= refused <= 110 and raw.goaway() is None
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 65_535}), f.window_frame(0, 1 << 24))
-    assert raw.connection.output.held == 0
+    assert raw.connection.output.buffered == 0
     raw.feed(raw.call(401, b"back to normal"))
     assert raw.answers(401)[1] == ("data", message(b"back to normal"))
 
@@ -173,29 +173,29 @@ def test_connection_stays_open_with_hundreds_of_large_responses_waiting_to_be_se
     router.methods[UNARY] = Method(UNARY, Kind.UNARY, lambda call, _: call.reply(body))
     raw = Raw(router=router)
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 0}), *(raw.call(stream) for stream in range(1, 3000, 2)))
-    assert raw.connection.output.held > 600_000_000
+    assert raw.connection.output.buffered > 600_000_000
     raw.feed(raw.call(3001))
     assert raw.goaway() is None and len(raw.connection.state.streams) == 1501
 
 
 def test_connection_is_closed_if_the_client_keeps_sending_without_reading_responses() -> None:
-    raw = Raw(ConnectionSettings(max_held=100_000))
+    raw = Raw(ConnectionSettings(max_buffered=100_000))
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 0}), raw.open(1, headers(ECHO)))
     while not raw.connection.state.closing:
         raw.feed(f.frame(f.DATA, 0, 1, message(bytes(10_000))))
-        assert raw.connection.output.held <= 220_000
+        assert raw.connection.output.buffered <= 220_000
     assert ended_with(raw, CALM)
 
 
 def test_memory_for_incomplete_messages_is_bounded() -> None:
     """Many streams each send only part of a large message."""
-    raw = Raw(ConnectionSettings(max_held=1_000_000))
+    raw = Raw(ConnectionSettings(max_buffered=1_000_000))
     part = message(bytes(2_000_000))[:16_000]
     refused = False
     for stream in range(1, 400, 2):
         raw.feed(raw.open(stream), f.frame(f.DATA, 0, stream, part))
         refused = refused or raw.answers(stream)[:1] == [("reset", f.ErrorCode.REFUSED_STREAM)]
-        assert raw.connection.output.held <= 1_100_000
+        assert raw.connection.output.buffered <= 1_100_000
     assert refused and raw.goaway() is None
 
 
@@ -217,7 +217,7 @@ def test_oversized_message_is_rejected_based_on_its_length_prefix() -> None:
     text = b"grpc: received message larger than max (2097153 vs. 2097152)"
     assert kinds[0][0] == "headers end" and (b"grpc-message", text) in kinds[0][1]
     assert kinds[1] == ("reset", f.ErrorCode.NO_ERROR)
-    assert raw.connection.output.held == 0
+    assert raw.connection.output.buffered == 0
 
 
 def test_oversized_frame_is_a_frame_size_error() -> None:
@@ -383,8 +383,8 @@ def test_message_in_one_byte_frames_uses_memory_proportional_to_its_size() -> No
     try:
         for _ in range(0, len(body), 1000):
             raw.connection.receive(tiny, 0.0)
-            raw.connection.take()
-        assert raw.connection.output.held == 5 + len(body)
+            raw.connection.take_output()
+        assert raw.connection.output.buffered == 5 + len(body)
         assert tracemalloc.get_traced_memory()[0] < 3 * len(body)
     finally:
         tracemalloc.stop()

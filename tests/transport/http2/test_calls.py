@@ -68,7 +68,7 @@ def test_request_metadata_is_available_to_the_handler() -> None:
     call = raw.router.waiting[0]
     assert call.peer == "me:1"
     assert call.metadata.path == WAIT and call.metadata.authority == b"test:2379"
-    assert call.metadata.has_leader
+    assert call.metadata.requires_leader
     assert call.metadata.get(b"x-one") == b"1" and call.metadata.get(b"nope") is None
     assert (b"key-bin", b"\x00\x01") in call.metadata.items()
     assert not {b"te", b":path", b":method"} & {name for name, _ in call.metadata.items()}
@@ -89,7 +89,7 @@ def test_message_of_any_size_is_echoed(size: int) -> None:
     peer.pump()
     assert peer.data(1) == body
     assert OK.items() <= peer.trailers(1).items()
-    assert peer.connection.output.held == 0
+    assert peer.connection.output.buffered == 0
 
 
 def test_server_streaming_and_bidi_calls_deliver_all_messages() -> None:
@@ -277,7 +277,7 @@ def test_response_iterator_is_consumed_only_as_fast_as_the_client_reads() -> Non
     peer.client.send_data(1, message(b""), end_stream=True)
     peer.pump()
     assert len(peer.data(1)) == 65_535
-    assert peer.router.pulled <= 200_000 and peer.connection.output.held == 0
+    assert peer.router.pulled <= 200_000 and peer.connection.output.buffered == 0
     peer.acknowledge = True
     peer.client.acknowledge_received_data(65_535, 1)
     peer.pump()
@@ -288,12 +288,12 @@ def test_response_iterator_is_consumed_only_as_fast_as_the_client_reads() -> Non
 def test_stream_is_reset_if_a_response_iterator_yields_fewer_bytes_than_declared() -> None:
     problems: list[Exception] = []
     router = EchoRouter()
-    start = lambda call, body: call.reply_rope(10, iter([b"123"]))  # noqa: E731
+    start = lambda call, body: call.reply_lazily(10, iter([b"123"]))  # noqa: E731
     router.methods[b"/test.Service/Liar"] = Method(b"/test.Service/Liar", Kind.UNARY, start)
     raw = Raw(router=router, on_error=problems.append)
     raw.feed(raw.call(1, fields=headers(b"/test.Service/Liar")))
     assert raw.answers(1)[-1] == ("reset", f.ErrorCode.INTERNAL_ERROR)
-    assert len(problems) == 1 and raw.connection.output.held == 0
+    assert len(problems) == 1 and raw.connection.output.buffered == 0
 
 
 def test_response_over_two_gigabytes_fails_with_resource_exhausted() -> None:

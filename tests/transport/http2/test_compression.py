@@ -30,7 +30,7 @@ def test_compressing_a_large_response_does_not_delay_a_small_response() -> None:
     raw.connection.receive(raw.call(1, b"!", headers(UNARY, GZIP)) + raw.call(3, b"small"), 0.0)
     turns = 0
     while has_output(raw.connection):
-        taken = raw.connection.take()
+        taken = raw.connection.take_output()
         raw.sent += [(0, 0, 3, b"")] if b"small" in (taken if isinstance(taken, bytes) else b"".join(taken)) else []
         turns += 1
         if turns == 1:
@@ -47,7 +47,7 @@ def test_incremental_compression_matches_one_shot_compression() -> None:
     assert data(raw, 1) == framed(LARGE, True)
     assert data(raw, 3) == framed(b"r" * 1_000_000, True)
     assert [kind for kind, _ in raw.answers(1)][-1] == "headers end"
-    assert raw.connection.output.held == 0 and not raw.connection.state.streams
+    assert raw.connection.output.buffered == 0 and not raw.connection.state.streams
 
 
 def test_server_sends_the_compressed_messages_of_a_stream_in_order() -> None:
@@ -64,7 +64,7 @@ def test_server_sends_the_compressed_messages_of_a_stream_in_order() -> None:
     assert call.pending > len(LARGE)
     raw.take()
     assert data(raw, 1) == b"".join(framed(body, True) for body in bodies)
-    assert drained and call.pending == raw.connection.output.held == 0
+    assert drained and call.pending == raw.connection.output.buffered == 0
 
 
 def test_compression_stops_when_the_client_cancels() -> None:
@@ -72,6 +72,6 @@ def test_compression_stops_when_the_client_cancels() -> None:
     router.rope_size = 10_000_000
     raw = opened(router)
     raw.connection.receive(raw.call(1, b"", headers(ROPE, GZIP)), 0.0)
-    raw.connection.take()
+    raw.connection.take_output()
     raw.feed(f.reset_frame(1, f.ErrorCode.CANCEL))
-    assert router.pulled < 1_000_000 and raw.connection.output.held == 0
+    assert router.pulled < 1_000_000 and raw.connection.output.buffered == 0

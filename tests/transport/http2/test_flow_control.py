@@ -127,14 +127,14 @@ def test_response_iterator_is_not_consumed_while_the_send_buffer_is_full() -> No
     assert [kind for kind, _, _, _ in raw.take()] == [f.HEADERS]
     assert raw.router.pulled == 0
     raw.connection.transport_writable(True)
-    first = raw.connection.take()
+    first = raw.connection.take_output()
     assert raw.router.pulled <= BURST + 100_000
     assert len(first if isinstance(first, bytes) else b"".join(first)) <= BURST + 1000
     assert has_output(raw.connection)
 
 
 def test_responses_count_toward_the_memory_limit_even_before_their_bytes_are_generated() -> None:
-    raw = Raw(ConnectionSettings(max_held=1_000_000))
+    raw = Raw(ConnectionSettings(max_buffered=1_000_000))
     raw.router.rope_size = 300_000
     for stream in range(1, 13, 2):
         raw.feed(raw.call(stream, fields=headers(ROPE)))
@@ -142,7 +142,7 @@ def test_responses_count_toward_the_memory_limit_even_before_their_bytes_are_gen
     raw.feed(*[f.window_frame(stream, 1 << 20) for stream in (0, 0, 1, 3, 5, 7, 9)])
     while raw.take():
         pass
-    assert raw.connection.output.held == 0
+    assert raw.connection.output.buffered == 0
 
 
 def test_window_update_is_sent_only_after_half_of_the_receive_window_has_been_consumed() -> None:
@@ -209,7 +209,7 @@ def test_sent_data_never_exceeds_the_granted_windows(script: list[tuple[str, int
         assert call.pending == len(expected) - sent
     raw.connection.transport_writable(True)
     raw.feed(f.window_frame(0, 1 << 30), f.window_frame(1, 1 << 30))
-    assert sent_data_raw(raw) == expected and call.pending == 0 and raw.connection.output.held == 0
+    assert sent_data_raw(raw) == expected and call.pending == 0 and raw.connection.output.buffered == 0
 
 
 def sent_data_raw(raw: Raw) -> bytes:

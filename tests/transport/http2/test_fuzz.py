@@ -104,9 +104,9 @@ def check(raw: Raw) -> None:
         return
     for stream, call in raw.connection.state.streams.items():
         assert call.stream == stream and call.state in (StreamState.OPEN, StreamState.HALF_CLOSED)
-    held = sum(c.reader.held for c in raw.connection.state.streams.values() if c.reader is not None)
-    held += sum(c.send_buffer.held for c in raw.connection.state.streams.values() if c.send_buffer is not None)
-    assert output.held == held
+    held = sum(c.reader.buffered for c in raw.connection.state.streams.values() if c.reader is not None)
+    held += sum(c.send_buffer.buffered for c in raw.connection.state.streams.values() if c.send_buffer is not None)
+    assert output.buffered == held
     assert all(call.send_buffer for call in output.waiting if not call.send_buffer or not call.send_buffer.trailers)
 
 
@@ -133,7 +133,7 @@ def test_random_frames_preserve_the_connection_invariants(
     raw.take()
     check(raw)
     raw.connection.lost()
-    assert not raw.connection.state.streams and raw.connection.output.held == 0
+    assert not raw.connection.state.streams and raw.connection.output.buffered == 0
 
 
 actions = st.lists(
@@ -181,7 +181,7 @@ def test_h2_client_accepts_every_response_to_random_requests(script: list[tuple[
 
 def test_first_frames_from_the_server_are_settings_and_window_update() -> None:
     raw = Raw(greet=False)
-    data = raw.connection.take()
+    data = raw.connection.take_output()
     assert [kind for kind, *_ in parse_frames(data if isinstance(data, bytes) else b"".join(data))] == [
         f.SETTINGS,
         f.WINDOW_UPDATE,

@@ -24,7 +24,7 @@ def opener(raw: Raw, path: bytes) -> Callable[[int], bytes]:
     """Return a function that builds requests that stay open. All requests use the same header block."""
     raw.encoder.encode(headers(path))
     block = raw.encoder.encode(headers(path))
-    raw.connection.state.heads.decoder.decode(hpack.Encoder().encode(headers(path)))
+    raw.connection.state.header_cache.decoder.decode(hpack.Encoder().encode(headers(path)))
     return lambda stream: f.header_frames(stream, block, False) + f.frame(f.DATA, 0, stream, BODY)
 
 
@@ -37,7 +37,7 @@ def test_connection_stays_open_when_the_client_resets_many_long_lived_streams_at
     streams = range(1, 3 * RESETS[0], 2)
     raw.connection.receive(b"".join(map(opened, streams)), raw.now)
     raw.now += 2 * LONG_LIVED_SECONDS
-    raw.connection.take()
+    raw.connection.take_output()
     raw.feed(*(f.reset_frame(stream, f.ErrorCode.CANCEL) for stream in streams))
     assert raw.goaway() is None and not raw.connection.state.streams
     raw.feed(raw.call(streams[-1] + 2, b"still here"))
@@ -90,7 +90,7 @@ def test_headers_over_16_mib_reset_only_their_stream() -> None:
 
 
 def test_calls_with_large_headers_are_refused_at_the_memory_limit() -> None:
-    raw = Raw(ConnectionSettings(max_held=1_000_000))
+    raw = Raw(ConnectionSettings(max_buffered=1_000_000))
     large = headers(WAIT, (b"x-large", b"v" * 300_000))
     for stream in (1, 3, 5, 7):
         block = hpack.Encoder().encode(large, huffman=False)

@@ -31,16 +31,16 @@ class Site:
         fields = dict(self.plain.fields)
         path = fields[b":path"]
         if path == b"/empty":
-            self.plain.head(204, [(b"x", b"y")], last=True)
+            self.plain.send_headers(204, [(b"x", b"y")], last=True)
         elif path == b"/trailers":
-            self.plain.head(200, [])
+            self.plain.send_headers(200, [])
             self.plain.write(b"body")
             self.plain.end([(b"after", b"all")])
         elif path == b"/reset":
-            self.plain.head(200, [])
+            self.plain.send_headers(200, [])
             self.plain.reset()
         elif path != b"/never":
-            self.plain.head(200, [(b"content-type", b"text/plain")])
+            self.plain.send_headers(200, [(b"content-type", b"text/plain")])
             self.plain.write(self.heard * (100_000 if path == b"/large" else 1))
             self.plain.end()
 
@@ -77,7 +77,7 @@ class Pair:
             sent = self.client.data_to_send()
             if sent:
                 self.server.receive(sent, 0.0)
-            data = self.server.take()
+            data = self.server.take_output()
             received = data if isinstance(data, bytes) else b"".join(data)
             for event in self.client.receive_data(received) if received else ():
                 self.events.append(event)
@@ -137,15 +137,15 @@ def test_large_request_body_is_accepted_and_counted_as_buffered_bytes() -> None:
         pair.client.send_data(stream, body[sent : sent + room])
         sent += room
         pair.exchange()
-        assert pair.server.output.held == sent
+        assert pair.server.output.buffered == sent
     pair.client.end_stream(stream)
     pair.exchange()
-    assert pair.sites[0].heard == body and pair.server.output.held == 0
+    assert pair.sites[0].heard == body and pair.server.output.buffered == 0
 
 
 def test_total_memory_of_many_request_bodies_is_bounded() -> None:
     """Each body may be large, and a client may open any number of streams."""
-    pair = Pair(ConnectionSettings(max_held=1_000_000))
+    pair = Pair(ConnectionSettings(max_buffered=1_000_000))
     refused = 0
     for _ in range(200):
         stream = pair.client.get_next_available_stream_id()
@@ -154,7 +154,7 @@ def test_total_memory_of_many_request_bodies_is_bounded() -> None:
         pair.client.send_data(stream, bytes(16_000))
         pair.exchange()
         refused += isinstance(pair.events[-1], h2.events.StreamReset)
-    assert refused > 100 and pair.server.output.held < 1_100_000
+    assert refused > 100 and pair.server.output.buffered < 1_100_000
 
 
 def test_http_handler_is_notified_and_can_still_write_safely_after_a_stream_reset() -> None:

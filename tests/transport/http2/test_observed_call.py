@@ -70,7 +70,7 @@ def test_failed_or_canceled_call_is_reported_to_the_call_observer_exactly_once(c
     "leave, end",
     [
         (lambda call: call.reply(b"x"), (0, 1, b"x")),
-        (lambda call: call.reply_rope(1, (b"x",)), (0, 1, None)),
+        (lambda call: call.reply_lazily(1, (b"x",)), (0, 1, None)),
         (lambda call: call.finish(), (0, -1, None)),
         (lambda call: call.fail(5, ""), (5, -1, None)),
         (lambda call: call.cancel(), (1, -1, None)),
@@ -85,7 +85,7 @@ def test_observer_is_notified_exactly_once_for_every_way_that_a_json_gateway_cal
         message=lambda size, pieces: None, end=lambda: None, fail=lambda code, text, by_service: None
     )
     call: Any = GatewayCall(watched.methods[WAIT], Metadata(WAIT, b"", ()), "me", answerer, Traffic(), print)
-    watched.observer.adopt(call, 2.0, "message")
+    watched.observer.observe(call, 2.0, "message")
     leave(call)
     leave(call)
     assert watched.ends == [(2.0, *end)]
@@ -94,9 +94,9 @@ def test_observer_is_notified_exactly_once_for_every_way_that_a_json_gateway_cal
 def test_call_observer_records_the_details_of_a_read_only_if_the_read_is_slow() -> None:
     watched = Watched()
     call = watched.waiting()
-    watched.observer.counted(call, "r", 3, 0.2)
+    watched.observer.record_key_count(call, "r", 3, 0.2)
     assert call.observed is None
-    watched.observer.counted(call, "r", 3, 0.4)
+    watched.observer.record_key_count(call, "r", 3, 0.4)
     assert call.observed.count == 3
     call.reply(b"")
     assert watched.ends == [(pytest.approx(0.4), 0, 0, b"")]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyetcd.transport.http2 import frames as f
-from pyetcd.transport.http2.stream_states import TABLE, StreamInput, StreamState, Verdict
+from pyetcd.transport.http2.stream_states import TABLE, FrameEffect, StreamInput, StreamState
 from pyetcd.transport.http2.streams import stream_state
 from tests.transport.http2.peer import DOWN, ECHO, Raw, headers, message
 
@@ -53,13 +53,13 @@ def test_stream_follows_the_state_transition_table(state: StreamState, given: St
     outcome = TABLE[state, given]
     raw.feed(received(raw, stream, given))
     goaway = raw.goaway()
-    if outcome.verdict is Verdict.CONNECTION_ERROR:
+    if outcome.effect is FrameEffect.CONNECTION_ERROR:
         assert goaway is not None and goaway[0] == outcome.code
         assert raw.connection.state.closing
         return
     assert goaway is None and not raw.connection.state.closing
     resets = [payload for kind, _, on, payload in raw.sent if kind == f.RST_STREAM and on == stream]
-    if outcome.verdict is Verdict.STREAM_ERROR:
+    if outcome.effect is FrameEffect.STREAM_ERROR:
         assert resets == [f.U32.pack(outcome.code)]
     else:
         assert resets == []

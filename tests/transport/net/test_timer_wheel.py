@@ -49,7 +49,7 @@ def test_many_scheduled_callbacks_fire_on_time_using_one_event_loop_timer() -> N
     wheel = TimerWheel(clock)
     sleepers = [Sleeper() for _ in range(100)]
     for number, sleeper in enumerate(sleepers):
-        wheel.wake(sleeper, 5.0 - number / 50)
+        wheel.schedule(sleeper, 5.0 - number / 50)
         assert len(clock.timers) == 1
     clock.advance(10.0)
     for number, sleeper in enumerate(sleepers):
@@ -62,7 +62,7 @@ def test_rescheduling_a_callback_replaces_its_earlier_time() -> None:
     wheel = TimerWheel(clock)
     sleeper = Sleeper()
     for at in (7.0, 3.0, 5.0):
-        wheel.wake(sleeper, at)
+        wheel.schedule(sleeper, at)
     clock.advance(4.0)
     assert sleeper.ticks == []
     clock.advance(10.0)
@@ -73,8 +73,8 @@ def test_canceled_timer_is_removed_and_never_fires() -> None:
     clock = Clock()
     wheel = TimerWheel(clock)
     sleeper = Sleeper()
-    wheel.wake(sleeper, 7200.0)
-    wheel.forget(sleeper)
+    wheel.schedule(sleeper, 7200.0)
+    wheel.unschedule(sleeper)
     assert not any(wheel._buckets.values()) and sleeper.wake_scheduled == inf
     clock.advance(8000.0)
     assert sleeper.ticks == []

@@ -27,7 +27,7 @@ from pyetcd.transport.net.tls_handshake import ServerHandshake
 from pyetcd.transport.net.twisted_event_loop import ReactorLoop
 from pyetcd.transport.tls.client_identity import peer_common_name
 from pyetcd.transport.tls.contexts import ServerContexts
-from pyetcd.transport.tls.listener_policy import Rejection, Security
+from pyetcd.transport.tls.listener_policy import Rejection, TLSPolicy
 from pyetcd.transport.tls.settings import TLSInfo
 from tests.plugins.cleanup import after_test
 from tests.transport.http2.peer import EchoRouter, Raw, message
@@ -61,11 +61,11 @@ class Listening:
         turns = ReactorLoop(reactor)
         pair = self.authority.server()
         info = TLSInfo(cert_file=pair.cert, key_file=pair.key, trusted_ca_file=self.authority.file if demanding else "")
-        security = Security(ServerContexts(info, Silent()), self.rejected.append, run_on_thread=lambda job, done: None)
-        secured = TLSOptions(security, HandshakeQueue(turns), self._connection, only=only)
+        security = TLSPolicy(ServerContexts(info, Silent()), self.rejected.append, run_on_thread=lambda job, done: None)
+        secured = TLSOptions(security, HandshakeQueue(turns), self._connection, required=only)
         listening = self.listening = bind(parse_url("https://127.0.0.1:0"))
         self.address = listening.getsockname()
-        self.port = Port(turns, self._connection, None, "test", secured=secured)  # type: ignore[arg-type]
+        self.port = Port(turns, self._connection, None, "test", tls_options=secured)  # type: ignore[arg-type]
         factory = PortFactory(self.port)
         self.server = reactor.adoptStreamPort(listening.fileno(), listening.family, factory)
 

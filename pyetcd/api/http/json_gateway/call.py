@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import Protocol
 
 from pyetcd.api.rpc.concurrency.internal_client import WAITS_FOR_OTHERS
-from pyetcd.transport.http2.call_interface import BACKLOG_BYTES, Call, Observed
+from pyetcd.transport.http2.call_interface import BACKLOG_BYTES, Call, CallEndHook
 from pyetcd.transport.http2.grpc_method import Code, Inbound, Kind, Metadata, Method
 from pyetcd.transport.http2.send_buffer import Traffic
 
@@ -67,7 +67,7 @@ class GatewayCall(Call):
         self.on_cancel: Callable[[], None] | None = None
         self.on_drain: Callable[[], None] | None = None
         self.inbound: Inbound | None = None
-        self.observed: Observed | None = None
+        self.observed: CallEndHook | None = None
         self._responder = responder
         self._traffic = traffic
         self._on_error = on_error
@@ -86,9 +86,9 @@ class GatewayCall(Call):
     def reply(self, body: bytes) -> None:
         if self.observed is not None:
             self.observed.ended(Code.OK, len(body), body)
-        self.reply_rope(len(body), (body,))
+        self.reply_lazily(len(body), (body,))
 
-    def reply_rope(self, size: int, pieces: Iterable[bytes]) -> None:
+    def reply_lazily(self, size: int, pieces: Iterable[bytes]) -> None:
         if self.open:
             if self.observed is not None:
                 self.observed.ended(Code.OK, size)

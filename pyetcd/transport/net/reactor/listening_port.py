@@ -13,7 +13,7 @@ from zope.interface import classImplements
 from pyetcd.transport.net.reactor.addresses import to_twisted_address
 from pyetcd.transport.net.reactor.transport import LoopTransport
 
-_AT_ONCE: Final = 100
+_MAX_ASYNCIO_BACKLOG: Final = 100
 """The maximum backlog on asyncio's own loop.
 
 That loop accepts its entire backlog in one step, and descriptors must remain free for the member's files.
@@ -31,7 +31,7 @@ class LoopPort:
         self._type = "TCP"  # listenSSL assigns to this attribute, so the mypyc build must declare it
         self._listening = listening
         self._factory = factory
-        self._backlog = min(backlog, _AT_ONCE) if isinstance(loop, asyncio.SelectorEventLoop) else backlog
+        self._backlog = min(backlog, _MAX_ASYNCIO_BACKLOG) if isinstance(loop, asyncio.SelectorEventLoop) else backlog
         self._host = to_twisted_address(listening.getsockname())
         self._starting: asyncio.Task[asyncio.Server] | None = None
 

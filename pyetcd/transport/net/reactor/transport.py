@@ -56,14 +56,14 @@ class LoopTransport(asyncio.Protocol):
         self._open = open
         self._aborted = False
         self._unread = b""
-        self._refuses = False  # the protocol has paused reading
+        self._protocol_paused = False  # the protocol has paused reading
         self._paused = False  # the loop does not read
         self._reads_soon = False
         self._ended = False
         self._producer: Any = None
         self._streaming = False
         self._full = False
-        self._closes_behind_producer = False
+        self._close_after_producer = False
         self._accepts_writes = False
         self._when_sent: Callable[[], object] | None = None  # closes the connection, or only its sending side
 
@@ -86,7 +86,7 @@ class LoopTransport(asyncio.Protocol):
             self._transport.pause_reading()
         elif len(data) > PIECE:
             self._unread = data
-            self._read_on()
+            self._deliver_unread()
         else:
             self.protocol.dataReceived(data)
 
@@ -96,7 +96,7 @@ class LoopTransport(asyncio.Protocol):
         The connection must stay open because the protocol may still have a response to send.
         """
         self._ended = True
-        self._regulate()
+        self._update_reading()
         return True
 
     def pause_writing(self) -> None:
@@ -130,7 +130,7 @@ class LoopTransport(asyncio.Protocol):
 
     # -- reading ---------------------------------------------------------------------------------------------------
 
-    def _read_on(self) -> None:
+    def _deliver_unread(self) -> None:
         """Pass the rest of a large socket read to the protocol, a piece at a time.
 
         One read may contain thousands of requests. To avoid blocking the event loop, the method stops after
@@ -139,7 +139,7 @@ class LoopTransport(asyncio.Protocol):
         self._reads_soon = False
         data, at, size = self._unread, 0, PIECE
         before = start_time = perf_counter()  # the loop's own clock does not advance during an iteration
-        while at < len(data) and self._takes_more() and before < start_time + TIME_SLICE_SECONDS:
+        while at < len(data) and self._can_deliver() and before < start_time + TIME_SLICE_SECONDS:
             piece = data[at : at + size]
             at += size
             self.protocol.dataReceived(piece)
@@ -148,12 +148,12 @@ class LoopTransport(asyncio.Protocol):
                 size = min(2 * size, LARGEST_PIECE)
             before = now
         self._unread = data[at:]
-        self._regulate()
+        self._update_reading()
 
-    def _takes_more(self) -> bool:
-        return self.connected and not self._refuses and not self.disconnecting
+    def _can_deliver(self) -> bool:
+        return self.connected and not self._protocol_paused and not self.disconnecting
 
-    def _regulate(self) -> None:
+    def _update_reading(self) -> None:
         """Pause or resume reading from the socket, as the current state requires.
 
         Reading is paused in each of these cases:
@@ -164,10 +164,10 @@ class LoopTransport(asyncio.Protocol):
 
         If the peer has closed its side and the protocol has received all data, the method also reports EOF.
         """
-        if self._unread and not self._reads_soon and self._takes_more():
+        if self._unread and not self._reads_soon and self._can_deliver():
             self._reads_soon = True
-            self._soon(self._read_on)
-        pause = self._refuses or self.disconnecting or bool(self._unread)
+            self._soon(self._deliver_unread)
+        pause = self._protocol_paused or self.disconnecting or bool(self._unread)
         if pause != self._paused and not self._transport.is_closing():
             self._paused = pause
             (self._transport.pause_reading if pause else self._transport.resume_reading)()
@@ -202,11 +202,11 @@ class LoopTransport(asyncio.Protocol):
         transports, data can still be written after this call, until the send buffer becomes empty.
         """
         if self._producer is not None:
-            self._closes_behind_producer = True
+            self._close_after_producer = True
         elif self.connected and not self.disconnecting:
             self.disconnecting = True
             self._after_sending(self._close)
-            self._regulate()
+            self._update_reading()
 
     def abortConnection(self) -> None:
         self.disconnecting, self._accepts_writes, self._when_sent = True, False, None
@@ -286,7 +286,7 @@ class LoopTransport(asyncio.Protocol):
 
     def unregisterProducer(self) -> None:
         self._producer = None
-        if self._closes_behind_producer:
+        if self._close_after_producer:
             self.loseConnection()
 
     def _pull(self) -> None:
@@ -300,12 +300,12 @@ class LoopTransport(asyncio.Protocol):
     # -- IPushProducer: the protocol pauses and resumes reading ----------------------------------------------------
 
     def pauseProducing(self) -> None:
-        self._refuses = True
-        self._regulate()
+        self._protocol_paused = True
+        self._update_reading()
 
     def resumeProducing(self) -> None:
-        self._refuses = False
-        self._regulate()
+        self._protocol_paused = False
+        self._update_reading()
 
     def stopProducing(self) -> None:
         self.loseConnection()
