@@ -8,7 +8,7 @@ from socketserver import BaseServer
 
 from prometheus_client import CollectorRegistry, start_http_server
 from pyetcd.errors import reason
-from pyetcd.webui.address import PageError, parse
+from pyetcd.webui.address import WebUIError, parse_ui_address
 
 from .errors import BackupError
 
@@ -30,9 +30,9 @@ def serve_metrics(address: str) -> Iterator[CollectorRegistry]:
 
 def _start_server(address: str, registry: CollectorRegistry) -> BaseServer:
     try:
-        host, port = parse(address)
+        host, port = parse_ui_address(address)
         return start_http_server(port, host, registry)[0]
-    except PageError:
+    except WebUIError:
         raise BackupError(f"invalid --metrics address {address!r}: expected [HOST]:PORT, for example :9100") from None
     except OSError as problem:
         raise BackupError(f"cannot listen on the --metrics address {address}: {reason(problem)}") from None

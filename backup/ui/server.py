@@ -15,9 +15,9 @@ from http import HTTPStatus
 from typing import Any, ClassVar
 from urllib.parse import parse_qsl, urlsplit
 
-from pyetcd.webui.address import create_access_check, page_url
+from pyetcd.webui.address import create_access_check, ui_url
 from pyetcd.webui.page import Page, read_asset
-from pyetcd.webui.server import PageHandler, PageServer
+from pyetcd.webui.server import WebUIHandler, WebUIServer
 
 from ..errors import BackupError
 from .api import ArchiveAPI
@@ -31,7 +31,7 @@ class BackupUIServer:
     The attribute ``url`` is the link to open, including the access token. The function ``on_error`` is called if a
     request fails with an unexpected exception.
 
-    The constructor raises PageError if ``address`` is invalid, or if the server cannot listen on that address.
+    The constructor raises WebUIError if ``address`` is invalid, or if the server cannot listen on that address.
     """
 
     def __init__(self, address: str, api: ArchiveAPI, on_error: Callable[[BaseException | None], object]) -> None:
@@ -39,9 +39,9 @@ class BackupUIServer:
         page = Page(
             "pyetcd backup", "the part of that URL after #", read("past.html"), read("past.css"), read("past.js")
         )
-        self._server = PageServer(address, self._handler, on_error)
+        self._server = WebUIServer(address, self._handler, on_error)
         self._handler_args = (api, page, create_access_check(self._server.host, token))
-        self.url = page_url(self._server.host, self._server.port, token)
+        self.url = ui_url(self._server.host, self._server.port, token)
         self._thread = threading.Thread(target=self._server.serve_forever, name="page", daemon=True)
         self._thread.start()
 
@@ -54,8 +54,8 @@ class BackupUIServer:
         self._server.server_close()
 
 
-class _Handler(PageHandler):
-    refusals: ClassVar[tuple[type[Exception], ...]] = (BackupError, OSError)
+class _Handler(WebUIHandler):
+    expected_errors: ClassVar[tuple[type[Exception], ...]] = (BackupError, OSError)
 
     def __init__(self, api: ArchiveAPI, *arguments: Any) -> None:
         self.api = api
@@ -67,19 +67,19 @@ class _Handler(PageHandler):
         if not name:
             self.send_page()
         elif name in ROUTES:
-            self.if_allowed(lambda: self._respond(name, dict(parse_qsl(url.query))))
+            self.respond_if_allowed(lambda: self._respond(name, dict(parse_qsl(url.query))))
         else:
-            self.refuse(HTTPStatus.NOT_FOUND, "page not found")
+            self.reject(HTTPStatus.NOT_FOUND, "page not found")
 
     def _respond(self, name: str, params: dict[str, str]) -> None:
         try:
             result = self.api.handle(getattr(self.api, name), params)
         except (ValueError, KeyError, OverflowError) as problem:
-            self.refuse(HTTPStatus.BAD_REQUEST, f"missing or invalid query parameter: {problem}")
+            self.reject(HTTPStatus.BAD_REQUEST, f"missing or invalid query parameter: {problem}")
             return
         if isinstance(result, bytes):
             headers = {"Content-Length": str(len(result)), "Content-Disposition": "attachment"}
-            self.send_head(HTTPStatus.OK, "application/octet-stream", headers)
+            self.start_response(HTTPStatus.OK, "application/octet-stream", headers)
             self.wfile.write(result)
         else:
             self.send_json(result)

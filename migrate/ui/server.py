@@ -27,9 +27,9 @@ from typing import Any, ClassVar
 
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import SupervisedThread
-from pyetcd.webui.address import PageError, create_access_check, page_url
+from pyetcd.webui.address import WebUIError, create_access_check, ui_url
 from pyetcd.webui.page import Page
-from pyetcd.webui.server import JSON, PageHandler, PageServer
+from pyetcd.webui.server import JSON, WebUIHandler, WebUIServer
 
 from ..background_task_names import WEB_UI
 from ..errors import MigrateError
@@ -73,14 +73,14 @@ class WebServer:
         self.streams = threading.BoundedSemaphore(MAX_STREAMS)
         self._log = errors.log
         try:
-            self._server = PageServer(address, self._handler, self._log_error)
-        except PageError as error:
+            self._server = WebUIServer(address, self._handler, self._log_error)
+        except WebUIError as error:
             raise MigrateError(str(error)) from None
         self._access = create_access_check(self._server.host, token)
         self.feed = StatusFeed(model.build_view, errors)
         self._work = SupervisedThread(WEB_UI, self._server.handle_request, errors)
         self._work.start()
-        self.url = page_url(self._server.host, self._server.port, token)
+        self.url = ui_url(self._server.host, self._server.port, token)
         errors.log.info("mirror: serving the web UI; the URL contains the access token", url=self.url)
 
     def _handler(self, *arguments: Any) -> _Handler:
@@ -100,10 +100,10 @@ class WebServer:
             self._server.server_close()
 
 
-class _Handler(PageHandler):
+class _Handler(WebUIHandler):
     """Handles one request per connection."""
 
-    refusals: ClassVar[tuple[type[Exception], ...]] = (MigrateError,)
+    expected_errors: ClassVar[tuple[type[Exception], ...]] = (MigrateError,)
 
     def __init__(self, site: WebServer, *arguments: Any) -> None:
         self.site = site
@@ -115,19 +115,19 @@ class _Handler(PageHandler):
         if self.path == "/":
             self.send_page()
         elif self.path == "/metrics":
-            self.answer(HTTPStatus.OK, self.site.model.metrics(), "text/plain; version=0.0.4; charset=utf-8")
+            self.respond(HTTPStatus.OK, self.site.model.metrics(), "text/plain; version=0.0.4; charset=utf-8")
         elif self.path == "/events":
-            self.if_allowed(self._events)
+            self.respond_if_allowed(self._events)
         elif self.path.startswith("/plan/"):
-            self.if_allowed(lambda: self.send_json(self.site.model.plan(self.path.removeprefix("/plan/"))))
+            self.respond_if_allowed(lambda: self.send_json(self.site.model.plan(self.path.removeprefix("/plan/"))))
         else:
-            self.refuse(HTTPStatus.NOT_FOUND, "not found")
+            self.reject(HTTPStatus.NOT_FOUND, "not found")
 
     def do_POST(self) -> None:
         if not self.path.startswith("/do/"):
-            self.refuse(HTTPStatus.NOT_FOUND, "not found")
+            self.reject(HTTPStatus.NOT_FOUND, "not found")
         else:
-            self.if_allowed(self._start_action, JSON)
+            self.respond_if_allowed(self._start_action, JSON)
 
     def _start_action(self) -> None:
         size = self.headers.get("Content-Length", "")
@@ -146,13 +146,13 @@ class _Handler(PageHandler):
 
     def _events(self) -> None:
         if not self.site.streams.acquire(blocking=False):
-            self.refuse(
+            self.reject(
                 HTTPStatus.SERVICE_UNAVAILABLE,
                 f"the web UI is open in too many tabs (limit: {MAX_STREAMS}); close one of them",
             )
             return
         try:
-            self.send_head(HTTPStatus.OK, "text/event-stream")
+            self.start_response(HTTPStatus.OK, "text/event-stream")
             self._event("points", self.site.feed.points())
             seen = 0
             while (update := self.site.feed.next(seen)) is not None:

@@ -14,13 +14,13 @@ from pyetcd import errors
 from pyetcd.api.rpc.errors import status
 from pyetcd.testing.faults.injection_api import ActiveFault
 from pyetcd.testing.in_process_server import Etcd
-from pyetcd.webui.origin_check import LocalPort
+from pyetcd.webui.origin_check import AccessCheck
 
 FAULT = "/faults/"
 BODY_BYTES = 1 << 20
 # No public website can have these domains, and containers use them to reach the host.
 PRIVATE_NAMES = (".localhost", ".internal", ".test")
-ACCESS = LocalPort((*PRIVATE_NAMES, socket.gethostname(), ""))  # HTTP/1.0 clients omit Host, but browsers never do
+ACCESS = AccessCheck((*PRIVATE_NAMES, socket.gethostname(), ""))  # HTTP/1.0 clients omit Host, but browsers never do
 
 
 def error_by_name(name: str) -> errors.EtcdError:
@@ -141,7 +141,7 @@ class ControlHandler(BaseHTTPRequestHandler):
     def _run_and_respond(self, work: Callable[[str], object]) -> None:
         try:
             body = self._body()  # read first, because closing a connection with unread data loses the response
-            if refusal := ACCESS.refusal(self.headers):
+            if refusal := ACCESS.rejection(self.headers):
                 self._respond(refusal.status, {"error": refusal.reason})
                 return
             work(body)

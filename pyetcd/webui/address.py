@@ -8,35 +8,35 @@ from __future__ import annotations
 
 import socket
 
-from pyetcd.webui.origin_check import LocalPort
+from pyetcd.webui.origin_check import AccessCheck
 
 LOOPBACK = "127.0.0.1"
 
 
-class PageError(Exception):
+class WebUIError(Exception):
     """The web UI cannot listen on this address. The message is meant for the user."""
 
 
-def parse(text: str) -> tuple[str, int]:
+def parse_ui_address(text: str) -> tuple[str, int]:
     """Parse ``[HOST]:PORT``. The host defaults to the loopback interface.
 
-    Raises PageError if the text does not end with a colon and a port number from 0 to 65535.
+    Raises WebUIError if the text does not end with a colon and a port number from 0 to 65535.
     """
     host, colon, port = text.rpartition(":")
     if not colon or not port.isdecimal() or int(port) > 0xFFFF:
-        raise PageError(f"--ui requires [HOST]:PORT, for example :8080, but got {text!r}")
+        raise WebUIError(f"--ui requires [HOST]:PORT, for example :8080, but got {text!r}")
     return host.strip("[]") or LOOPBACK, int(port)
 
 
-def page_url(host: str, port: int, key: str) -> str:
+def ui_url(host: str, port: int, token: str) -> str:
     """Return the URL of a web UI, including its access token."""
     name = socket.gethostname() if host in ("0.0.0.0", "::") else host
-    return f"http://{f'[{name}]' if ':' in name else name}:{port}/#{key}"
+    return f"http://{f'[{name}]' if ':' in name else name}:{port}/#{token}"
 
 
-def create_access_check(host: str, key: str) -> LocalPort:
+def create_access_check(host: str, token: str) -> AccessCheck:
     """Return the access check for a web UI that listens on ``host``, which is a name or an IP address.
 
-    ``key`` is the access token that requests must send.
+    ``token`` is the access token that requests must send.
     """
-    return LocalPort((socket.gethostname(), host), key)
+    return AccessCheck((socket.gethostname(), host), token)

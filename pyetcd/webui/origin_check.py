@@ -16,39 +16,39 @@ from email.message import Message
 from http import HTTPStatus
 from typing import NamedTuple
 
-OWN_PAGE = ("same-origin", "none")  # "none" means that the user typed the address
+ALLOWED_FETCH_SITES = ("same-origin", "none")  # "none" means that the user typed the address
 
 
-class RefusedRequest(NamedTuple):
+class AccessRejection(NamedTuple):
     """The HTTP response to a rejected request."""
 
     status: HTTPStatus
     reason: str
 
 
-class LocalPort:
+class AccessCheck:
     """Checks the headers of each request to one port, and decides whether the request is allowed.
 
     Args:
         names: The host names that the ``Host`` header may contain. The name "localhost" and all IP addresses are always
             allowed. A name that starts with a dot matches all of its subdomains.
-        key: The bearer token that requests must send. If empty, any program may send requests.
+        token: The bearer token that requests must send. If empty, any program may send requests.
     """
 
-    def __init__(self, names: Iterable[str] = (), key: str = "") -> None:
+    def __init__(self, names: Iterable[str] = (), token: str = "") -> None:
         self._names = {"localhost", *(name.lower() for name in names)}
-        self._key = key
+        self._token = token
 
-    def refusal(self, headers: Message, content_type: str = "") -> RefusedRequest | None:
+    def rejection(self, headers: Message, content_type: str = "") -> AccessRejection | None:
         """Return the error response for a request with these ``headers``, or None if the request is allowed.
 
         If ``content_type`` is set, the request must have that content type. Pass "application/json" to reject HTML
         forms from other websites, because a form cannot send that type.
         """
         if content_type and headers.get_content_type() != content_type:
-            return RefusedRequest(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, f"only {content_type}")
+            return AccessRejection(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, f"only {content_type}")
         reason = self._check_origin(headers) or self._check_token(headers)
-        return RefusedRequest(HTTPStatus.FORBIDDEN, reason) if reason else None
+        return AccessRejection(HTTPStatus.FORBIDDEN, reason) if reason else None
 
     def _check_origin(self, headers: Message) -> str:
         host, origin = headers.get("Host", ""), headers.get("Origin")
@@ -59,13 +59,13 @@ class LocalPort:
             )
         if origin is not None and origin.split("://", 1)[-1] != host:
             return "cross-site requests are not allowed"
-        if headers.get("Sec-Fetch-Site", OWN_PAGE[0]) not in OWN_PAGE:
+        if headers.get("Sec-Fetch-Site", ALLOWED_FETCH_SITES[0]) not in ALLOWED_FETCH_SITES:
             return "cross-site requests are not allowed"
         return ""
 
     def _check_token(self, headers: Message) -> str:
         token = headers.get("Authorization", "").removeprefix("Bearer ")
-        if self._key and not secrets.compare_digest(token.encode(), self._key.encode()):
+        if self._token and not secrets.compare_digest(token.encode(), self._token.encode()):
             return (
                 "the access token is missing or incorrect. Open the full URL that pyetcd printed, including the # part"
             )

@@ -13,7 +13,7 @@ class Page:
 
     Args:
         title: The name of the command that serves the web UI.
-        key_place: A hint that tells the user where to find the access token.
+        token_hint: A hint that tells the user where to find the access token.
         content: The page's HTML.
         style: The page's CSS.
         script: The page's JavaScript.
@@ -23,10 +23,10 @@ class Page:
         policy: The Content-Security-Policy for the document.
     """
 
-    def __init__(self, title: str, key_place: str, content: str, style: str, script: str) -> None:
+    def __init__(self, title: str, token_hint: str, content: str, style: str, script: str) -> None:
         script = f"\n'use strict';\n{read_asset(__package__, 'page.js')}{script}"
         text = read_asset(__package__, "page.html").replace("<!-- title -->", escape(title))
-        text = text.replace("<!-- key place -->", escape(key_place))
+        text = text.replace("<!-- key place -->", escape(token_hint))
         text = text.replace("/* style */", read_asset(__package__, "page.css") + style)
         self.text = text.replace("<!-- content -->", content).replace("/* script */", script)
         self.policy = _policy(script)

@@ -12,9 +12,9 @@ from http.server import BaseHTTPRequestHandler
 from socketserver import TCPServer, ThreadingMixIn
 from typing import Any, ClassVar
 
-from pyetcd.webui.origin_check import LocalPort
+from pyetcd.webui.origin_check import AccessCheck
 
-from .address import PageError, parse
+from .address import WebUIError, parse_ui_address
 from .page import Page
 
 CONNECTIONS = 64  # maximum number of concurrent connections; additional connections are closed immediately
@@ -28,7 +28,7 @@ SECURITY_HEADERS = {
 }
 
 
-class PageServer(ThreadingMixIn, TCPServer):
+class WebUIServer(ThreadingMixIn, TCPServer):
     """The HTTP server of a web UI. Each connection has its own thread, and the number of connections is limited.
 
     Args:
@@ -37,7 +37,7 @@ class PageServer(ThreadingMixIn, TCPServer):
             normally means that the browser has disconnected.
 
     Raises:
-        PageError: If the server cannot listen on ``address``.
+        WebUIError: If the server cannot listen on ``address``.
     """
 
     allow_reuse_address = True
@@ -48,13 +48,13 @@ class PageServer(ThreadingMixIn, TCPServer):
     def __init__(self, address: str, handler: Any, on_error: Callable[[BaseException | None], object]) -> None:
         self._on_error = on_error
         self._connection_slots = threading.BoundedSemaphore(CONNECTIONS)
-        self.host, port = parse(address)
+        self.host, port = parse_ui_address(address)
         try:
             found = socket.getaddrinfo(self.host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
             self.address_family = found[0]
             super().__init__(found[4][:2], handler)  # type: ignore[arg-type]
         except OSError as error:
-            raise PageError(
+            raise WebUIError(
                 f"--ui cannot listen on {address}: {error.strerror or error}. Pass another host or port with --ui"
             ) from None
 
@@ -81,17 +81,17 @@ class PageServer(ThreadingMixIn, TCPServer):
             self._on_error(problem)
 
 
-class PageHandler(BaseHTTPRequestHandler):
+class WebUIHandler(BaseHTTPRequestHandler):
     """The HTTP request handler of a web UI. Each connection carries one request.
 
-    A subclass can list exception types in the class attribute ``refusals``. If a request fails with such an exception,
-    the browser receives HTTP status 409 and the exception's message.
+    A subclass can list exception types in the class attribute ``expected_errors``. If a request fails with such an
+    exception, the browser receives HTTP status 409 and the exception's message.
     """
 
     timeout = IDLE_TIMEOUT_SECONDS
-    refusals: ClassVar[tuple[type[Exception], ...]] = ()
+    expected_errors: ClassVar[tuple[type[Exception], ...]] = ()
 
-    def __init__(self, page: Page, access: LocalPort, *arguments: Any) -> None:
+    def __init__(self, page: Page, access: AccessCheck, *arguments: Any) -> None:
         self.page = page
         self.access = access
         super().__init__(*arguments)
@@ -99,41 +99,48 @@ class PageHandler(BaseHTTPRequestHandler):
     def log_message(self, format: str, *args: Any) -> None:
         """Keep requests out of the log."""
 
-    def if_allowed(self, answer: Callable[[], object], content_type: str = "") -> None:
+    def respond_if_allowed(self, handler: Callable[[], object], content_type: str = "") -> None:
         """Check the request's origin and access token, and then send either an error or the normal response.
 
         Args:
-            answer: A function that sends the normal response. It is called only if the checks pass.
+            handler: A function that sends the normal response. It is called only if the checks pass.
             content_type: The content type that the request body must have, or "" to accept any content type.
         """
-        if refusal := self.access.refusal(self.headers, content_type):
-            self.refuse(*refusal)
+        if rejection := self.access.rejection(self.headers, content_type):
+            self.reject(*rejection)
             return
         try:
-            answer()
-        except self.refusals as error:
-            self.refuse(HTTPStatus.CONFLICT, str(error))
+            handler()
+        except self.expected_errors as error:
+            self.reject(HTTPStatus.CONFLICT, str(error))
 
     def send_page(self) -> None:
         """Send the HTML document of the web UI. The document itself contains no cluster data."""
-        self.answer(HTTPStatus.OK, self.page.text.encode(), "text/html; charset=utf-8")
+        self.respond(HTTPStatus.OK, self.page.text.encode(), "text/html; charset=utf-8")
 
     def send_json(self, content: Mapping[str, Any]) -> None:
-        self.answer(HTTPStatus.OK, json.dumps(content).encode(), JSON)
+        self.respond(HTTPStatus.OK, json.dumps(content).encode(), JSON)
 
-    def refuse(self, status: HTTPStatus, reason: str) -> None:
+    def reject(self, status: HTTPStatus, reason: str) -> None:
         """Send an error response with the body ``{"error": reason}``."""
-        self.answer(status, json.dumps({"error": reason}).encode(), JSON)
+        self.respond(status, json.dumps({"error": reason}).encode(), JSON)
 
-    def answer(self, status: HTTPStatus, body: bytes, kind: str) -> None:
-        """Send a complete response. ``kind`` is the content type."""
-        self.send_head(status, kind, {"Content-Length": str(len(body))})
+    def respond(self, status: HTTPStatus, body: bytes, content_type: str) -> None:
+        """Send a complete response. ``content_type`` is the content type."""
+        self.start_response(status, content_type, {"Content-Length": str(len(body))})
         self.wfile.write(body)
 
-    def send_head(self, status: HTTPStatus, kind: str, extra_headers: Mapping[str, str] | None = None) -> None:
+    def start_response(
+        self, status: HTTPStatus, content_type: str, extra_headers: Mapping[str, str] | None = None
+    ) -> None:
         """Send the status line and the headers, including the security headers."""
         self.send_response_only(status)
         policy = {"Content-Security-Policy": self.page.policy}
-        for name, value in {"Content-Type": kind, **policy, **SECURITY_HEADERS, **(extra_headers or {})}.items():
+        for name, value in {
+            "Content-Type": content_type,
+            **policy,
+            **SECURITY_HEADERS,
+            **(extra_headers or {}),
+        }.items():
             self.send_header(name, value)
         self.end_headers()

@@ -6,9 +6,9 @@ from email.message import Message
 
 import pytest
 
-from pyetcd.webui.origin_check import LocalPort
+from pyetcd.webui.origin_check import AccessCheck
 
-PORT = LocalPort(["build-7", ".internal"])
+PORT = AccessCheck(["build-7", ".internal"])
 
 
 def headers(**given: str) -> Message:
@@ -33,7 +33,7 @@ def headers(**given: str) -> Message:
     ],
 )
 def test_non_browser_and_same_origin_requests_are_accepted(sent: dict[str, str]) -> None:
-    assert PORT.refusal(headers(**sent)) is None
+    assert PORT.rejection(headers(**sent)) is None
 
 
 @pytest.mark.parametrize(
@@ -52,21 +52,21 @@ def test_non_browser_and_same_origin_requests_are_accepted(sent: dict[str, str])
     ],
 )
 def test_cross_site_requests_are_rejected(sent: dict[str, str]) -> None:
-    refusal = PORT.refusal(headers(**sent))
+    refusal = PORT.rejection(headers(**sent))
     assert refusal is not None and refusal.status == 403
 
 
 def test_request_without_the_configured_bearer_token_is_rejected() -> None:
-    port = LocalPort(key="secret")
-    assert port.refusal(headers(Authorization="Bearer secret")) is None
+    port = AccessCheck(token="secret")
+    assert port.rejection(headers(Authorization="Bearer secret")) is None
     for sent in ({}, {"Authorization": "Bearer another"}, {"Authorization": "Bearer secret", "Origin": "http://a.b"}):
-        refusal = port.refusal(headers(**sent))
+        refusal = port.rejection(headers(**sent))
         assert refusal is not None and refusal.status == 403
 
 
 def test_request_without_a_json_content_type_is_rejected_if_json_is_required() -> None:
     json = "application/json"
-    assert PORT.refusal(headers(Content_Type=f"{json}; charset=utf-8"), json) is None
+    assert PORT.rejection(headers(Content_Type=f"{json}; charset=utf-8"), json) is None
     for sent in ({}, {"Content_Type": "text/plain"}):
-        refusal = PORT.refusal(headers(**sent), json)
+        refusal = PORT.rejection(headers(**sent), json)
         assert refusal == (415, "only application/json")

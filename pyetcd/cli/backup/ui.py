@@ -20,7 +20,7 @@ from pyetcd.cli.backup.open_archive import open_storage
 from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.state_at_revision import key_at, key_rows
 from pyetcd.storage.bbolt.reader import CorruptBboltFile
-from pyetcd.webui.address import PageError
+from pyetcd.webui.address import WebUIError
 
 
 def serve_ui(args: argparse.Namespace) -> int:
@@ -43,7 +43,7 @@ def _serve(args: argparse.Namespace, storage: OpenFileCache) -> None:
     api = ArchiveAPI(args.archive, options, view, ChangeFinder(view, _key_at))
     try:
         server = BackupUIServer(args.ui, api, lambda problem: log.error("a web UI request failed", problem=problem))
-    except PageError as error:
+    except WebUIError as error:
         raise BackupError(str(error)) from None
     print(
         f"{server.url} is the web UI for the archive {args.archive}. Open this URL in a browser. Press Ctrl-C to stop.",
