@@ -28,16 +28,16 @@ CHECKSUM_FILE = FOLDER / "made-of"
 
 def is_current() -> bool:
     """Return whether the compiled build exists and matches the current source."""
-    return CHECKSUM_FILE.exists() and CHECKSUM_FILE.read_text() == sources()
+    return CHECKSUM_FILE.exists() and CHECKSUM_FILE.read_text() == source_checksum()
 
 
 @cache
-def server() -> str:
+def server_path() -> str:
     """Return the path of the ``pyetcd`` command to run: the mypyc build if it is up to date, or else pure Python."""
     return str(SERVER if is_current() else Path(sys.executable).with_name("pyetcd"))
 
 
-def sources() -> str:
+def source_checksum() -> str:
     """Return a checksum of the build's inputs: the Python version, the source and any built Raft extension."""
     parts = ("pyetcd", "migrate", "backup", "conformance", "compat")
     paths = [path for part in parts for path in (ROOT / part).rglob("*.py")]
@@ -54,7 +54,7 @@ def has_compiler() -> bool:
 
 
 def make() -> None:
-    checksum = sources()
+    checksum = source_checksum()
     CHECKSUM_FILE.unlink(missing_ok=True)
     with tempfile.TemporaryDirectory() as scratch:
         wheel = build_compiled(Path(scratch))

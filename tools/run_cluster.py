@@ -24,8 +24,8 @@ from tools import build_mypyc
 
 QUIET = ("--log-level=warn", "--log-format=console")
 POLL_SECONDS, TIMEOUT_SECONDS = 0.2, 2.0
-LAST_SECONDS = 1.0  # the wait for the last member to exit after the others have
-NO_ENGINE = (
+LAST_EXIT_SECONDS = 1.0  # the wait for the last member to exit after the others have
+NO_RAFT_EXTENSION = (
     "cannot start a cluster because the Raft extension is not built: "
     "install Rust 1.85 or later from https://rustup.rs, and run 'make cluster' again"
 )
@@ -47,7 +47,7 @@ MEMBERS = (
 def command(member: Member, members: Sequence[Member], flags: Sequence[str]) -> list[str]:
     """Return the command line that starts ``member``. ``flags`` are appended, so they override the default flags."""
     return [
-        build_mypyc.server(),
+        build_mypyc.server_path(),
         f"--name={member.name}",
         f"--data-dir={member.name}.etcd",
         f"--listen-client-urls={member.client_url}",
@@ -61,7 +61,7 @@ def command(member: Member, members: Sequence[Member], flags: Sequence[str]) -> 
     ]
 
 
-class Terminal:
+class ClusterRunner:
     """Runs several members and prints their output to the current terminal."""
 
     def __init__(self, members: Sequence[Member], flags: Sequence[str]) -> None:
@@ -76,7 +76,7 @@ class Terminal:
             signal.signal(number, self._stop)
         threading.Thread(target=self._print_summary, daemon=True).start()
         with ThreadPoolExecutor() as pool:
-            list(pool.map(self._follow, self._members))
+            list(pool.map(self._run_member, self._members))
         return 0 if self._is_stopping else 1
 
     def _stop(self, *_: object) -> None:
@@ -84,7 +84,7 @@ class Terminal:
         for process in list(self._running.values()):
             process.terminate()
 
-    def _follow(self, member: Member) -> None:
+    def _run_member(self, member: Member) -> None:
         """Run one member and print its output until it exits."""
         argv = command(member, self._members, self._flags)
         with subprocess.Popen(
@@ -115,14 +115,14 @@ class Terminal:
             )
 
     def _kill_lingering_member(self) -> None:
-        """During shutdown, kill the only remaining member if it does not exit within LAST_SECONDS.
+        """During shutdown, kill the only remaining member if it does not exit within LAST_EXIT_SECONDS.
 
         A leader is slow to exit if no other member is left to take over the leadership. Killing the member is safe,
         because all acknowledged writes are already on disk.
         """
         if len(self._running) == 1:
             (last,) = self._running.values()
-            timer = threading.Timer(LAST_SECONDS, last.kill)
+            timer = threading.Timer(LAST_EXIT_SECONDS, last.kill)
             timer.daemon = True
             timer.start()
 
@@ -160,10 +160,10 @@ def role(member: Member) -> str:
 
 def main(members: Sequence[Member] = MEMBERS) -> int:
     if find_spec("pyetcd.consensus.raft.raftcore") is None:
-        print(NO_ENGINE, file=sys.stderr)
+        print(NO_RAFT_EXTENSION, file=sys.stderr)
         return 1
     os.environ.update(exceptions(os.environ))
-    return Terminal(members, sys.argv[1:]).run()
+    return ClusterRunner(members, sys.argv[1:]).run()
 
 
 if __name__ == "__main__":

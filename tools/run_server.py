@@ -23,7 +23,7 @@ POLL_SECONDS = 1.0
 
 
 def main() -> None:
-    command = [build_mypyc.server(), QUIET, *sys.argv[1:]]
+    command = [build_mypyc.server_path(), QUIET, *sys.argv[1:]]
     # Use a socket file, because only Linux has abstract sockets. TMPDIR may be too long for a socket path.
     directory = tempfile.mkdtemp(prefix="pyetcd-serve-", dir="/tmp")
     name, server = f"{directory}/ready", os.getpid()
@@ -39,15 +39,15 @@ def main() -> None:
         print(greeting(command), flush=True)
 
 
-def _wait_for_ready(ready: socket.socket, server: int) -> bool:
+def _wait_for_ready(ready: socket.socket, server_pid: int) -> bool:
     """Wait for the server's readiness notification on the socket ``ready``, and return whether it arrived.
 
-    ``server`` is the server's PID. The wait ends early if the server exits or the user presses Ctrl-C.
+    ``server_pid`` is the server's PID. The wait ends early if the server exits or the user presses Ctrl-C.
     """
     ready.settimeout(POLL_SECONDS)
     with suppress(KeyboardInterrupt):
         # The server is the parent of this process (see main), so the parent PID changes when the server exits.
-        while os.getppid() == server:
+        while os.getppid() == server_pid:
             with suppress(TimeoutError):
                 return bool(ready.recv(64))
     return False
@@ -60,12 +60,12 @@ def greeting(command: list[str]) -> str:
     return (
         f"pyetcd is ready at {listens}\n"
         f"Data directory: {Path(config.data_dir or f'{config.name}.etcd').absolute()}\n"
-        f"Write a key:    {first_put(str(config.listen_client_urls[0]))}\n"
+        f"Write a key:    {example_put_command(str(config.listen_client_urls[0]))}\n"
         f"Next, try 'make cluster' for a three-node cluster.{faster}"
     )
 
 
-def first_put(url: str) -> str:
+def example_put_command(url: str) -> str:
     """Return a command that stores a key, using etcdctl if it is installed and curl otherwise."""
     if shutil.which("etcdctl"):
         return f"etcdctl --endpoints={url} put greeting hello"

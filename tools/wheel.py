@@ -69,19 +69,19 @@ def build_source_archive(source: Path, directory: Path) -> Path:
     return directory / printed.split()[-1]
 
 
-def build_wheel(source: Path, directory: Path, options: list[str], parts: dict[str, str]) -> Path:
+def build_wheel(source: Path, directory: Path, options: list[str], extra_env: dict[str, str]) -> Path:
     with tempfile.TemporaryDirectory() as scratch:
         pip = [sys.executable, "-m", "pip", "wheel", "--quiet", "--disable-pip-version-check"]
-        run([*pip, "--no-deps", *options, "--wheel-dir", scratch, str(source.resolve())], parts=parts)
+        run([*pip, "--no-deps", *options, "--wheel-dir", scratch, str(source.resolve())], extra_env=extra_env)
         (wheel,) = Path(scratch).glob("*.whl")
         shutil.copyfile(wheel, directory / wheel.name)
     return directory / wheel.name
 
 
-def run(command: list[str], cwd: Path | None = None, parts: dict[str, str] | None = None) -> str:
+def run(command: list[str], cwd: Path | None = None, extra_env: dict[str, str] | None = None) -> str:
     plain = {"PYETCD_ENGINE": "without", "PYETCD_COMPILED": "", "CARGO_TARGET_DIR": str(ROOT / "raftcore" / "target")}
     commit = {"PYETCD_COMMIT": find_commit()}  # The copy of the source has no Git metadata.
-    environment = commit | os.environ | plain | (parts or {})
+    environment = commit | os.environ | plain | (extra_env or {})
     done = subprocess.run(command, cwd=cwd, env=environment, capture_output=True, text=True)
     if done.returncode != 0:
         raise SystemExit(f"{' '.join(command)} failed:\n{done.stdout}{done.stderr}")

@@ -14,7 +14,7 @@ import pytest
 
 from pyetcd.testing import Etcd
 from tests.servers import free_ports
-from tools.run_server import first_put
+from tools.run_server import example_put_command
 
 
 @pytest.fixture
@@ -53,7 +53,7 @@ def test_make_serve_suggests_a_working_curl_command_if_etcdctl_is_not_installed(
 ) -> None:
     monkeypatch.setenv("PATH", "")
     with Etcd() as etcd:
-        _, url, _, body = shlex.split(first_put(etcd.url))
+        _, url, _, body = shlex.split(example_put_command(etcd.url))
         with urlopen(url, body.encode(), timeout=60) as answer:
             assert "header" in json.load(answer)
         stored = etcd.client().get("greeting")
