@@ -19,7 +19,7 @@ from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from .errors import MigrateError
-from .journal import STATE_DIR
+from .state_file import STATE_DIR
 
 CommandHandler = Callable[[dict[str, Any]], dict[str, Any]]
 SOCKET_NAME = "control"

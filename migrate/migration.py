@@ -41,10 +41,10 @@ from .follow.compaction_sync import sync_compaction
 from .follow.leases import LeaseSync
 from .follow.source_replicator import SourceReplicator
 from .follow.write_forwarding import WriteForwarder
-from .journal import StateFile
 from .mirror_interface import DataDirBuilder, MirrorMember
 from .options import MigrationOptions
 from .replication_direction import Replication
+from .state_file import StateFile
 from .states import PRIMARY_STATES, State
 
 LEASE_SECONDS = 5.0

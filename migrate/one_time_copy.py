@@ -12,9 +12,9 @@ from typing import Any
 from pyetcd.remote_cluster.endpoint_selection import connect
 
 from .errors import MigrateError
-from .journal import StateFile
 from .migration import Migration
 from .replication_direction import Replication
+from .state_file import StateFile
 from .states import State
 from .status import summarize_data
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .errors import MigrateError
-from .journal import StateFile
+from .state_file import StateFile
 from .states import PRIMARY_STATES, State
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from ..background_task_names import VERIFICATION_FILE
 from ..errors import MigrateError
 from ..follow.auth_sync import AuthSync, normalize_auth
 from ..follow.leases import LeaseSync
-from ..journal import VERIFY_JSON, StateFile
+from ..state_file import VERIFY_JSON, StateFile
 from .diff import Diff, run_diff
 from .hashes import compare_hashes
 

@@ -10,8 +10,8 @@ from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.snapshot import download_snapshot
 
 from ..follow.auth_sync import auth_by_api
-from ..journal import StateFile
 from ..mirror_interface import DataDirBuilder
+from ..state_file import StateFile
 
 
 class AuthReader:

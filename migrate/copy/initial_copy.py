@@ -21,8 +21,8 @@ from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.snapshot import SnapshotUnsupported, download_snapshot
 
 from ..errors import MigrateError
-from ..journal import VERIFY_JSON, StateFile
 from ..mirror_interface import DataDirBuilder
+from ..state_file import VERIFY_JSON, StateFile
 from ..states import PRIMARY_STATES
 from .range_copy import RangeCopy, require_complete_listing
 

@@ -15,9 +15,9 @@ from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 
 from ..background_task_names import SAVE_STATE
 from ..errors import MigrateError
-from ..journal import StateFile
 from ..mirror_interface import DataDirBuilder
 from ..options import MigrationOptions
+from ..state_file import StateFile
 from ..states import PRIMARY_STATES, State
 from ..v2_usage import require_no_v2_usage
 from .initial_copy import copy_to_staging, discard_copy, install_copy, retry_while_unreachable

@@ -14,9 +14,9 @@ from ..background_task_names import SAVE_STATE
 from ..compare.verify import Verification
 from ..detect_source_clients import observe_usage
 from ..errors import MigrateError
-from ..journal import StateFile
 from ..plan import KINE_STEPS, KINE_WARNING, cutover_steps
 from ..replication_direction import Replication
+from ..state_file import StateFile
 from ..states import State
 from .cutover import Cutover
 from .fence_removal import ActiveFence

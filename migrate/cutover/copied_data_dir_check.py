@@ -26,8 +26,8 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.leases import GRANT, REVOKE, TIME_TO_LIVE
 
 from ..errors import MigrateError
-from ..journal import StateFile
 from ..reverse.leases import primary_lease_id, renew_leases
+from ..state_file import StateFile
 from ..states import State
 
 TTL = 30

@@ -19,8 +19,8 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 from ..background_task_names import UNFENCE
-from ..journal import StateFile
 from ..options import MigrationOptions
+from ..state_file import StateFile
 from ..states import PRIMARY_STATES, State
 from .copied_data_dir_check import PrimaryLease
 from .fences import PASSWORD_FILE, RESPONSE_TIMEOUT_SECONDS, ROOT, CommandFence, Fence, make_fence

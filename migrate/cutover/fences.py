@@ -21,8 +21,8 @@ from pyetcd.remote_cluster.client import ALARM, ClusterClient
 from pyetcd.remote_cluster.errors import ClusterUnavailable
 
 from ..errors import MigrateError
-from ..journal import StateFile
 from ..mirror_interface import MirrorMember
+from ..state_file import StateFile
 from .run_fence_command import run_command
 
 GET, ACTIVATE, DEACTIVATE = 0, 1, 2

@@ -16,9 +16,9 @@ from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient
 from pyetcd.remote_cluster.errors import ClusterUnavailable, UnverifiedCluster, WrongCluster
 
 from ..errors import MigrateError
-from ..journal import StateFile
 from ..mirror_interface import MirrorMember
 from ..replication_direction import Replication
+from ..state_file import StateFile
 from ..states import PRIMARY_STATES, State
 from ..ui.formatting import format_count, format_past
 from .in_process_lock import OperationLock

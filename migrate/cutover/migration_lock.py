@@ -27,8 +27,8 @@ from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, er
 from pyetcd.remote_cluster.errors import ClusterUnavailable, WriteOutcomeUnknown
 
 from ..errors import MigrateError
-from ..journal import StateFile
 from ..mirror_interface import MirrorMember
+from ..state_file import StateFile
 from ..ui.formatting import format_time
 
 LOCK_PREFIX = b"pyetcd/migrate/claim/"

@@ -12,8 +12,8 @@ from __future__ import annotations
 from pyetcd.remote_cluster.client import AccessSettings, ClusterClient
 from pyetcd.remote_cluster.recent_errors import ErrorTracker, Log, describe_error
 
-from ..journal import StateFile
 from ..options import MigrationOptions
+from ..state_file import StateFile
 from ..states import PRIMARY_STATES, State
 from ..ui.formatting import format_time
 

@@ -16,7 +16,7 @@ from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supe
 from ..background_task_names import MIRROR
 from ..copy.full_resync import FullResync
 from ..errors import MigrateError
-from ..journal import StateFile
+from ..state_file import StateFile
 from .auth_sync import AuthSync
 from .lag import LagTracker
 from .leases import LeaseSync

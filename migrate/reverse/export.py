@@ -33,7 +33,7 @@ from ..errors import MigrateError
 from ..follow.compaction_sync import sync_compaction
 from ..follow.lag import LagTracker
 from ..follow.watch_session import ReplicationSession
-from ..journal import StateFile
+from ..state_file import StateFile
 from .leases import LeaseReplicator
 from .read_source_cluster import RemoteSource, check_same_prefix, prefix_range
 from .reconcile import reconcile

@@ -9,7 +9,7 @@ from pyetcd.remote_cluster.leases import granted_ttls
 
 from ..compare.diff import format_key
 from ..errors import MigrateError
-from ..journal import StateFile
+from ..state_file import StateFile
 
 
 class RemoteSource:

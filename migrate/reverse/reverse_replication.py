@@ -30,8 +30,8 @@ from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supe
 from ..background_task_names import REVERSE_REPLICATION, SAVE_STATE
 from ..compare.hashes import compare_hashes, same_history
 from ..errors import MigrateError
-from ..journal import StateFile
 from ..mirror_interface import MirrorMember
+from ..state_file import StateFile
 from .leases import LeaseReplicator, primary_lease_id
 from .reconcile import reconcile
 from .replaced_keys import ReplacedKeys

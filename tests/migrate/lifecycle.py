@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import grpc
 import pytest
 from pyetcd.migrate.control_socket import NotRunning, send_command
-from pyetcd.migrate.journal import StateFile
+from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import State
 
 from pyetcd.pb import rpc_pb2 as rpc

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 from pyetcd.migrate.control_socket import NotRunning, send_command
-from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.migration import Migration
 from pyetcd.migrate.options import MigrationOptions
+from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import State
 
 from pyetcd.operations.logs.logger import Logger, LogOutput

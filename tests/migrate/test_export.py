@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from pyetcd.migrate.control_socket import NotRunning, send_command
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.reverse.read_source_cluster import check_same_prefix, prefix_range
+from pyetcd.migrate.state_file import StateFile
 
 from tests.migrate.workload import Client, Writer, until
 from tests.servers import ADVERTISED_PEER, UPSTREAM_ETCD, Server, command_under_test, etcdctl

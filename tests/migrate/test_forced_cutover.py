@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from pyetcd.migrate.cutover.forced_cutover import loss_report, state_condition
 from pyetcd.migrate.cutover.health import HealthMonitor
-from pyetcd.migrate.journal import StateFile
+from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import State
 
 from tests.migrate.migration_process import Mirror, run_subcommand

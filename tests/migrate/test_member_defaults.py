@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import StateFile
+from pyetcd.migrate.state_file import StateFile
 
 from pyetcd.cli.migrate import choose_ports_and_data_dir
 from pyetcd.cli.migrate.config import quiet_member_config

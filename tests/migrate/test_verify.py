@@ -13,7 +13,7 @@ from pyetcd.migrate.compare.diff import Diff, compare_pages
 from pyetcd.migrate.compare.verify import Verification
 from pyetcd.migrate.follow.auth_sync import AuthSync
 from pyetcd.migrate.follow.leases import LeaseSync
-from pyetcd.migrate.journal import StateFile
+from pyetcd.migrate.state_file import StateFile
 
 from pyetcd.durable_files import write_atomically
 from pyetcd.operations.logs.logger import Logger, LogOutput

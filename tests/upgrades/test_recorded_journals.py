@@ -10,7 +10,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from pyetcd.migrate.journal import StateFile
+from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.status import recorded_status
 
 from tests.upgrades.record import RECORDED

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from pyetcd.cli.migrate.config import config_file, effective_settings
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import StateFile
+from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import PRIMARY_STATES, State
 from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.unvalidated_flags import Settings

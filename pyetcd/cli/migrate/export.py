@@ -21,8 +21,8 @@ def export(args: argparse.Namespace) -> int:
     from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.migrate.control_socket import ControlSocket
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.migrate.journal import StateFile
     from pyetcd.migrate.reverse.export import Export
+    from pyetcd.migrate.state_file import StateFile
     from pyetcd.operations.logs.logger import Logger
     from pyetcd.remote_cluster.client import ClusterClient
     from pyetcd.remote_cluster.endpoint_selection import connect

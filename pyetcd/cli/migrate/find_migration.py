@@ -17,7 +17,7 @@ from typing import Any
 from pyetcd.migrate.control_socket import SOCKET_NAME, NotRunning, RequestInterrupted, send_command
 from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message, unfence_source
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import STATE_DIR, StateFile
+from pyetcd.migrate.state_file import STATE_DIR, StateFile
 from pyetcd.migrate.states import State
 
 START_SECONDS = 60.0  # The maximum wait for a response from the process that holds the directory.

@@ -14,8 +14,8 @@ from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
 from pyetcd.migrate.cutover.forced_cutover import STEPS, loss_report, promote, state_condition
 from pyetcd.migrate.cutover.preconditions import Precondition, conditions_as_json, require_all
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.mirror_interface import MirrorMember
+from pyetcd.migrate.state_file import StateFile
 from pyetcd.operations.config.unvalidated_flags import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger
 from pyetcd.remote_cluster.client import normalize_endpoint

@@ -205,8 +205,8 @@ def _run(args: argparse.Namespace, server_flags: list[str], direction: str, prep
 
 
 def _start_web_ui(address: str, replacement: Replacement, data_dir: Path) -> WebServer:
-    from pyetcd.migrate.journal import STATE_DIR
     from pyetcd.migrate.replace.web_ui import build_page_model
+    from pyetcd.migrate.state_file import STATE_DIR
     from pyetcd.migrate.ui.server import WebServer
 
     return WebServer(address, build_page_model(replacement), data_dir / STATE_DIR, replacement.errors)

@@ -27,10 +27,10 @@ from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
 from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import StateFile
 from pyetcd.migrate.migration import Migration
 from pyetcd.migrate.one_time_copy import check_can_copy_once, remove_migration_state, verify_and_detach
 from pyetcd.migrate.options import MigrationOptions
+from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import PRIMARY_STATES, State
 from pyetcd.migrate.status import build_status, summarize_data
 from pyetcd.migrate.ui.progress_bar import copy_progress, show_progress, verify_progress

@@ -171,7 +171,7 @@ def _has_unknown_files(directory: str, leftovers: re.Pattern[str]) -> bool:
 def _with_migration(found: DirClassification) -> DirClassification:
     """Refine the classification of a data directory by reading the migration's state file.
 
-    migrate/journal.py and migrate/states.py define the contents of that file.
+    migrate/state_file.py and migrate/states.py define the contents of that file.
     """
     if found.kind is DirKind.EMPTY and os.path.exists(os.path.join(found.path, REPLACEMENT)):
         return found._replace(kind=DirKind.REPLACEMENT)

@@ -10,7 +10,7 @@ from typing import cast
 
 import pytest
 from pyetcd.migrate.follow.write_forwarding import WriteForwarder
-from pyetcd.migrate.journal import StateFile
+from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import State
 
 from pyetcd import durable_files
