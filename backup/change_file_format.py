@@ -72,7 +72,8 @@ def iter_frames(data: bytes, header: bytes, name: str, start: int = 0) -> Iterat
 def decode_file(data: bytes, file: ChangeFile, name: str) -> Iterator[tuple[int, ArchiveBlock]]:
     """Decode the change file ``data``, and yield ``(end_offset, block)`` for each block.
 
-    ``file`` has the revisions and the end time that the file's name promises. ``name`` is used in error messages.
+    ``file`` is the parsed file name, which gives the expected revisions and end time. ``name`` is used in error
+    messages.
 
     Raises CorruptArchive in these cases:
 

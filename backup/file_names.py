@@ -3,8 +3,7 @@
 An archive has two kinds of data files. A base snapshot is a full copy of the cluster's data. A change file holds the
 changes of consecutive revisions.
 
-Every file belongs to a numbered timeline, which is a separate sequence of revisions. The code calls the number of a
-timeline ``timeline``. Two events start a new timeline:
+Every file belongs to a numbered timeline, which is a separate sequence of revisions. Two events start a new timeline:
 
 - The cluster is restored from an older backup. The cluster then reuses revision numbers for different changes.
 - The clock of the backup machine is changed. Times must never decrease within a timeline.
@@ -37,7 +36,9 @@ _CHANGES = re.compile(rf"(changes|late)_(\d+)_(\d+)_(\d+)_{_STAMP}_{_STAMP}")
 
 
 class BaseSnapshot(NamedTuple):
-    """A base snapshot of the entire cluster, in the format of the Maintenance API.
+    """The metadata of a base snapshot, as encoded in the file's name.
+
+    A base snapshot is a full copy of the cluster's data, in the format of the Maintenance API.
 
     ``auth_state`` encodes the source's authentication state in one number. The number is twice the auth revision, plus
     one if authentication was enabled. ``auth_state`` is 0 if the source did not report its authentication state.

@@ -148,7 +148,8 @@ def _gap_between_ranges(catalog: Catalog, breaks: list[Gap], before: RestorableR
 def _outer_gaps(catalog: Catalog, breaks: list[Gap], ranges: list[RestorableRange]) -> Iterator[Gap]:
     """Yield the gaps that lie before the first restorable revision of a timeline, or after the last.
 
-    The backup recorded the revisions in these gaps, but a snapshot or change file that they need is missing.
+    The backup recorded the revisions in these gaps, but a snapshot or change file that is needed to restore those
+    revisions is missing.
     """
     spans = [*catalog.stored_revisions, *catalog.losses.revisions]
     for timeline in sorted({each.timeline for each in spans}):
@@ -172,10 +173,13 @@ def _outer_gaps(catalog: Catalog, breaks: list[Gap], ranges: list[RestorableRang
 def _file_loss_kind(catalog: Catalog, breaks: list[Gap], timeline: int, first: int, last: int) -> GapKind | None:
     """Return a GapKind if any of the revisions ``first`` to ``last`` was lost because a file is missing.
 
-    The result is MISSING_CHANGES if a missing change file held such a revision. Otherwise, the result is
-    MISSING_SNAPSHOT if a missing snapshot held such a revision, or else None.
+    The result is the first of these values that applies:
 
-    ``timeline`` is the timeline number of the revisions. ``breaks`` lists the known gaps between change files.
+    - MISSING_CHANGES, if a missing change file held any of the revisions.
+    - MISSING_SNAPSHOT, if a missing snapshot held any of the revisions.
+    - None.
+
+    ``breaks`` lists the known gaps between change files.
     """
     missing = [(each.timeline, each.first, each.last) for each in breaks if each.is_file_loss]
     if any(own == timeline and low <= last and high >= first for own, low, high in missing + catalog.losses.revisions):

@@ -12,7 +12,7 @@ MANIFEST = "manifest.json"
 
 
 class RevisionSpan(NamedTuple):
-    """The revisions from ``first`` to ``last`` in one timeline. ``timeline`` is the number of that timeline."""
+    """The revisions from ``first`` to ``last``, inclusive, in one timeline (see file_names.py)."""
 
     timeline: int
     first: int

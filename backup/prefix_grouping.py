@@ -9,7 +9,11 @@ PARTS = 2
 
 
 def prefix_for_key(key: bytes) -> str:
-    """Return the prefix under which statistics count a key. For Kubernetes, this is the resource type."""
+    """Return the prefix that a key is grouped under in statistics.
+
+    Kubernetes keys are grouped by resource type. For example, ``/registry/pods/default/web`` has the prefix
+    ``/registry/pods``.
+    """
     text = format_key(key)
     components = text.split("/")
     has_api_group = text.startswith("/registry/") and "." in components[2]

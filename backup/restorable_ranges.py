@@ -16,6 +16,8 @@ class IdleMarker(NamedTuple):
     """A record that the source cluster was still at ``revision`` at the time ``until``.
 
     The record is necessary because no change files are written while the source has no changes.
+
+    ``history`` is the number of the revision's timeline. The field names are the JSON keys in ``latest.json``.
     """
 
     history: int
@@ -39,7 +41,10 @@ class RestorePlan(NamedTuple):
 
 
 class RestorableRange(NamedTuple):
-    """A range of consecutive revisions that can be restored, and the period in which they were current."""
+    """A range of consecutive revisions that can be restored.
+
+    The range covers the revisions from ``first`` to ``last``, and the times from ``since`` to ``until``.
+    """
 
     timeline: int
     first: int
@@ -60,7 +65,7 @@ class Catalog:
     """Determines from the names of an archive's files which revisions and times can be restored.
 
     An archive can hold several numbered timelines, each of which is a separate sequence of revisions (see
-    file_names.py). A parameter or attribute named ``newest_timeline`` is a timeline number.
+    file_names.py).
 
     Attributes:
         idle_marker: If the source cluster was idle after the newest change file, the end of that idle period.
@@ -128,7 +133,11 @@ class Catalog:
 
     @cached_property
     def absent(self) -> Losses:
-        """The revisions and files that the manifest lists but that are not in the archive."""
+        """The revisions and files that the manifest lists but that are not in the archive.
+
+        Unlike ``losses``, this property includes recent files that may be absent only because the archive was copied
+        during a running backup.
+        """
         listed = [parse_name(name) for name in sorted(self.manifest.files)]
         return Losses(
             list(difference(self.manifest.revisions, self.stored_revisions)),

@@ -85,7 +85,7 @@ class KubernetesAPI:
         return self._request("PUT", self._path(ObjectID.of(fields)), fields)
 
     def patch(self, object_id: ObjectID, changes: Object, subresource: str = "") -> Object:
-        """Apply a JSON merge patch, in which None deletes a field."""
+        """Apply the JSON merge patch ``changes`` and return the updated object. A value of None deletes a field."""
         return self._request("PATCH", self._path(object_id) + (subresource and f"/{subresource}"), changes)
 
     def has_status_subresource(self, object_id: ObjectID) -> bool:

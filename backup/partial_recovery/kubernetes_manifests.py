@@ -45,7 +45,8 @@ def group_kind(archived: ArchivedObject) -> tuple[str, str]:
 def in_creation_order(objects: list[ArchivedObject]) -> list[ArchivedObject]:
     """Return the Kubernetes objects in the order in which the recovery must create them.
 
-    Prerequisites, such as Namespaces, come first. An owned object comes before its owner.
+    Prerequisites, such as Namespaces, come first. An owned object comes before its owner. Otherwise, the owner's
+    controller could find the owned object missing and create a different object in its place.
     """
     by_uid = {each.uid: each for each in objects}
 

@@ -91,7 +91,9 @@ class ChangeBuffer:
             self._earlier, self._has_all_recent = [], False
 
     def seed_recent_changes(self, events: Iterable[Event], last: int) -> None:
-        """Give a new buffer the newest changes of a snapshot, so that ``recent_changes`` has changes to return.
+        """Initialize ``recent_changes`` with the newest changes in a snapshot.
+
+        The backup later looks for these changes in the cluster's history to detect that the cluster was restored.
 
         Args:
             events: The newest changes in the snapshot.

@@ -44,7 +44,10 @@ class SourceGuard:
             self.position = self.position._replace(raft_index=raft_index, revision=revision)
 
     def check(self) -> None:
-        """Raise TimelineChanged if the source was restored. Also raises ClusterError or grpc.RpcError."""
+        """Raise TimelineChanged if the source cluster was restored from an older backup.
+
+        Raises ClusterError or grpc.RpcError if a request to the cluster fails.
+        """
         self.check_position()
         expected = self._buffer.recent_changes()
         start = max(expected[0].kv.mod_revision - 1, 1) if expected else 0
@@ -88,7 +91,9 @@ class SourceGuard:
         """Raise TimelineChanged if the source cluster's revision and Raft index show that the cluster was restored.
 
         The cluster counts as restored if its revision has decreased, or if its revision has increased by more than its
-        Raft index has. The check reads no past changes, so it also works if the restored cluster has been compacted.
+        Raft index has. Neither happens in normal operation, where each new revision needs a Raft log entry.
+
+        The check reads no past changes, so it also works if the restored cluster has been compacted.
         """
         known, last = self.position, self._buffer.last
         header = self._source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header

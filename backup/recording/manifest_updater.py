@@ -123,10 +123,13 @@ def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> b
 
 
 def _listed_names(catalog: Catalog, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
-    """Return the names of the snapshots, of the change files that hold no revisions, and of the files in ``lost``.
+    """Return the file names to store in the manifest.
 
-    The manifest lists these files by name, whereas it lists all other change files as ranges of revisions. ``lost``
-    holds missing files, which stay in the manifest so that their loss is still reported.
+    The manifest lists most change files as ranges of revisions. Only these files are listed by name:
+
+    - Snapshots.
+    - Change files that hold no revisions.
+    - The missing files in ``lost``, which stay in the manifest so that their loss is still reported.
     """
     files = [*catalog.bases, *(each for each in catalog.changes if each.last < each.first), *lost]
     return frozenset(each.name for each in files)

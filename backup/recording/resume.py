@@ -38,7 +38,10 @@ def repair_end(archive: Archive, report: Callable[[ChangeFile, CorruptArchive], 
 
 
 def _save_intact_blocks(archive: Archive, file: ChangeFile) -> ChangeFile | None:
-    """Write the intact blocks at the start of a corrupt file to a new file, and return the new file."""
+    """Write the intact blocks at the start of a corrupt file to a new file, and return the new file.
+
+    Return None if the file does not start with an intact block.
+    """
     intact, size = None, 0
     with suppress(CorruptArchive):
         data = archive.storage.read(file.name)

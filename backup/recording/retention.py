@@ -154,10 +154,11 @@ class _Cleanup:
         self._build_base = build_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
-        """Delete the files from before the revision and the time in ``start``, without building a new snapshot.
+        """Delete the archive files that are older than ``start``, without building a new snapshot to replace them.
 
-        The snapshot that ``start`` describes need not exist. Afterward, the earliest possible restore is at the oldest
-        remaining snapshot, even if earlier change files remain.
+        ``start`` specifies the revision and the time of the cutoff, and need not be an existing snapshot. Every restore
+        needs a snapshot, so the archive is afterward restorable only from its oldest remaining snapshot on. That is
+        true even if earlier change files remain.
 
         Nothing is deleted if the archive would lose its last snapshot. If the oldest remaining snapshot is corrupt, the
         method deletes nothing and raises CorruptArchive.

@@ -101,7 +101,7 @@ def require_metadata(storage: Storage) -> ArchiveMetadata:
 
 
 def create_cipher(storage: Storage, metadata: ArchiveMetadata, key: bytes) -> Cipher | None:
-    """Return the cipher for the archive whose metadata is ``metadata``, or None if the archive is not encrypted.
+    """Return the cipher for an archive, or None if the archive is not encrypted.
 
     Raises EncryptionKeyError if ``key`` is missing or wrong, or if a key is given for an unencrypted archive.
     """
@@ -124,7 +124,7 @@ def create_cipher(storage: Storage, metadata: ArchiveMetadata, key: bytes) -> Ci
 def lock_archive(storage: Storage, cluster_id: int, key: bytes = b"") -> Iterator[ArchiveMetadata]:
     """Lock an archive for writing during a ``with`` block, and yield its metadata.
 
-    If the location is empty, a new archive is created for the cluster ID ``cluster_id``.
+    If the location is empty, a new archive is created for the cluster ``cluster_id``.
 
     Raises:
         ArchiveInUse: If another process holds the lock.
@@ -150,7 +150,7 @@ def _create_archive(storage: Storage, cluster_id: int, key: bytes) -> ArchiveMet
 def check_archive_matches(storage: Storage, cluster_id: int | None, key: bytes) -> ArchiveMetadata | None:
     """Check that the archive matches ``key`` and ``cluster_id``. Return its metadata, or None for an empty location.
 
-    ``cluster_id`` is the source cluster's ID. Pass None to accept an archive of any cluster.
+    Pass ``cluster_id=None`` to accept an archive of any cluster.
 
     Raises:
         ArchiveMismatch: If the location holds unrelated files, another cluster's archive or an unsupported format.

@@ -94,7 +94,10 @@ class Spool(StorageWrapper):
                 raise OSError(ENOSPC, problem, str(self.local.path))
 
     def mark_queued_until(self, timestamp: int) -> None:
-        """Record that all data up to ``timestamp`` is queued. ``safe_until`` advances after the upload."""
+        """Record that all backup data up to ``timestamp`` is in the upload queue.
+
+        Once that data has been uploaded, ``safe_until`` (the latest restorable time) advances to ``timestamp``.
+        """
         self._queued_until = timestamp
         self.safe_until = min(self.safe_until, timestamp)
         self.has_new_data.set()
@@ -128,7 +131,10 @@ class Spool(StorageWrapper):
 
 
 def _queued_files(local: SpoolDirectory, kind: type[BaseSnapshot | ChangeFile]) -> dict[str, int]:
-    """Return the sizes of the files of one kind that an earlier run left in the spool, oldest first."""
+    """Return the files of the type ``kind`` that an earlier backup process queued but did not upload.
+
+    The result maps file names to sizes, oldest file first.
+    """
     sizes = local.queued_sizes()
     return {
         each.name: sizes[each.name]

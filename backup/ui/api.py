@@ -91,7 +91,7 @@ class ArchiveAPI:
 
         The request selects the revision with one of these parameters:
 
-        - ``position``: A revision, encoded as in ``ArchivePosition.number``.
+        - ``step``: A timeline number and a revision, combined into one integer (see ``ArchivePosition.number``).
         - ``time``: A time as text that the user typed. The optional ``zone`` parameter gives the time zone.
         - ``at``: A Unix time in milliseconds.
         """
@@ -146,11 +146,11 @@ class ArchiveAPI:
         The request has these parameters:
 
         - ``key`` or ``prefix``: The keys to search for.
-        - ``position``: The position to search from, as one integer that combines a timeline number and a revision (see
+        - ``step``: The position to search from, as one integer that combines a timeline number and a revision (see
           ``ArchivePosition.number``). A change at this position is not a match.
         - ``earlier``: If set, search backward instead of forward.
 
-        The ``position`` field of the response is the position of the change, or 0 if there is no such change.
+        The ``step`` field of the response is the position of the change, or 0 if there is no such change.
         """
         prefix, key = _decode_key(params.get("prefix", "")), _decode_key(params.get("key", ""))
         keys, position = KeySelector(key or prefix, not key), self._parse_position(params["step"])
@@ -162,12 +162,11 @@ class ArchiveAPI:
 
         The request has these parameters:
 
-        - ``position``: The last position to include, as one integer that combines a timeline number and a revision.
+        - ``step``: The last position to include, as one integer that combines a timeline number and a revision.
         - ``skip``: The number of deletions to omit from the start.
         - ``prefix`` and ``text``: Include only keys that start with this prefix and contain this text.
 
-        The ``before`` field of each result is the position just before the deletion, in the same format as
-        ``position``.
+        The ``before`` field of each result is the position just before the deletion, in the same format as ``step``.
         """
         position, skip = self._parse_position(params["step"]), max(0, int(params.get("skip") or 0))
         text, prefix = params.get("text", "").encode(), _decode_key(params.get("prefix", ""))
@@ -187,7 +186,11 @@ class ArchiveAPI:
     # -- history of one key ------------------------------------------------------------------------------------------
 
     def versions(self, params: Params) -> dict[str, Any]:
-        """Return a page of the changes to a key, newest first, up to the revision in the ``step`` parameter."""
+        """Return a page of the changes to a key, newest first.
+
+        The request parameter ``step`` is the last position to include, as one integer that combines a timeline number
+        and a revision.
+        """
         key = _decode_key(params["key"])
         found, following = _page(self._finder.versions(key, self._parse_position(params["step"])), VERSIONS_PAGE)
         if following and not found:

@@ -1,7 +1,7 @@
 """A view of an archive for the web UI.
 
 An archive can hold several timelines, and each timeline is a separate sequence of revisions. A revision is therefore
-passed as a ArchivePosition, which consists of a timeline number and a revision number.
+passed as an ArchivePosition, which consists of a timeline number and a revision number.
 
 The view works with key indexes, which list the changes in each archive file without the values. The indexes are read on
 demand, so a request reads only the indexes for the point in time that the user has selected.
@@ -35,7 +35,7 @@ class ArchivePosition(NamedTuple):
     """A position in the archive, as a pair of a timeline number and a revision.
 
     Revision numbers can repeat, for example after the source cluster is restored from an older backup. The archive then
-    starts a new sequence of revisions, called a timeline. ``timeline`` is the number of the revision's timeline.
+    starts a new sequence of revisions, called a timeline.
     """
 
     timeline: int
@@ -116,10 +116,10 @@ class ArchiveView:
         self._indexes.move_to_end(file.name)
         return self._indexes[file.name]
 
-    # -- steps and times ---------------------------------------------------------------------------------------------
+    # -- positions and times -----------------------------------------------------------------------------------------
 
     def clamp_to_restorable(self, position: ArchivePosition) -> ArchivePosition:
-        """Return the last restorable position (timeline and revision) at or before the position ``position``.
+        """Return the last restorable position (timeline and revision) at or before ``position``.
 
         If there is no such position, return the first restorable position in the archive.
         """
@@ -129,7 +129,7 @@ class ArchiveView:
         return ArchivePosition(*self.ranges[0][:2])
 
     def segments_until(self, position: ArchivePosition) -> list[Segment]:
-        """Return the segments (revision ranges of archive files) up to and including the archive position ``position``.
+        """Return the segments (revision ranges of archive files) up to and including ``position``.
 
         The last segment is cut off at that position.
         """
@@ -141,9 +141,9 @@ class ArchiveView:
         return found
 
     def position_at(self, timestamp: int) -> ArchivePosition:
-        """Return the last restorable revision that the backup had received by the time ``timestamp``.
+        """Return the position of the last restorable revision that the backup had received by ``timestamp``.
 
-        If the backup had received no such revision by then, return the first restorable revision.
+        If the backup had received no such revision by then, return the first restorable position.
         """
         covering = [each for each in self.ranges if each.since <= timestamp <= each.until]
         earlier = [each for each in self.ranges if each.until < timestamp]
@@ -164,7 +164,7 @@ class ArchiveView:
         return span.first
 
     def timestamp_of(self, position: ArchivePosition) -> tuple[int, bool]:
-        """Return ``(time, is_exact)`` for the change at the archive position ``position``.
+        """Return ``(time, is_exact)`` for the change at ``position``.
 
         - If a change file has the change, the time is when the backup received the change, and ``is_exact`` is true.
         - If only a snapshot has the change, the time is when the snapshot was taken, and ``is_exact`` is false. For the
@@ -184,10 +184,10 @@ class ArchiveView:
         """
         return 0 if base == self.segments[0].file else base.timestamp
 
-    # -- states ------------------------------------------------------------------------------------------------------
+    # -- keyspaces ---------------------------------------------------------------------------------------------------
 
     def keyspace_at(self, position: ArchivePosition) -> Keyspace:
-        """Return the keys that existed at the archive position ``position``. The position must be restorable.
+        """Return the keys that existed at ``position``. The position must be restorable.
 
         The keys are computed from a snapshot and the change files after it. If one of those files is corrupt, the
         method starts again from another snapshot.

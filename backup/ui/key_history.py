@@ -2,8 +2,8 @@
 
 The searches use key indexes, which list the changes in each archive file without the values.
 
-A position in the archive is a ArchivePosition object. Revision numbers can repeat after the source cluster is restored,
-so a ArchivePosition holds both a revision and the number of its timeline (a separate sequence of revisions).
+Revision numbers can repeat after the source cluster is restored. An ArchivePosition therefore holds both a revision and
+the number of its timeline (a separate sequence of revisions).
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ KeyAt = Callable[[Path, int, bytes], KeyValue | None]
 
 
 class QueryTimeout(BackupError):
-    """A search has reached its time limit. ``resume_at`` is the revision at which the search can be continued."""
+    """A search has reached its time limit. ``resume_at`` is the archive position at which the search can continue."""
 
     def __init__(self, resume_at: ArchivePosition) -> None:
         super().__init__("the search of the archive reached its time limit. Repeat the request to resume the search")
@@ -42,8 +42,9 @@ class KeyVersion(NamedTuple):
     """One version of a key in the archive.
 
     Attributes:
-        position: The first archive position (timeline and revision) at which this version can be shown. The position is
-            normally at ``revision``. It is later if the version is known only from a compacted snapshot.
+        position: The first archive position (timeline and revision) at which this version can be shown. Normally,
+            ``position.revision`` equals ``revision``. The position is later if the version was written before the
+            compact revision of the snapshot in which it was found.
         revision: The revision that wrote or deleted the key.
         file: The snapshot or change file in which the version was found.
     """
@@ -79,7 +80,7 @@ class ChangeFinder:
         self._verified: dict[Path, int] = {}
 
     def versions(self, key: bytes, position: ArchivePosition) -> Iterator[KeyVersion]:
-        """Yield the changes to ``key`` at or before the archive position ``position``, newest first.
+        """Yield the changes to ``key`` at or before ``position``, newest first.
 
         The position must be restorable. Raises QueryTimeout if the search takes longer than QUERY_SECONDS.
         """
@@ -101,7 +102,7 @@ class ChangeFinder:
             yield version
 
     def deletions(self, position: ArchivePosition, after: ArchivePosition | None = None) -> Iterator[KeyVersion]:
-        """Yield the key deletions at or before the archive position ``position``, newest first.
+        """Yield the key deletions at or before ``position``, newest first.
 
         If the position ``after`` is given, only the deletions that are later than ``after`` are included.
 
@@ -114,7 +115,7 @@ class ChangeFinder:
     def vanished_keys(self, position: ArchivePosition) -> Iterator[tuple[bytes, ArchivePosition]]:
         """Yield the keys that existed before a gap in the archive but not after the gap.
 
-        Each item is ``(key, position)``, where ``position`` is the first restorable ArchivePosition after the gap. Gaps
+        Each item is ``(key, gap_end)``, where ``gap_end`` is the first restorable ArchivePosition after the gap. Gaps
         that end after ``position`` are ignored.
         """
         for before, after in pairwise(self._view.ranges):
@@ -126,7 +127,7 @@ class ChangeFinder:
                 yield from ((key, ends[1]) for key in self._vanished[ends])
 
     def nearest(self, keys: KeySelector, position: ArchivePosition, *, earlier: bool) -> ArchivePosition | None:
-        """Find the first change to ``keys`` after the archive position ``position``, and return that change's position.
+        """Find the first change to ``keys`` after ``position``, and return that change's position.
 
         If ``earlier`` is true, find the last change before the position instead. The result is None if there is no such
         change. Raises QueryTimeout if the search takes longer than QUERY_SECONDS.

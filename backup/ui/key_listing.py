@@ -2,8 +2,8 @@
 
 The listing groups keys into folders, with the slash as the separator.
 
-Revision numbers can repeat in an archive, so this module identifies a revision by a ArchivePosition, which also holds a
-timeline number (see ``archive_queries.ArchivePosition``).
+Revision numbers can repeat in an archive, so this module identifies a revision by an ArchivePosition, which also holds
+a timeline number (see ``archive_queries.ArchivePosition``).
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Listing(NamedTuple):
     describe: Callable[[bytes], ListingRow]
 
     def page(self, prefix: bytes, text: bytes = b"", begin: bytes = b"") -> tuple[list[ListingRow], bytes | None]:
-        """Return ``(entries, next_key)`` for the page of entries under ``prefix`` that starts at the key ``begin``.
+        """Return ``(rows, next_key)`` for the page of keys and folders under ``prefix`` that starts at ``begin``.
 
         ``next_key`` is where the next page starts, or None for the last page. If ``text`` is set, only the keys that
         contain ``text`` are listed, and they are not grouped into folders.
@@ -59,7 +59,10 @@ class Listing(NamedTuple):
         return found[:PAGE_SIZE], found[PAGE_SIZE].name if len(found) > PAGE_SIZE else None
 
     def descend_single_folders(self, prefix: bytes) -> bytes:
-        """Descend from the folder ``prefix`` while the only entry is a subfolder, and return the final prefix."""
+        """Descend from the folder ``prefix`` through folders that contain only one subfolder, and return the prefix.
+
+        For example, if the only keys are ``/a/b/x`` and ``/a/b/y``, the prefix ``/`` becomes ``/a/b/``.
+        """
         while len(below := list(islice(self._entries(prefix, b"", prefix), 2))) == 1 and below[0].key_count:
             prefix = below[0].name
         return prefix
@@ -85,7 +88,7 @@ class Listing(NamedTuple):
 def keys_at(
     view: ArchiveView, finder: ChangeFinder, position: ArchivePosition, *, with_deleted: bool = False
 ) -> Listing:
-    """List the keys that existed at the archive position ``position``.
+    """List the keys that existed at ``position``.
 
     If ``with_deleted`` is true, the listing also includes the keys that were deleted at or before that position.
     """
@@ -107,7 +110,7 @@ def keys_at(
 
 
 def keys_changed(view: ArchiveView, finder: ChangeFinder, since: ArchivePosition, until: ArchivePosition) -> Listing:
-    """List the keys that were written or deleted between two points in time, ``since`` (exclusive) and ``until``."""
+    """List the keys that were written or deleted after the position ``since``, up to and including ``until``."""
     old, new = view.keyspace_at(since).entries, view.keyspace_at(until).entries
     deleted = {each.key: each.position for each in reversed(list(finder.deletions(until, since)))}
     changed = {key for key, entry in new.items() if old.get(key) != entry}

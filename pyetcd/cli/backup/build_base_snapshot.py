@@ -3,13 +3,13 @@
 A base snapshot is a full copy of the data, from which a restore starts. The build runs in a child process so that its
 CPU and memory usage does not delay the backup. The command line is:
 
-    python -m pyetcd.cli.backup.build_base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE
+    python -m pyetcd.cli.backup.build_base_snapshot ARCHIVE TIMELINE REVISION TIMESTAMP FILE
 
 The child process reads the archive's encryption key from standard input, in hex. It writes the data as of REVISION to
-FILE, and prints the snapshot's compact revision. MOMENT is the snapshot's time, as Unix time in milliseconds.
+FILE, and prints the snapshot's compact revision. TIMESTAMP is the snapshot's time, as Unix time in milliseconds.
 
-An archive can hold several numbered sequences of revisions, called timelines (see backup/file_names.py). HISTORY is the
-number of the timeline that contains REVISION.
+An archive can hold several numbered sequences of revisions, called timelines (see backup/file_names.py). TIMELINE is
+the number of the timeline that contains REVISION.
 """
 
 from __future__ import annotations
@@ -77,8 +77,8 @@ class BaseSnapshotBuilder:
 def build_snapshot(storage: Storage, timeline: int, revision: int, timestamp: int, target: Path) -> int:
     """Write a snapshot of the data at ``revision`` to the file ``target``, and return the snapshot's compact revision.
 
-    ``timeline`` is the number of the timeline that contains the revision. (A timeline is one sequence of revisions, and
-    an archive can hold several timelines.)
+    An archive can hold several numbered sequences of revisions, and ``timeline`` selects the sequence. ``timestamp`` is
+    the snapshot's time, as Unix time in milliseconds.
 
     The snapshot omits the old key versions that the source cluster had already compacted.
     """

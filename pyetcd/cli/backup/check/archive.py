@@ -87,7 +87,8 @@ def _check_indexes(archive: Archive) -> Iterator[str]:
 def is_comparable(archive: Archive, source_hash: SourceHash, timeline: int = 0) -> bool:
     """Return whether the archive has all the revisions that are needed to recompute one of the cluster's hashes.
 
-    The arguments ``source_hash`` and ``timeline`` are the fields of a RecordedHash.
+    ``source_hash`` is a HashKV result from the cluster. If ``timeline`` is 0, the function uses the newest timeline
+    (sequence of revisions) that has the hashed revision.
     """
     try:
         return archive.catalog.plan_restore(source_hash.revision, timeline).base.compacted <= source_hash.compacted

@@ -21,7 +21,7 @@ class Findings:
     def report_step(self, description: str, problems: Iterable[str]) -> None:
         """Print each problem as a failure, or print "ok" if there are none.
 
-        ``description`` describes what was checked.
+        ``description`` says what was checked.
         """
         before = self.failure_count
         for problem in problems:
