@@ -127,7 +127,11 @@ def _publish_deletion(
 ) -> ApplyResult:
     """Make the large deletion in ``draft`` visible to readers, and return the result of the request.
 
-    ``with_prev`` tells whether the response includes the previous values of the deleted keys.
+    Args:
+        draft: The unfinished revision that deletes the keys.
+        body: The encoded response without its header field.
+        work: The request's SlicedWork. The steps that free the deleted data are added to ``work.cleanup``.
+        with_prev: Whether the response includes the previous values of the deleted keys.
     """
     draft.store.revision += 1
     # The old key tree and the lists of deleted data are too large to free at once, so later steps free them.

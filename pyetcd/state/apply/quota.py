@@ -60,7 +60,10 @@ NO_QUOTA: Final = Quota(lambda: 0, -1, 0)
 
 
 def cost(field: str, r: Any) -> int:
-    """Return etcd's estimate of the number of bytes that a request adds to the database."""
+    """Return etcd's estimate of the number of bytes that a request adds to the database.
+
+    ``field`` is the request type, given as the name of its field in InternalRaftRequest.
+    """
     if field == "put":
         return put_cost(r)
     if field == "txn":

@@ -72,8 +72,8 @@ class SlicedWork:
         steps: A generator that applies the request. It yields None after each step, and finally yields the result.
             While the request is incomplete, reads see the previous state, and the caller must not apply another log
             entry. If the generator raises EtcdError, nothing has changed.
-        cleanup: Cleanup iterators that free the request's memory step by step. The caller must run them after it has
-            handled the result.
+        cleanup: Iterators that free the request's memory step by step. The caller must run them after it has handled
+            the result.
         within_quota: Whether the request fits in the storage quota. As in etcd, a request that does not fit is still
             applied, but the client receives an error.
     """

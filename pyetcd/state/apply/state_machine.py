@@ -108,7 +108,7 @@ class StateMachine:
             return error
 
     def _apply_with_quota(self, handler: Handler, field: str, request: Any, now: float) -> ApplyResult | SlicedWork:
-        """Apply a request, and record in the result's ``fits`` attribute whether the request was within the quota.
+        """Apply a request, and set the result's ``within_quota`` attribute.
 
         As in etcd, a request that exceeds the quota is still applied, but the client receives an error.
         """

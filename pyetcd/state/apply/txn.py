@@ -376,7 +376,10 @@ class TxnExecutor:
         self.txn = txn
 
     def execute_branch(self, r: Txn, path: Path) -> bytes:
-        """Execute the chosen branch, and return the encoded TxnResponse without its header field."""
+        """Execute one branch of the transaction ``r``, and return the encoded TxnResponse without its header field.
+
+        The next value of the iterator ``path`` is true for the success branch and false for the failure branch.
+        """
         succeeded = next(path)
         pieces = [b"\x10\x01"] if succeeded else []
         operations = r.success if succeeded else r.failure

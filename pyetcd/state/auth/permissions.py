@@ -41,7 +41,8 @@ def interval(key: bytes, range_end: bytes) -> Interval:
 def is_valid_permission(key: bytes, range_end: bytes) -> bool:
     """Return whether a key range can be granted.
 
-    The key must not be empty. The end must be empty, OPEN_END or greater than the key.
+    The key must not be empty. ``range_end`` must be empty (a single key), OPEN_END (no upper bound) or greater than the
+    key.
     """
     return bool(key) and (not range_end or range_end == OPEN_END or key < range_end)
 

@@ -198,7 +198,10 @@ class AuthStore(AuthRecords):
         return bytes(user.password)
 
     def authenticate(self, name: str, prefix: str, index: int) -> str:
-        """Issue a token for a user. The member that proposed the request has already checked the password."""
+        """Issue a token for a user. The member that proposed the request has already checked the password.
+
+        ``prefix`` is a random string, and ``index`` is a Raft log index. A simple token has the form ``PREFIX.INDEX``.
+        """
         if not self.enabled:
             raise AuthNotEnabled
         user = self.users.get(name)

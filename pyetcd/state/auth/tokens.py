@@ -1,6 +1,6 @@
 """Auth tokens, which a client presents instead of its password (docs/protocol/auth.md#simple-tokens).
 
-The clock and the random source are injected into each provider. jwt_tokens.py implements signed tokens.
+The clock and the random source are injected into each provider. jwt_tokens.py implements JSON Web Tokens.
 """
 
 from __future__ import annotations

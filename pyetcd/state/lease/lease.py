@@ -87,9 +87,9 @@ class Lease:
     def remaining(self, now: float) -> int:
         """Return the remaining TTL in whole seconds.
 
-        The result is rounded down, and exactly N seconds count as N - 1. For example, a 10-second lease reports 9 at
-        the instant of its grant. etcd also reports 9, because a little time passes before etcd computes the remaining
-        TTL.
+        The result is rounded down. If exactly N seconds remain, the result is N - 1. For example, a 10-second lease
+        reports 9 at the instant of its grant. etcd also reports 9, because a little time passes before etcd computes
+        the remaining TTL.
         """
         left = self.deadline - now
         return ceil(left) - 1 if left > 0 else int(left)

@@ -123,7 +123,7 @@ def erase_keys_steps(index: Index, keys: Iterable[bytes], deleted: Deletions) ->
 
 
 def _erase_in_leaf(index: Index, keys: list[bytes], deleted: Deletions) -> None:
-    """Delete the keys ``keys``, which must be sorted and must all be in the same tree leaf."""
+    """Delete ``keys``, which must be sorted and must all be in the same tree leaf."""
     live = index.live
     i, a = live.position(keys[0])
     leaf, b = live.leaves[i], a + len(keys)

@@ -73,8 +73,8 @@ class Hasher:
     """Computes the HashKV checksum of backend rows, which the caller passes to ``feed`` in ascending order.
 
     Args:
-        compact_revision: The revision of the previous compaction. The checksum omits tombstones at exactly this
-            revision, and includes every row after this revision.
+        compact_revision: The revision of the previous compaction. Rows after this revision are always included, even if
+            they are in ``skip``. Tombstones at exactly this revision are always omitted.
         skip: A list of sets of backend keys. The checksum omits the rows with these keys, because a compaction removes
             those rows.
     """
@@ -100,7 +100,7 @@ class Hasher:
 
 
 def hash_steps(index: Index, cache: HashCache, revision: int) -> Iterator[HashResult | None]:
-    """Compute the HashKV checksum of the store. ``revision`` is the revision to hash, or 0 for the current revision.
+    """Compute the HashKV checksum of the store at ``revision``, or at the current revision if ``revision`` is 0.
 
     Yield None periodically so that other requests can run, and finally yield the result.
     """

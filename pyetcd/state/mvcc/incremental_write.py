@@ -7,7 +7,7 @@ readers keep using the real store (``RevisionDraft.base``). The two stores are r
   are copy-on-write, so only the parts that the draft modifies are duplicated.
 - The stores share the rest of the History: the earlier revisions of each key, and the ordered list of all changes.
   Sharing is safe, because no read can request the draft's revision yet, and compactions wait for the draft to finish.
-- The draft writes its backend rows to an StagedBatch (backend.py), which backend reads do not see.
+- The draft writes its backend rows to a StagedBatch (backend.py), which backend reads do not see.
 
 ``RevisionDraft.publish`` finishes the draft. The draft's copies replace the originals, its rows join the backend's next
 commit, and its revision becomes the current revision.

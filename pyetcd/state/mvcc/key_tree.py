@@ -202,8 +202,8 @@ class KeyTree:
     def insert_all(self, position: Position, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
         """Insert new keys into one leaf. The keys must be sorted, and no existing key may lie between them.
 
-        The argument ``position`` is the insertion point, as ``(leaf index, index within the leaf)``. The caller must
-        pass at most ``MAX_LEAF_KEYS // 2`` keys (half a leaf), because this method splits the leaf at most once.
+        ``position`` is the insertion point, as ``(leaf index, index within the leaf)``. The caller must pass at most
+        ``MAX_LEAF_KEYS // 2`` keys (half a leaf), because this method splits the leaf at most once.
         """
         i, j = position
         leaf = self.leaves[i]

@@ -143,8 +143,8 @@ def _gather(
 
     Args:
         max_entries: The number of entries after which to stop reading, or 0 to read all entries.
-        is_fetched: Whether the entries come from the backend. If so, the generator yields more often for large entries,
-            because they take longer to read.
+        is_fetched: Whether the entries may come from the backend. If so, the generator yields more often for large
+            entries, because they take longer to read.
     """
     entries: list[bytes] = []
     seen = work = 0
@@ -218,9 +218,9 @@ def walk(
 def _lookup_batch(index: Index, i: int, a: int, b: int, deleted_keys: list[bytes], revision: int) -> list[Entry]:
     """Look up a small group of keys as of ``revision``, and return one entry per key, in key order.
 
-    The group consists of the keys at the indexes [a, b) of tree leaf ``i``, plus the deleted keys in ``deleted_keys``.
-    Keys that did not exist at ``revision`` are omitted. An entry is either an encoded KeyValue, or the packed revision
-    at which to look up that KeyValue in the backend.
+    The group consists of the keys at the indexes [a, b) of tree leaf ``i``, plus ``deleted_keys``. Keys that did not
+    exist at ``revision`` are omitted. An entry is either an encoded KeyValue, or the packed revision at which to look
+    up that KeyValue in the backend.
     """
     leaf, bound, at = index.live.leaves[i], packed_after(revision), index.history.revision_at
     keys = leaf.keys[a:b]

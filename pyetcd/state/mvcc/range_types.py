@@ -80,7 +80,7 @@ class Query:
 
     @property
     def explicit_order(self) -> bool:
-        """True if the query sets a sort order, unless that order is ascending by key.
+        """True if the query explicitly requests a sort order other than ascending by key.
 
         Such a query must read and sort all entries before it applies its limit.
         """

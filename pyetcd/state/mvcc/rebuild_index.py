@@ -70,7 +70,7 @@ class _Loader:
     def feed(self, backend_keys: Sequence[bytes], bodies: Sequence[bytes]) -> None:
         """Add one batch of backend rows.
 
-        ``backend_keys`` has the revision keys, and ``bodies`` has the encoded KeyValues.
+        For each row, ``backend_keys`` has the encoded revision, and ``bodies`` has the encoded KeyValue.
         """
         revs = to_packed_revisions(backend_keys, self._prefix_length)
         try:
@@ -103,7 +103,7 @@ class _Loader:
     def _all_new(self, keys: list[bytes], backend_keys: Sequence[bytes]) -> bool:
         """Return whether every row in a batch puts a key that no earlier row has used.
 
-        For each row, ``keys`` has the client's key, and ``backend_keys`` has the backend key.
+        For each row, ``keys`` has the key that the client wrote, and ``backend_keys`` has the encoded revision.
         """
         if len(b"".join(backend_keys)) > len(backend_keys) * (self._prefix_length + 17):
             return False
@@ -183,8 +183,7 @@ def _framed(bodies: Sequence[bytes]) -> list[bytes]:
 def to_packed_revisions(backend_keys: Sequence[bytes], prefix_length: int = 0) -> list[int]:
     """Convert sorted backend keys to packed revisions (one integer each).
 
-    The argument ``prefix_length`` is the number of prefix bytes to ignore in each key. Raises ValueError for an invalid
-    key.
+    The first ``prefix_length`` bytes of each key are ignored. Raises ValueError for an invalid key.
 
     Converting 2,000 keys takes 90 µs, compared with 840 µs for one ``revision.from_key`` call per key (`make micro`).
     """

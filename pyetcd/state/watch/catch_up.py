@@ -106,7 +106,7 @@ class CatchUpScheduler:
                     for watcher in chosen:
                         del self.waiting[watcher]
         self._last_start = now
-        # If enough watchers wait to fill another pass, start that pass as soon as this one finishes.
+        # If enough watchers wait to fill another scan, start that scan as soon as the current scan finishes.
         self._period = 0.0 if len(self.waiting) >= MAX_SCAN_WATCHERS else PERIOD
 
     def __len__(self) -> int:

@@ -105,7 +105,7 @@ class HistoryScan:
         elif self._sub and self._compacted != store.compact_revision:
             self._discard_partial_revision()  # the compaction may have removed part of the revision, so read it again
         self._compacted = store.compact_revision
-        # Read twice as many revisions as were written since the last step, so that the pass catches up.
+        # Read twice as many revisions as were written since the last step, so that the scan catches up.
         revision_limit = max(self._slice, min(2 * (store.revision - self._seen), MAX_REVISIONS))
         self._seen = store.revision
         end = store.revision + 1 if self._batches else 0

@@ -222,7 +222,7 @@ class WatchHub(WatchRegistry):
     def _first_undelivered(self, last_revision: int) -> int:
         """Return the first revision that the hub has not completely delivered to the up-to-date watchers.
 
-        The argument ``last_revision`` is the newest revision that the store has reported to the hub.
+        ``last_revision`` is the newest revision that the store has reported to the hub.
         """
         return last_revision if self.notifying else last_revision + 1
 

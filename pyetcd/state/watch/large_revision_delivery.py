@@ -54,7 +54,7 @@ def _send_response(
     the history.
     """
     watcher.fast_path = not watcher.has_options
-    watcher.next_revision = revision + 1  # so that WatchHub.replaced does not repeat the revision
+    watcher.next_revision = revision + 1  # so that on_store_replaced does not repeat the revision
     stream = watcher.stream
     if not response.count:
         return

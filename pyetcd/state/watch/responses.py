@@ -90,8 +90,9 @@ def progress(header: bytes, watch_id: int) -> bytes:
 def fragments(header_and_id: bytes, events: Sequence[bytes], limit: int) -> Iterator[bytes]:
     """Yield a watch response in fragments, and keep each fragment below ``limit`` bytes if possible.
 
-    ``header_and_id`` is the encoded response header and watch ID. A response that is below the limit or has only one
-    event is not split. An event is never split, so an event that exceeds the limit gets its own oversized fragment.
+    ``header_and_id`` holds the encoded fields with which every fragment begins. A response that is below the limit or
+    has only one event is not split. An event is never split, so an event that exceeds the limit gets its own oversized
+    fragment.
     """
     if len(header_and_id) + sum(map(len, events)) < limit or len(events) < 2:
         yield header_and_id + b"".join(events)

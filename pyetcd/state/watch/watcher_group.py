@@ -113,7 +113,7 @@ class IntervalIndex:
             del table[bound]
 
     def _add_bound(self, bound: bytes) -> None:
-        """Add a segment boundary at the key ``bound``, unless that boundary already exists."""
+        """Split the keyspace at ``bound``, where a watched range starts or ends. Do nothing if the split exists."""
         bounds = self.bounds
         at = bisect_left(bounds, bound)
         if at < len(bounds) and bounds[at] == bound:
@@ -143,7 +143,7 @@ class IntervalIndex:
     # -- lookup -----------------------------------------------------------------------------------------------
 
     def _compute_covering(self, at: int) -> tuple[_Interval, ...]:
-        """Return the watched ranges that cover segment number ``at``, and cache the result."""
+        """Return and cache the watched ranges that cover the keys from ``self.bounds[at]`` up to the next bound."""
         # Start from the nearest cached result to the left, and move right. At each bound, remove the ranges that end
         # there and add the ranges that start there.
         known = at
