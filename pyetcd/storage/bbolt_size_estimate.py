@@ -32,7 +32,7 @@ _FIXED: Final = 4  # two meta pages, the root, one leaf for all the small bucket
 _MIN_ENTRIES: Final = 2  # the minimum entries per leaf, even if they need more than one page
 _LEAVES: Final = (_FILL - _HEADER) // (16 + 17)  # leaves per branch page
 _ENTRY: Final = 16  # a leaf element's header
-PRECOMPUTED_SIZES: Final = _FILL - _HEADER - _ENTRY + 1  # LEAF_BYTES has the precomputed share of smaller entries
+PRECOMPUTED_SIZES: Final = _FILL - _HEADER - _ENTRY + 1  # LEAF_BYTES caches leaf_bytes() for all smaller sizes
 
 
 def leaf_bytes(size: int) -> int:
@@ -48,7 +48,7 @@ def leaf_bytes(size: int) -> int:
     return -(-pages * _FILL // entries)
 
 
-# A lookup takes 0.05 µs, whereas computing a share takes 0.35 µs (`make micro`).
+# A lookup takes 0.05 µs, whereas calling leaf_bytes() takes 0.35 µs (`make micro`).
 LEAF_BYTES: Final = tuple(leaf_bytes(size) for size in range(PRECOMPUTED_SIZES))
 
 

@@ -86,7 +86,10 @@ class Checkpointer:
         self._running = False
 
     def applied(self, index: int, term: int, members: Callable[[], ConfState]) -> None:
-        """Record that entries up to ``index`` are committed to the backend, and start a checkpoint if one is due."""
+        """Record that entries up to ``index`` are committed to the backend, and start a checkpoint if one is due.
+
+        ``term`` is the term of the entry at ``index``. ``members`` is a function that returns the voters and learners.
+        """
         if self._running:
             return
         wal_bytes = self._wal.bytes_written - self._bytes_at_last

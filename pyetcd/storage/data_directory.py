@@ -36,8 +36,8 @@ class DataDirectory:
     OSError if the directory cannot be created.
 
     The attributes ``member``, ``wal``, ``snap`` and ``database`` are the paths of subdirectories. On Linux, these paths
-    start with ``/proc/self/fd/N``, so they stay valid if the data directory is renamed. Use directory_handle.readable()
-    to convert such a path for display.
+    start with ``/proc/self/fd/N``, so they stay valid if the data directory is renamed. Use
+    directory_handle.resolve_fd_paths() to convert such a path for display.
     """
 
     def __init__(self, path: str, wal_dir: str = "", member: str = "") -> None:
@@ -79,7 +79,7 @@ class DataDirectory:
     def new_database_dir(self) -> str:
         """Create an empty directory for a new database, and return its path.
 
-        When the new database is complete, replace_database.accept() puts the new database in place of the old database.
+        When the new database is complete, call replace_database.install_database() to replace the old database.
         """
         shutil.rmtree(os.path.join(self.snap, PARTIAL), ignore_errors=True)
         return self._open_directory(os.path.join(self.snap, PARTIAL))

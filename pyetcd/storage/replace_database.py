@@ -8,7 +8,7 @@ The database is in the directory ``rocks``. The replacement has four steps:
 3. ``rocks`` is renamed to ``rocks.replaced``, and ``rocks.received`` is renamed to ``rocks``.
 4. ``rocks.replaced`` is removed when the last reader of the old database has finished.
 
-After a crash, settle() completes the replacement if step 2 was done, and otherwise keeps the old database.
+After a crash, recover_replacement() completes the replacement if step 2 was done, and otherwise keeps the old database.
 """
 
 from __future__ import annotations

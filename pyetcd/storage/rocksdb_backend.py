@@ -47,7 +47,7 @@ from pyetcd.storage.rocksdb_reader import RocksReader, Row
 
 _PREFIX: Final = {bucket: bytes((n,)) for n, bucket in enumerate(Bucket, start=1)}
 _AFTER: Final = {bucket: bytes((n + 1,)) for n, bucket in enumerate(Bucket, start=1)}
-_SIZE_ESTIMATE_KEY: Final = b"\xff"  # the key of the page account, which sorts after all buckets
+_SIZE_ESTIMATE_KEY: Final = b"\xff"  # the key of the size estimate, which sorts after all buckets
 _UNFINISHED: Final = b"\xfe"  # stores the key of the first uncommitted revision (begin_staged_batch)
 _FEW_ROWS: Final = 64
 _FEW_BYTES: Final = 256 << 10

@@ -35,7 +35,7 @@ class RocksReader:
         db: The open database.
         path: The database directory to show in error messages.
         on_corruption: A function that is called with each DamagedState error, so that the error can be logged.
-        snapshot_range: The directory that was actually passed to RocksDB, such as a temporary directory of links. Error
+        opened_path: The directory that was actually passed to RocksDB, such as a temporary directory of links. Error
             messages show ``path`` in its place.
     """
 

@@ -202,9 +202,12 @@ class WriteAheadLog:
     def _queue_hard_state(self, entries: Sequence[Entry]) -> None:
         """Queue a record of the Raft hard state, to be written after ``entries`` in the same WAL write.
 
-        The record does not mark entries of the same write as committed, unless the commit index is 1. For example, with
-        entries 10 to 20 and a commit index of 15, the record stores the commit index 9. The next synced write stores
-        the actual commit index.
+        Crash recovery assumes that all entries up to a stored commit index were completely written. A crash could
+        interrupt this write, so the record's commit index is capped just below the first of ``entries``. A commit index
+        of 1 is never capped.
+
+        For example, with entries 10 to 20 and a commit index of 15, the record stores the commit index 9. The next
+        synced write stores the actual commit index.
         """
         # Crash recovery treats a commit index in the WAL as proof that the entries up to that index were completely
         # written (recovery.check_nothing_committed_after). The proof holds only if the commit index is stored in a
@@ -253,7 +256,11 @@ class WriteAheadLog:
         return lambda: self._tail.cut(size, segment, header)
 
     def _write(self, data: bytes, offset: int, before: Job | None, cut: Job | None) -> None:
-        """Write and sync ``data``. This runs on the writer thread, or on the event loop for a small write."""
+        """Write and sync ``data``. This runs on the writer thread, or on the event loop for a small write.
+
+        The optional job ``before`` runs before the write. The optional job ``cut`` runs after the write, and starts the
+        next segment file.
+        """
         if self.failure is not None:
             raise self.failure
         try:

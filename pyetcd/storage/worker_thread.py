@@ -38,8 +38,8 @@ class Worker(Protocol):
 class ThreadWorker:
     """A Worker that runs its jobs on a thread. The thread starts when the first job is submitted.
 
-    The argument ``call_from_thread(function, *args)`` must schedule ``function`` on the event loop and must be safe to
-    call from any thread.
+    ``call_from_thread(function, *args)`` must schedule ``function`` on the event loop and must be safe to call from any
+    thread.
     """
 
     def __init__(self, call_from_thread: Callable[..., object], name: str) -> None:

@@ -139,7 +139,7 @@ class BboltReader:
     ) -> Iterator[list[Row]]:
         """Yield the rows of each leaf in the subtree at ``page``, and check that all keys lie in [low, high).
 
-        The argument ``start_key`` is a key. A leaf is skipped if all of its keys are less than that key.
+        A leaf is skipped if all of its keys are less than ``start_key``.
         """
         if depth > _MAX_DEPTH:
             raise ValueError(f"page {page}: the tree has more than {_MAX_DEPTH} levels")

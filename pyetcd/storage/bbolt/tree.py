@@ -40,8 +40,8 @@ Node = LeafNode | BranchNode
 class TreeBuilder:
     """An iterable that builds one B+tree from sorted rows and yields the nodes of the tree.
 
-    The nodes get consecutive pages, starting at the page ID ``next_page``. A Tree can be iterated only once. Afterward,
-    ``root`` is the page ID of the root node, and ``next_page`` is the first unused page ID.
+    The nodes get consecutive pages, starting at the page ID ``next_page``. A TreeBuilder can be iterated only once.
+    Afterward, ``root`` is the page ID of the root node, and ``next_page`` is the first unused page ID.
     """
 
     def __init__(self, rows: Iterable[Row], next_page: int) -> None:

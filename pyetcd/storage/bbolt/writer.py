@@ -89,7 +89,8 @@ class BboltImage:
 class _NodeWalker:
     """An iterable over the B+tree nodes of all buckets in a bbolt file. The nodes of the root bucket come last.
 
-    Each item is ``(node, flags)``, where ``flags`` is the bbolt flags value for every row of a leaf node.
+    Each item is ``(node, flags)``. If the node is a leaf, each of its rows must be written with ``flags``. The value is
+    SUB_BUCKET in the root bucket, whose rows are buckets, and 0 in all other buckets.
     """
 
     def __init__(self, names: list[bytes], rows: Rows) -> None:
