@@ -19,7 +19,7 @@ def write_atomically(path: Path, text: str) -> None:
 def replace(path: Path, text: str) -> None:
     """Replace the file at ``path`` with a new file that is synced to disk.
 
-    Raises OSError, in which case ``path`` is unchanged.
+    Raises OSError if the file cannot be written or renamed. In that case, ``path`` is unchanged.
     """
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     scratch = path.with_name(path.name + ".new")

@@ -37,6 +37,6 @@ def ui_url(host: str, port: int, token: str) -> str:
 def create_access_check(host: str, token: str) -> AccessCheck:
     """Return the access check for a web UI that listens on ``host``, which is a name or an IP address.
 
-    ``token`` is the access token that requests must send.
+    Requests must send ``token`` as their bearer token.
     """
     return AccessCheck((socket.gethostname(), host), token)

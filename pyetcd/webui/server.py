@@ -126,7 +126,7 @@ class WebUIHandler(BaseHTTPRequestHandler):
         self.respond(status, json.dumps({"error": reason}).encode(), JSON)
 
     def respond(self, status: HTTPStatus, body: bytes, content_type: str) -> None:
-        """Send a complete response. ``content_type`` is the content type."""
+        """Send a complete response: the status line, the headers and ``body``."""
         self.start_response(status, content_type, {"Content-Length": str(len(body))})
         self.wfile.write(body)
 
