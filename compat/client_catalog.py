@@ -20,7 +20,8 @@ def all_clients() -> list[Client]:
 def select(names: list[str], exclude: list[str] | None = None, *, fast: bool = False) -> list[Client]:
     """Return the clients that match a pattern in ``names`` and no pattern in ``exclude``.
 
-    An empty ``names`` matches all clients. Raises LookupError for a pattern that matches no client.
+    An empty ``names`` matches all clients. If ``fast`` is true, only clients with ``fast = true`` in their client.toml
+    are returned. Raises LookupError for a pattern that matches no client.
     """
     known = all_clients()
     for name in [*names, *(exclude or [])]:

@@ -26,7 +26,7 @@ Mask = tuple[re.Pattern[str], str]
 def run_program(
     command: Sequence[str], environment: Mapping[str, str], target: Target, masks: Sequence[Mask], timeout: float
 ) -> Transcript:
-    """Run a client's test program with a time limit of ``timeout``, and return its parsed output.
+    """Run a client's test program for at most ``timeout`` seconds, and return its parsed output.
 
     Raises NotRun if the program cannot be started, or if it reports that it cannot run on this machine (exit status
     77).

@@ -156,7 +156,11 @@ def _rust(folder: Path, environment: Path, settings: Settings) -> None:
 
 
 def _protoc(environment: Path) -> dict[str, str]:
-    """Install protoc from PyPI if it is missing. Rust clients compile etcd's .proto files during their build."""
+    """Install protoc from PyPI if it is missing. Rust clients need protoc to compile etcd's .proto files.
+
+    Return the extra environment variables for the build: ``{"PROTOC": path}``, or ``{}`` if protoc was already
+    available.
+    """
     if "PROTOC" in os.environ or shutil.which("protoc"):
         return {}
     tools = environment / "protoc"

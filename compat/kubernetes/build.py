@@ -110,7 +110,7 @@ def _module_folder(module: str) -> Path:
 
 
 def _copy(module: Path, target: Path) -> None:
-    """Copy a module and make its directories writable, because the module cache is read-only."""
+    """Copy a Go module out of Go's read-only module cache, and make the directories of the copy writable."""
     shutil.copytree(module, target, copy_function=shutil.copyfile)
     for directory, _, _ in os.walk(target):
         os.chmod(directory, 0o755)

@@ -82,8 +82,8 @@ def _dependent(name: str, owner: Json) -> Json:
 def _is_collected(api: Api, path: str, owner: str, prefix: str, remaining: int) -> bool:
     """Return whether Kubernetes has finished garbage collection for the deleted object ``owner``.
 
-    The owner must be gone, and exactly ``remaining`` dependents must remain. ``remaining`` is 0 unless the owner was
-    deleted with the Orphan propagation policy. The remaining dependents must have no owner reference.
+    The owner must be gone, and exactly ``remaining`` dependents must still exist. ``remaining`` is 0 unless the owner
+    was deleted with the Orphan propagation policy. The remaining dependents must have no owner reference.
     """
     items = api.get(path)["items"]
     mine = [item for item in items if item["metadata"]["name"].startswith(prefix)]

@@ -19,9 +19,9 @@ class ScenarioFailed(RuntimeError):
 
 
 def wait_until(condition: Callable[[], bool], what: str, timeout: float, interval: float = 0.1) -> float:
-    """Call the function ``condition`` until it returns true, and return the elapsed seconds.
+    """Call ``condition`` every ``interval`` seconds until it returns true, and return the elapsed seconds.
 
-    Raises ScenarioFailed if the timeout ``timeout`` is exceeded. ``what`` describes the condition for that error.
+    Raises ScenarioFailed after ``timeout`` seconds. ``what`` describes the condition in the error message.
     """
     started_at = time.monotonic()
     while not condition():

@@ -119,7 +119,11 @@ def _measurements(row: Row) -> Iterator[str]:
 
 
 def _ratio(name: str, official: float, ours: float) -> str:
-    """Return a ratio that is above 1 if pyetcd has the higher throughput or the shorter time."""
+    """Format the ratio between the measurements on upstream etcd (``official``) and on pyetcd (``ours``).
+
+    A ratio above 1 means that pyetcd has the higher throughput or the shorter time. Return "" if either value is 0, or
+    if ``name`` is a measurement for which neither higher nor lower is better.
+    """
     if name in NEUTRAL or not official or not ours:
         return ""
     return f"{ours / official if name.endswith(HIGHER_IS_BETTER) else official / ours:.2f}"

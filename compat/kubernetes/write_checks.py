@@ -148,7 +148,7 @@ def check_conflicts(run: ScenarioRun) -> None:
 
 
 def _increment(run: ScenarioRun, path: str) -> int:
-    """Increment the counter, retrying after each conflict, and return the number of conflicts."""
+    """Increment the counter in the ConfigMap at ``path``, retrying on conflict. Return the number of conflicts."""
     for tries in range(10_000):
         read = run.api.get(path)
         read["data"]["count"] = str(int(read["data"]["count"]) + 1)

@@ -50,7 +50,8 @@ def normalize(name: str, recorded: Any, actual: Any, revision: int) -> None:
         name: The name of the RPC.
         recorded: The response in the recording.
         actual: The response of the server under test.
-        revision: The revision that the header of ``actual`` is expected to have.
+        revision: The revision that the header of ``actual`` is expected to have. It replaces a nonzero revision in the
+            header of ``recorded``.
     """
     for response in (recorded, actual):
         if hasattr(response, "header"):

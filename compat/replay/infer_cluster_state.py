@@ -75,7 +75,7 @@ def leases_of(exchange: DecodedCall) -> set[int]:
 
 
 def granted_ttl(exchange: DecodedCall) -> int:
-    """Return the granted TTL that a response reports, or 0."""
+    """Return the TTL with which a lease was granted, according to a recorded response, or 0 if it reports no TTL."""
     if exchange.response is None or not exchange.rpc.startswith("Lease."):
         return 0
     return int(getattr(exchange.response, "grantedTTL", getattr(exchange.response, "TTL", 0)))

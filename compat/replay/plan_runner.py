@@ -94,10 +94,10 @@ class PlanRunner:
             self._send_or_postpone(exchange)
 
     def _creates_revision(self, exchange: DecodedCall, revision: int) -> bool:
-        """Return whether replaying the write ``exchange`` now would make the recorded changes of ``revision``.
+        """Return whether the recorded write ``exchange``, if sent now, would change the keys that ``revision`` changed.
 
-        Only a LeaseRevoke request is checked, because its lease may now have different keys than in the recording. For
-        any other request, the result is True.
+        The result is False only for a LeaseRevoke request whose lease does not have exactly the keys that ``revision``
+        deleted in the recording. Other requests are not checked.
         """
         if exchange.rpc != "Lease.LeaseRevoke":
             return True

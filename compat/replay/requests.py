@@ -63,10 +63,10 @@ class RequestReplayer:
         return not (exchange.rpc in infer_cluster_state.WAITING_RPCS and is_success) or self._holds_lock(exchange)
 
     def can_postpone(self, exchange: DecodedCall) -> bool:
-        """Return whether the replay may postpone the recorded request ``exchange``.
+        """Return whether the recorded request ``exchange`` may be replayed at a later revision instead of now.
 
-        The result is true if, in the recording, the request may have run at a revision that the replay has not reached
-        yet.
+        A recording does not always show the exact revision at which a request ran. For example, a request may have run
+        at any revision from 5 to 7. The result is then True until the replay reaches revision 7.
         """
         return self._state.revision < min(self._index.last, self._index.latest_possible(exchange.call.time))
 
@@ -162,7 +162,9 @@ class RequestReplayer:
             self._candidate.note_auth_change(name)
 
     def _find_race(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> Undecided | None:
-        """Return an Undecided if a concurrent change can explain why two responses differ, or else None.
+        """Check whether a concurrent change during the recording can explain why two responses differ.
+
+        If so, return an Undecided, which counts as neither a match nor a mismatch. Otherwise, return None.
 
         ``exchange`` holds the recorded response, and ``outcome`` holds the response of the server under test.
         ``fields`` names the response fields that differ.

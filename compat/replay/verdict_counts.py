@@ -80,7 +80,10 @@ class Results:
         self.reasons[kind, name, verdict.reason] += 1
 
     def resolve_pending(self, origin: Origin, name: str, verdict: Verdict, revision: int = 0, key: bytes = b"") -> None:
-        """Count a verdict as ``count`` does, and decrease ``pending``, the number of requests without a verdict."""
+        """Record the verdict of a request that was waiting to be replayed, and decrease the counter ``pending``.
+
+        The arguments are the same as for the method ``count``.
+        """
         self.pending -= 1
         self.count(origin, name, verdict, revision, key)
 

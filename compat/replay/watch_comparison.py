@@ -117,7 +117,11 @@ class WatchComparison:
         return self.creation_verdict()
 
     def creation_verdict(self) -> Verdict:
-        """Return the verdict for a watcher that could not be created in the recording, in the replay, or in both."""
+        """Return the result of the comparison for a watcher whose creation failed in the recording or in the replay.
+
+        The result lists the differences, and is empty if both servers failed in the same way. If there is no difference
+        but the comparison was inconclusive, the result is an Undecided with the reason.
+        """
         return self.differences or self.undecided or []
 
     def _compare(self, recorded: Event, actual: Event) -> None:

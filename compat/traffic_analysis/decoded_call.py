@@ -60,7 +60,7 @@ def rpc_name(origin: Origin) -> str:
 
 
 def decode(message_type: Any, body: bytes) -> Any:
-    """Return a message of the class ``message_type``, or None if ``body`` is malformed."""
+    """Parse ``body`` as a protobuf message of ``message_type``. Return None if ``body`` is malformed."""
     try:
         return message_type.FromString(body)
     except (DecodeError, UnicodeError):

@@ -93,10 +93,9 @@ def name_at(packet: bytes, offset: int) -> tuple[str, int]:
 
 
 def poll_query(resolver: Resolver, name: str, kind: str, should_resolve: bool) -> list[str]:
-    """Repeat a DNS query until it has the wanted outcome or WAIT_SECONDS have passed, and return the last answer.
+    """Repeat a DNS query until ``name`` resolves, or until it stops resolving if ``should_resolve`` is false.
 
-    If ``should_resolve`` is true, the function waits for ``name`` to resolve. Otherwise, it waits for ``name`` to stop
-    resolving.
+    ``kind`` is the DNS record type. The function gives up after WAIT_SECONDS. It returns the answer to the last query.
     """
     end = time.monotonic() + WAIT_SECONDS
     while True:

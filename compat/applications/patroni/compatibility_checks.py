@@ -35,10 +35,10 @@ def wait_until(condition: Any) -> bool:
 
 
 def poll_cluster(dcs: Any, find: Any) -> object:
-    """Poll the cluster state through the Patroni client ``dcs`` until ``find`` returns a true value for that state.
+    """Poll Patroni's cluster state until ``find(state)`` returns a true value, and return the result of ``find``.
 
-    Return the result of ``find``. Polling is necessary because each Patroni node has its own watch, so a change reaches
-    the nodes at different times.
+    ``dcs`` is the etcd client of one Patroni node. Polling is necessary because each Patroni node has its own watch, so
+    a change reaches the nodes at different times.
     """
     found: list[Any] = []
 

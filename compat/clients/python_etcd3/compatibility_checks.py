@@ -21,7 +21,7 @@ def connect(**options: str) -> Any:
 
 
 def shown(pair: Any) -> object:
-    """Return the value and the metadata from the result of a read."""
+    """Return the fields to print for the ``(value, metadata)`` pair that a python-etcd3 read returns."""
     value, meta = pair
     if meta is None:
         return value

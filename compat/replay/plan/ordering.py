@@ -1,4 +1,4 @@
-"""Choose the position of each recorded request in the replay. A position is represented as a ``ReplayPosition``.
+"""Decide at which point in the replay each recorded request is sent.
 
 docs/concepts/how-replay-works.md#ordering-rules describes the rules.
 """
@@ -143,7 +143,7 @@ def _position_error(exchange: DecodedCall, index: RecordingLookup) -> ReplayPosi
     """Return the point in the replay at which to send a recorded request that failed or that found no lease.
 
     If the request raced with a compaction or a write, its correct response is unknown. The function then returns an
-    Undecided.
+    Undecided object with that reason instead of a position.
     """
     # An error response contains no revision, so the position is inferred from the request's timing and error message.
     error, began, ended = exchange.call.error, exchange.call.began, exchange.call.time
