@@ -181,7 +181,7 @@ def _run_jobs(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) 
 
 
 def _print_result(console: Console, result: CaseResult) -> None:
-    """Print why a test case could not run, if it could not, and up to three differences for each step."""
+    """Print up to three differences for each step of a test case. If the case could not run, print the error first."""
     if result.error:
         console.print(f"{result.case.name}: could not run: {result.error}")
     for results in result.compared_steps:

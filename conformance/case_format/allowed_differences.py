@@ -37,7 +37,7 @@ class AllowedDifference:
         return all(actual or not required for required, actual in conditions)
 
     def permits(self, expected: int, actual: int, live: bool) -> bool:
-        """Return whether the actual number ``actual`` is close enough to the expected number ``expected``.
+        """Return whether the value ``actual`` of a response field is close enough to ``expected``.
 
         The numbers must be equal, unless this rule's ``how`` field has the form "up to N less". In that case,
         ``actual`` may be up to N below ``expected``. If ``live`` is true, ``actual`` may also be up to N above

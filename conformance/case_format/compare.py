@@ -30,7 +30,7 @@ class Difference:
 class Comparison:
     differences: list[Difference] = field(default_factory=list)
     allowed: list[str] = field(default_factory=list)  # the paths of fields with a permitted difference
-    normalized: Outcome | None = None  # the observed outcome, with its numbers mapped to those of the recording
+    normalized: Outcome | None = None  # the actual outcome, with its IDs and counters mapped to the recorded values
 
     @property
     def same(self) -> bool:
@@ -221,7 +221,11 @@ def _compare_responses(
 
 
 def field_differences(old: Message, new: Message, prefix: str = "") -> list[Difference]:
-    """Return the differing leaf fields, by path. An empty submessage differs from a missing one."""
+    """Compare two protobuf messages recursively, and return a Difference for each field that differs.
+
+    ``old`` is the expected message, and ``new`` is the actual message. Each Difference has a field path such as
+    ``header.revision``, preceded by ``prefix``. An empty submessage differs from a missing submessage.
+    """
     found: list[Difference] = []
     for descriptor in old.DESCRIPTOR.fields:
         path = prefix + descriptor.name

@@ -158,7 +158,7 @@ class IdMapping:
     def translate_response(self, body: bytes, message_type: type[Message]) -> bytes:
         """Return a serialized response with the server's IDs and counters replaced by those in etcd's recordings.
 
-        If ``body`` is not a valid message of the class ``message_type``, return ``body`` unchanged.
+        If ``body`` cannot be parsed as ``message_type``, return ``body`` unchanged.
         """
         if self.is_identity:
             return body

@@ -70,8 +70,7 @@ def expand(text: str, variables: Mapping[str, int | str]) -> str:
 def parse(text: str, message_type: type[Message], variables: Mapping[str, int | str] = CONSTANTS) -> Message:
     """Parse the text of a message.
 
-    Raises TextError if the text uses an undefined variable, or is not valid protobuf text for the type
-    ``message_type``.
+    Raises TextError if the text uses an undefined variable, or is not valid protobuf text for ``message_type``.
     """
     try:
         return text_format.Parse(expand(text, variables), message_type())

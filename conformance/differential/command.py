@@ -35,7 +35,8 @@ URL = re.compile(r"\w+://|\S+:\d+$")
 def duel(arguments: argparse.Namespace) -> int:
     """Run the differential tests, and print any difference. With ``--save``, also save each difference as a test case.
 
-    Return 0 if there is no difference, 1 if there is a difference, and 2 if the servers could not be tested.
+    Return the exit status, which is 1 if there is a difference and 0 otherwise. Raises CannotTest if the servers could
+    not be tested, which makes the command exit with status 2.
     """
     try:
         return int(_duel(arguments, terminal()))
@@ -147,8 +148,8 @@ def _run_block(
 ) -> Divergence | None:
     """Run the steps in ``script[index]`` on both servers, and return the first difference in their responses, or None.
 
-    ``runner`` sends each step to both servers. If the script generator ``generator`` is given, the function passes it
-    the reference server's responses.
+    ``runner`` sends each step to both servers. If ``generator`` is given, it receives the reference server's responses,
+    so that it can use the current revision in the requests that it generates next.
 
     Raises UnexpectedElection if the responses differ after an election that no step requested, because the election may
     have caused the difference.
@@ -169,7 +170,8 @@ def minimize_script(
 ) -> tuple[Blocks, Divergence]:
     """Remove steps from a script for as long as the two servers still respond differently.
 
-    Return the shortened script and the last Divergence that was observed.
+    ``divergence`` is the difference that the full script produced. At most ``attempts`` shorter scripts are tried.
+    Return the shortened script and the last difference that was observed.
     """
     last = divergence
 

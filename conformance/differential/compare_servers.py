@@ -72,9 +72,10 @@ class SideBySideRunner:
         return outcome, divergence
 
     def _wait_for_slower_server(self, step: Step, left: StepResult, right: StepResult) -> None:
-        """If ``left`` and ``right`` have different numbers of watch responses, read more from the server with fewer.
+        """If one server has sent fewer watch responses for ``step`` than the other, read more from that server.
 
-        The additional responses are appended to that server's result.
+        ``left`` is the result from the reference server, and ``right`` is the result from the server under test. The
+        additional responses are appended to the slower server's result.
         """
         # On a busy machine, a server's watch responses can arrive after the step has stopped waiting.
         for _ in range(REPEATS):

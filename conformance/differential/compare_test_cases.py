@@ -46,7 +46,8 @@ Members update their versions only every few seconds.
 def run_recorded_cases(names: list[str], seed: int, servers: ServerPair, console: Console) -> bool:
     """Run the named cases on both servers, and return True if the two servers respond differently in any case.
 
-    Raises CannotTest if the run is inconclusive.
+    Raises CannotTest if no case could run. Also raises CannotTest if no difference was found, but a cluster did not
+    start or had no leader.
     """
     with _with_shared_clusters(servers) as shared:
         outcomes = {case.name: _run_and_report(case, seed, shared, console) for case in load_all(only=names)}
@@ -85,7 +86,7 @@ def _with_shared_clusters(servers: ServerPair) -> Iterator[ServerPair]:
 
 
 def _run_and_report(case: Case, seed: int, servers: ServerPair, console: Console) -> str:
-    """Run a case, print the details, and return its result."""
+    """Run a test case on both servers, and print the result. Return SAME, DIFFERENT, SKIPPED or CLUSTER_FAILED."""
     if case.name in SKIPPED_CASES:
         console.print(f"{case.name}: skipped because {SKIPPED_CASES[case.name]}")
         return SKIPPED

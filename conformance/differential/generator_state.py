@@ -14,15 +14,15 @@ Lines = list[str]
 
 
 def member_for_stream(stream: str) -> int:
-    """Return the number of the member that serves a stream in a multi-node cluster."""
+    """Return the number of the cluster member to which the named watch stream connects, such as 1 for ``w0``."""
     return STREAMS.index(stream) + 1
 
 
 class RequestGenerator:
     """Generates random requests as lines of a test script.
 
-    The attribute ``v`` generates random field values, and the attribute ``model`` is a model of the servers' current
-    state. The attribute ``uses_streams`` is true if the script uses watch streams.
+    The attribute ``v`` generates random field values, and the attribute ``model`` tracks the servers' current state.
+    The attribute ``uses_streams`` is true if the script uses watch streams.
     """
 
     def __init__(self, random: Random, members: int, uses_streams: bool) -> None:

@@ -48,10 +48,10 @@ class ServerPair:
 
     @property
     def external_preflights(self) -> list[Preflight]:
-        """What the test found when it inspected each external server of this pair.
+        """The preflight results for each server of this pair that was already running before the test.
 
-        An external server is a server that was already running before the test. The test inspects such a server to
-        determine which requests could harm the server or its other clients.
+        The preflight check inspects such a server to determine which requests could harm the server or its other
+        clients.
         """
         sides = (self.reference, self.endpoint)
         return [
@@ -77,7 +77,10 @@ class ServerPair:
 
     @contextmanager
     def open_session(self, case: Case) -> Iterator[SideBySideRunner]:
-        """Run both servers, configured for this case, for the duration of the ``with`` block."""
+        """Prepare both servers for ``case``, and yield a runner that sends each step to both servers.
+
+        When the ``with`` block exits, each server is stopped or cleaned up.
+        """
         with ThreadPoolExecutor(2) as pool:
             starting = [pool.submit(target.session, case) for target in (self.reference, self.endpoint)]
             try:
@@ -96,9 +99,9 @@ def script_case(name: str) -> Case:
 
 
 def retry_after_election(attempt: Callable[[], Result], name: str, console: Console | None) -> Result:
-    """Call the function ``attempt`` and return its result. Retry if the function raises UnexpectedElection.
+    """Return the result of ``attempt()``, retrying if the call raises UnexpectedElection.
 
-    Raises CannotTest after MAX_ATTEMPTS such attempts.
+    Raises CannotTest if all MAX_ATTEMPTS calls raise UnexpectedElection.
     """
     for _ in range(MAX_ATTEMPTS):
         with suppress(UnexpectedElection):

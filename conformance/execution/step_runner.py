@@ -29,7 +29,7 @@ _CLIENT_OPTIONS = {"timeout", "gzip"}
 
 @dataclass(slots=True)
 class StepResult:
-    """The result of one test step. ``comparison`` is None during recording."""
+    """The result of one test step. ``comparison`` is None while the expected responses are being recorded."""
 
     step: Step
     method: str

@@ -21,7 +21,7 @@ def check_revisions(cluster: Cluster) -> int:
 
     Raises:
         Violated: If a member lacks the key, or stores the key at another revision.
-        NotReady: If a member has exited, or the write or a read keeps failing until the recovery timeout.
+        NotReady: If a member has exited, or the write or a read keeps failing until ``Cluster.retry`` times out.
     """
     key, revision = cluster.retry(partial(_put_new_key, cluster.nodes[0]), "no write was acknowledged")
     responses = [

@@ -103,7 +103,8 @@ class Round:
     def _choose_target(self, fault: str) -> tuple[Node, InjectedFault]:
         """Wait until the next fault is due, and choose the member that receives the fault.
 
-        The leader is twice as likely to be chosen as each follower.
+        Return the member and a record that describes this injection. The leader is twice as likely to be chosen as each
+        follower.
         """
         if was_healthy := self._random.random() < AFTER_RECOVERY:
             self._cluster.wait_for_all()

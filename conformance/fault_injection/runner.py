@@ -22,8 +22,8 @@ from .write_downtime import Outages
 class HuntRunner:
     """Runs the rounds of a fault-injection test, and minimizes and reproduces each violation.
 
-    ``repro_attempts`` is the number of attempts to reproduce a violation. ``artifacts_dir`` is the directory for logs
-    and data.
+    ``repro_attempts`` is the number of attempts to reproduce a violation. If ``artifacts_dir`` is set, the members'
+    logs and data are copied to that directory after each new violation.
     """
 
     def __init__(

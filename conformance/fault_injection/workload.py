@@ -119,10 +119,12 @@ class Workload:
             yield
 
     def save_history(self) -> int:
-        """Write a marker key, add all events up to that write to the saved history, and return the write's revision.
+        """Save the store's events for the checks at the end of the test round, and return the last saved revision.
+
+        The method writes a marker key, and then reads all events up to that write through a watch.
 
         Raises:
-            NotReady: If a member has exited, or the cluster does not serve requests within the recovery timeout.
+            NotReady: If a member has exited, or the cluster does not serve requests before ``Cluster.retry`` times out.
             Violated: If the cluster serves requests, but no watch delivers the write within READ_SECONDS.
         """
         return self.save_history_to(self._write_marker())
@@ -133,7 +135,7 @@ class Workload:
         )
 
     def save_history_to(self, last: int) -> int:
-        """Read the store's events up to and including revision ``last``, add them to the history, and return ``last``.
+        """Save the store's events up to and including revision ``last`` for the later checks, and return ``last``.
 
         The caller must choose a revision ``last`` that has exactly one event. The method would miss any further events
         of that revision.
@@ -162,7 +164,7 @@ class Workload:
         """Return the clients' operations and the store's revision history. The clients must have stopped.
 
         Raises:
-            NotReady: If a member has exited, or the cluster does not serve requests within the recovery timeout.
+            NotReady: If a member has exited, or the cluster does not serve requests before ``Cluster.retry`` times out.
             Violated: If the cluster serves requests, but no watch delivers the newest revision within READ_SECONDS.
         """
         self._last[0] = self.save_history()
@@ -171,8 +173,8 @@ class Workload:
     def collect_watches(self) -> list[WatchHistory]:
         """Wait until the watchers have received all events, and return what each watcher received.
 
-        The caller must first call ``Workload.collect_run``, which reads from the store the events that the watchers
-        wait for.
+        The caller must first call ``Workload.collect_run``, which reads the store's revision history. That history
+        determines which events each watcher must receive.
         """
         self._write_marker()  # otherwise a watcher that resumed after the last revision gets no progress response
         for watcher in self._watcher_threads:

@@ -37,7 +37,11 @@ def write_html(report: Report) -> str:
 
 
 def render_page(title_prefix: str, name: str, verdict: str, passed: bool, parts: list[str]) -> str:
-    """Return an HTML page about the server ``name``, with the summary ``verdict`` above the sections ``parts``."""
+    """Return an HTML report with the heading ``name``, the summary ``verdict`` and the HTML sections ``parts``.
+
+    The page title is ``title_prefix`` followed by ``name``, such as "Conformance of pyetcd". ``passed`` selects whether
+    the summary is styled as a success or as a failure.
+    """
     head = [
         "<!doctype html><html lang=en><meta charset=utf-8><meta name=viewport content='width=device-width'>",
         f"<title>{title_prefix} {escape(name)}</title><style>{STYLE.read_text(encoding='utf-8')}</style>",

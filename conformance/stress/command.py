@@ -42,7 +42,10 @@ class Run:
 
 
 def stress(arguments: argparse.Namespace) -> int:
-    """Run the stress test. Return 0 if all guarantees held, 1 after a violation, and 2 if there is no result."""
+    """Run the stress test, and return the exit status: 0 if all guarantees held, or 1 after a violation.
+
+    Raises CannotTest if the server cannot be tested or no request succeeds. The command then exits with status 2.
+    """
     target, addresses = _target(arguments)
     load = WorkloadConfig(arguments.clients, arguments.keys, arguments.seed, arguments.pause)
     with (
@@ -132,7 +135,7 @@ def default_watchers(load: WorkloadConfig, start: int) -> list[WatchHistory]:
 
 
 def current_revision(connection: FailoverClient, load: WorkloadConfig) -> int:
-    """Return the current revision of the store. The function closes the cluster client ``connection`` afterward."""
+    """Return the current revision of the store. The function closes ``connection`` afterward."""
     with closing(connection):
         return int(
             connection.call("KV/Range", rpc_pb2.RangeRequest(key=load.prefix), rpc_pb2.RangeResponse).header.revision
@@ -142,7 +145,7 @@ def current_revision(connection: FailoverClient, load: WorkloadConfig) -> int:
 def write_marker(connection: FailoverClient, load: WorkloadConfig, timeout: float = CALL_SECONDS) -> int:
     """Write the key that marks the end of the workload, and return the revision of that write.
 
-    The function closes the cluster client ``connection`` before it returns.
+    The function closes ``connection`` before it returns.
     """
     with closing(connection):
         # A watcher finishes only after a progress response, and etcd sends none while the watcher's start revision is

@@ -43,7 +43,7 @@ def check_watch(watch: WatchHistory, log: RevisionLog, last: int, compacted: int
 
 
 def _check_order(watch: WatchHistory, violations: dict[str, str]) -> None:
-    """Check the three watch guarantees that concern the order of events.
+    """Check the three watch guarantees that concern the order of events, and add any failure to ``violations``.
 
     Revisions must never decrease ("ordered"). A response must not repeat the last revision of an earlier response
     ("unique"). No event may arrive after a progress response that already covered its revision ("bookmarkable").
@@ -67,7 +67,7 @@ def _check_order(watch: WatchHistory, violations: dict[str, str]) -> None:
 
 
 def _check_duplicates(watch: WatchHistory, violations: dict[str, str]) -> None:
-    """Check that no event appears twice in one response."""
+    """Add an entry to ``violations`` if the same event appears twice in one watch response."""
     for response in watch.responses:
         pairs = [(event.revision, event.key, event.deleted) for event in response.events]
         if len(set(pairs)) != len(pairs):
@@ -82,7 +82,8 @@ def _check_content(
 ) -> None:
     """Check that the watcher received only the events that it requested, and that the events match the store's history.
 
-    These checks cover the guarantees "filtered", "prev_kv" and "is_create".
+    A failure is added to ``violations`` under the name of its guarantee: "filtered", "reliable", "prev_kv" or
+    "is_create".
     """
     for event in events:
         if not watch.matches(event):
@@ -103,7 +104,7 @@ def _check_content(
 def _check_gaps(
     watch: WatchHistory, events: list[ObservedEvent], log: RevisionLog, last: int, violations: dict[str, str]
 ) -> None:
-    """Check that the watcher missed no event.
+    """Check that the watcher missed no event up to revision ``last``, and add any failure to ``violations``.
 
     No revision may be missing ("reliable"), even after the watch was resumed ("resumable"). Each revision must arrive
     with all of its events ("atomic").

@@ -28,7 +28,7 @@ class WorkloadConfig:
     """The parameters of the workload.
 
     - ``prefix`` is the prefix of all keys, and ends with a slash.
-    - ``timeout`` is the timeout of one request in seconds.
+    - ``timeout`` is the number of seconds after which a request fails.
     - ``padding`` is the number of bytes that are added to each value.
     - ``kubernetes`` restricts the workload to the requests of the Kubernetes API server.
     """
@@ -71,9 +71,9 @@ class FailoverClient:
             self.channel = self._connect()
 
     def call(self, path: str, request: Any, response_type: Any, timeout: float = CALL_SECONDS) -> Any:
-        """Call a method such as "KV/Put", and decode the response with the class ``response_type``.
+        """Call a method such as "KV/Put", and decode the response as ``response_type``.
 
-        Raises grpc.RpcError.
+        Raises grpc.RpcError if the request fails.
         """
         call = self.channel.unary_unary("/etcdserverpb." + path)
         return response_type.FromString(call(request.SerializeToString(), timeout=timeout))
@@ -315,7 +315,7 @@ def _iterate_queue(requests: queue.SimpleQueue[bytes | None]) -> Iterator[bytes]
 
 
 def _request_progress(requests: queue.SimpleQueue[bytes | None], request: bytes, finished: threading.Event) -> None:
-    """Put the serialized progress ``request`` on the queue ``requests`` every 50 ms, until ``finished`` is set."""
+    """Add ``request``, a serialized watch progress request, to ``requests`` every 50 ms until ``finished`` is set."""
     while not finished.wait(0.05):
         requests.put(request)
 

@@ -55,9 +55,10 @@ def disarm(channel: grpc.Channel) -> None:
 
 
 def empty_store(channel: grpc.Channel, keep: Callable[[bytes], bool] = lambda key: False) -> list[bytes]:
-    """Delete all keys except those for which ``keep(key)`` is true, and return the spared keys.
+    """Delete all keys except those for which ``keep(key)`` is true, and return the kept keys.
 
-    The function also revokes every lease that has no spared key. Raises grpc.RpcError if a request fails.
+    The function also revokes every lease, unless a kept key is attached to the lease. Raises grpc.RpcError if a request
+    fails.
     """
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
     keys = [pair.key for pair in call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).kvs]
@@ -78,7 +79,7 @@ def empty_store(channel: grpc.Channel, keep: Callable[[bytes], bool] = lambda ke
 
 
 def _revoke(channel: grpc.Channel, lease: int, kept_keys: list[bytes]) -> None:
-    """Revoke a lease, unless any of its keys is in ``kept_keys``, the list of keys that must stay in the store."""
+    """Revoke a lease, unless doing so would delete a key in ``kept_keys``."""
     if kept_keys:
         request = rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)
         if set(call_rpc(channel, "Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse).keys) & set(kept_keys):

@@ -40,7 +40,7 @@ class Session(Protocol):
     mapping: IdMapping
 
     def address_of(self, client: str) -> str:
-        """Return the server address for a client, given the client's name."""
+        """Return the server address to which a client connects. ``client`` is a name from a test case, such as "b2"."""
 
     def before_step(self, step: Step, client: str) -> None:
         """Run before each step, for example to check that the step is safe or to let a member catch up."""
@@ -184,7 +184,7 @@ class RemoteTarget:
     external: ExternalServer | None = None
 
     def check(self, allow_dirty: bool) -> Probe:
-        """Inspect the server without writing to it.
+        """Inspect the server without writing to it, and return its version, IDs, counters and members.
 
         Raises CannotTest if the server has an active alarm, or if it contains data and ``allow_dirty`` is false.
         """

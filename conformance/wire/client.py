@@ -186,7 +186,10 @@ def call_unary(
     timeout: float | None,
     gzip: bool = False,
 ) -> tuple[list[bytes], Status]:
-    """Make a blocking unary call. Unlike the class ``Call``, this function starts no background thread."""
+    """Make a blocking unary call, and return ``([response], status)``, or ``([], status)`` if the call fails.
+
+    Unlike the class ``Call``, this function starts no background thread.
+    """
     compression = grpc.Compression.Gzip if gzip else None
     try:
         body = channel.unary_unary(rpc.path)(request, metadata=metadata, timeout=timeout, compression=compression)

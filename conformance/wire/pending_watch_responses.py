@@ -48,8 +48,9 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
 def next_response(call: Call, timeout: float, return_skipped: bool = True) -> bytes | None:
     """Return the next serialized message of the watch stream ``call``, or None if none arrives in ``timeout`` seconds.
 
-    The ``settle`` function may have left progress requests unanswered, and ``call.pending_progress`` counts them. Their
-    responses are not part of the test case, so this function skips that many progress responses.
+    The test runner sends its own progress requests to drain the stream (see ``settle``), and their responses can arrive
+    late. Those responses are not part of the test case. This function therefore skips up to ``call.pending_progress``
+    progress responses, one for each request that is still unanswered.
 
     If ``return_skipped`` is true and only skipped responses arrive, the function returns the last of them instead of
     None.

@@ -101,7 +101,7 @@ def call_rpc(
     timeout: float = 10,
     empty_if: Container[grpc.StatusCode] = (),
 ) -> ResponseT:
-    """Send a unary request, and return the response. ``response_type`` is the message class of the response.
+    """Send a unary request, and return the response, decoded as ``response_type``.
 
     If the request fails with a status code that is in ``empty_if``, the function returns an empty response. Any other
     failure raises grpc.RpcError.

@@ -79,8 +79,8 @@ def _retry_request(
 ) -> None:
     """Send a request to one of the members that the fault does not affect, and retry on failure.
 
-    An error counts as success if its message contains the string passed as ``ok_error``. Such an error shows that an
-    earlier attempt was applied and its response was lost.
+    An error counts as success if its message contains ``ok_error``. Such an error shows that an earlier attempt was
+    applied and its response was lost.
     """
     node = target.others[0]
 

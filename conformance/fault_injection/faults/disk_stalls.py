@@ -63,7 +63,8 @@ def stall_leader_disk(target: FaultTarget) -> None:
 def _stalled(target: FaultTarget, node: Node, *, large_write: bool) -> Iterator[None]:
     """Stall the disk of ``node`` for the duration of the ``with`` block.
 
-    If ``large_write`` is true, the function puts a large value before any other client can write to the stalled disk.
+    If ``large_write`` is true, the function sends a put with a large value as soon as the stall begins. The workload's
+    clients are briefly suspended, so that the large put is the first write to stall.
     """
     target.cluster.wait_for(node)
     with ExitStack() as stall:

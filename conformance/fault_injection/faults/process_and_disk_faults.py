@@ -34,7 +34,7 @@ def restart(target: FaultTarget) -> None:
 
 
 def _restart_member(target: FaultTarget) -> None:
-    """Start the target member again. Wait until the member is ready only if it is a single node."""
+    """Start the target member again. Wait for it to become ready only if the cluster has no other members."""
     if target.others:
         # Do not wait, so that the next fault can occur during the member's startup.
         target.node.launch()

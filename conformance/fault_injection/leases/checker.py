@@ -155,9 +155,10 @@ class _Lease:
                 yield call.lock, _Hold(call.end, min(lost, expiry - TICK_SECONDS - self._history.max_delay), call.lease)
 
     def _contradicted_renewal(self, absence: LeaseCall) -> LeaseCall | None:
-        """Return the latest grant or renewal whose TTL was still running when a response reported the lease as missing.
+        """Find a grant or renewal which proves that the server reported this lease as missing too early.
 
-        ``absence`` is the request that got that response. A TTL is counted from when the grant or renewal was sent.
+        ``absence`` is the request that found the lease missing. Return the latest grant or renewal whose TTL had not
+        run out when the response to ``absence`` arrived. A TTL is counted from when the grant or renewal was sent.
 
         Return None if every TTL had run out, or if a LeaseRevoke request can explain why the lease is missing.
         """

@@ -24,7 +24,7 @@ class LeaseClient:
 
     A failed request raises no exception. Its outcome is recorded as unknown.
 
-    ``timeout`` is the timeout of a request.  Several threads may share a client.
+    A request fails after ``timeout`` seconds, but ``renew`` has its own timeout. Several threads may share a client.
     """
 
     def __init__(self, calls: list[LeaseCall], namespace: bytes, timeout: float = CALL_SECONDS) -> None:

@@ -72,7 +72,7 @@ class LeaseWorkload:
     def revoke_all(self, node: Node) -> None:
         """Revoke all remaining leases, so that no lease expires and deletes keys during a fault.
 
-        Call this method while the workload's clients are paused.
+        Call this method while the workload's clients are suspended (see ``suspended``).
         """
         for lease in self._remaining():
             if self._long_timeout_client.revoke(node, lease) is None:
@@ -94,12 +94,12 @@ class LeaseWorkload:
         return LeaseHistory(self.calls, pauses, self._stall_detector.max_delay, self._cluster.election_seconds)
 
     def grant_with_key(self, node: Node, ttl: int) -> int:
-        """Return a new lease with an attached key.
+        """Grant a lease, attach a key to the lease, and return the lease ID.
 
         On an overloaded machine, a lease can expire before its key is written. This method then tries again with twice
         the TTL.
 
-        Raises NotReady if a member has exited, or if no attempt succeeds within the recovery timeout.
+        Raises NotReady if a member has exited, or if no attempt succeeds before ``Cluster.retry`` times out.
         """
 
         def attempt() -> int | None:

@@ -33,7 +33,7 @@ def reexec_in_namespaces(module: str, arguments: Sequence[str], *, network: bool
 
 
 def has_private_namespace(kind: str) -> bool:
-    """Return whether this test created a private Linux namespace of the kind ``kind`` ("mounts" or "network")."""
+    """Return whether this test runs in a Linux namespace that it created. ``kind`` is "mounts" or "network"."""
     return os.getpid() == 1 and kind in os.environ.get(NAMESPACES_ENV, "").split()
 
 

@@ -86,7 +86,7 @@ class Machine:
 
     @contextmanager
     def refused_by(self, other: Machine) -> Iterator[None]:
-        """Simulate a firewall REJECT rule for connections from this machine to the machine passed as ``other``.
+        """Simulate a firewall REJECT rule for connections from this machine to ``other``.
 
         Inside the ``with`` block, existing connections are reset and new connections are refused.
         """

@@ -115,10 +115,10 @@ def skip_reason(preflight: Preflight, step: Step) -> str:
 
 
 def _safety_check_for(rpc: Rpc) -> SafetyCheck:
-    """Return the function that decides whether a request to the RPC ``rpc`` is safe to send.
+    """Return the function that decides whether a request to ``rpc`` is safe to send.
 
-    If ``SAFETY_CHECKS`` has no function for the RPC, use the function for the RPC's service, or else allow every
-    request.
+    The function is looked up in ``SAFETY_CHECKS``, first by RPC and then by gRPC service. If neither has an entry, the
+    returned function allows every request.
     """
     service = rpc.path.split("/")[1].rpartition(".")[2]
     return SAFETY_CHECKS.get(rpc.name) or SAFETY_CHECKS.get(service, _always_allowed)
