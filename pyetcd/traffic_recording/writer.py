@@ -115,8 +115,8 @@ class RecordingWriter:
         """Write the remaining records and sync the files. This method blocks on disk I/O, but raises no exception.
 
         The argument ``reason`` says why the recording ended. Pass ``complete=False`` if the cause was a failure. If the
-        writer had already stopped by itself, the recording keeps the earlier reason, except that a failure replaces a
-        reason that was not a failure.
+        writer had already stopped by itself, the recording normally keeps the earlier reason. The earlier reason is
+        replaced only if ``complete`` is false and there was no earlier failure.
 
         If ``start`` has not succeeded, this method writes nothing and deletes the files, so that the directory can be
         used again.

@@ -205,7 +205,7 @@ def _read_discovery(settings: Settings, value: Any) -> None:
 
 
 def _check_type(value: Any, go_type: str, field_path: str) -> Any:
-    """Check that ``value`` fits the Go type named ``go_type``, and return the converted value.
+    """Check that ``value`` fits ``go_type``, the type of etcd's Go field, and return the converted value.
 
     If the value does not fit, raise ConfigError with the same message as Go's JSON decoder.
     """

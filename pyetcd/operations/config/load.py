@@ -73,8 +73,8 @@ def load_config(
 def _from_file(path: str, log_override: Logger | None) -> tuple[Settings, Logger]:
     """Read and validate the configuration file at ``path``, and return ``(settings, logger)``.
 
-    If the argument ``log_override`` is a logger, that logger is used and returned. If the argument is None, a new
-    logger is built from the file's log settings.
+    If ``log_override`` is given, that logger is used and returned. Otherwise, a new logger is built from the file's log
+    settings.
     """
     settings = read_config_file(path)
     log = log_override or build_logger(settings)

@@ -29,7 +29,10 @@ _REDACTORS = {
 
 
 def entry_text(field: str, request: Any, request_id: int = 0) -> str:
-    """Format the request in a Raft entry for a log message. ``request_id`` is 0 if the ID is unknown."""
+    """Format the request in a Raft entry for a log message.
+
+    ``field`` names the kind of request, such as "lease_grant". ``request_id`` is 0 if the ID is unknown.
+    """
     header = f"ID:{request_id}" if request_id else ""
     hide = _REDACTORS.get(field)
     if hide is not None:

@@ -74,11 +74,13 @@ def _contents(observed: ObservedCall, size: int, body: bytes | None) -> tuple[in
         body: The encoded response, or None if the response was sent incrementally.
 
     Returns:
-        ``(request count, request size, response count, response size, request message_text)``. As in etcd, all four
-        numbers are
-        -1 unless the request is a Range, Put, DeleteRange or Txn. The request count is 1 for a Put, and the number of
-        executed operations for a Txn. The response count is the number of keys that a Range found or a DeleteRange
-        deleted. The other counts are 0.
+        ``(request count, request size, response count, response size, request text)``.
+
+        - The request count is 1 for a Put, the number of executed operations for a Txn, and otherwise 0.
+        - The response count is the number of keys that a Range found or a DeleteRange deleted, and otherwise 0.
+
+        As in etcd, these rules apply only to Range, Put, DeleteRange and Txn. For any other request, the result is
+        ``(-1, -1, -1, -1, "")``.
     """
     kind = observed.method.path.removeprefix(_PREFIX)
     if kind not in (b"Range", b"Put", b"DeleteRange", b"Txn"):

@@ -22,8 +22,8 @@ MAX_HEADER_BYTES: Final = 256
 class CaptureInterceptor:
     """An interceptor that reports every request to a CaptureSink, from construction until ``remove`` is called.
 
-    The interceptor caches the identity of each request's sender. The caller must call ``clear_origin_cache`` regularly
-    to clear that cache, so that closed connections and invalid auth tokens do not stay cached.
+    The interceptor caches the identity of each request's sender. The caller must call ``clear_origin_cache`` regularly,
+    so that closed connections and invalid auth tokens do not stay cached.
     """
 
     def __init__(self, parts: MemberParts, layer: Layer, sink: CaptureSink) -> None:

@@ -97,9 +97,10 @@ class CapturedCall:
             self._report(NO_STATUS if code == Code.CANCELLED else int(code), _SERVER_ERRORS.get(code, ""))
 
     def _detach(self, code: int, size: int = -1) -> bool:
-        """Stop listening for the end of the request, and return whether the caller must report the outcome.
+        """Stop listening for the end of the request, and return whether its outcome has yet to be captured.
 
-        The result is False if the outcome has already been reported.
+        If the result is True, the caller must report the outcome to the CaptureSink. False means that the outcome has
+        already been reported.
         """
         was_waiting = self._call.observed is self
         self._call.observed = None

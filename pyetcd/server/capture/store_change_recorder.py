@@ -60,7 +60,7 @@ class ChangeFeed:
             self._revision, self._events, self._since = revision, pieces, monotonic()
 
     def flush(self) -> None:
-        """Append the collected events to the change log. The concatenated events form an encoded WatchResponse."""
+        """Append the watch events collected since the last flush to the recording, as one encoded WatchResponse."""
         if self._events:
             self._log.events(self._since, b"".join(self._events))
             self._events, self._since = [], 0.0
