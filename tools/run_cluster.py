@@ -71,7 +71,10 @@ class ClusterRunner:
         self._is_stopping = False
 
     def run(self) -> int:
-        """Run the members until all have exited. Return 0 if they were stopped by a signal to this process."""
+        """Run the members until all have exited, and return the exit status.
+
+        The status is 0 if this process was told to stop by a signal, such as Ctrl-C, and 1 otherwise.
+        """
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             signal.signal(number, self._stop)
         threading.Thread(target=self._print_summary, daemon=True).start()

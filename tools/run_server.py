@@ -42,7 +42,7 @@ def main() -> None:
 def _wait_for_ready(ready: socket.socket, server_pid: int) -> bool:
     """Wait for the server's readiness notification on the socket ``ready``, and return whether it arrived.
 
-    ``server_pid`` is the server's PID. The wait ends early if the server exits or the user presses Ctrl-C.
+    The wait ends early if the server exits or the user presses Ctrl-C.
     """
     ready.settimeout(POLL_SECONDS)
     with suppress(KeyboardInterrupt):

@@ -32,7 +32,8 @@ HIDDEN_SOURCE = {".ci", ".github", ".dockerignore", ".gitignore"}
 def build(directory: Path, engine: str = "without") -> tuple[Path, Path]:
     """Build into ``directory``, and return the paths of the source archive and the wheel.
 
-    ``engine`` is the value of PYETCD_ENGINE (see setup.py). Compiling the Raft extension takes several minutes.
+    ``engine`` says whether to compile the Raft extension, which takes several minutes. The value is "required",
+    "without", or "" to compile the extension only if cargo is installed. setup.py receives the value as PYETCD_ENGINE.
     """
     directory.mkdir(parents=True, exist_ok=True)
     with source_copy() as copy:
@@ -41,9 +42,9 @@ def build(directory: Path, engine: str = "without") -> tuple[Path, Path]:
 
 
 def build_compiled(directory: Path, engine: str = "") -> Path:
-    """Build the compiled wheel for the current Python version.
+    """Build a wheel that is compiled with mypyc for the current Python version, and return its path.
 
-    pip downloads the Python packages that the build needs.
+    ``engine`` has the same meaning as in ``build``. pip downloads the Python packages that the build needs.
     """
     directory.mkdir(parents=True, exist_ok=True)
     with source_copy() as copy:
