@@ -52,7 +52,7 @@ COMPACTION_SECONDS = 2.0
 AUTH_SECONDS = 5.0
 REFRESH_SECONDS = 60.0  # interval for refreshing the source's identity
 STARTUP_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
-FENCE_SECONDS = 1.0  # interval for lowering the fence of an aborted cutover
+FENCE_SECONDS = 1.0  # interval for removing the fence of an aborted cutover
 SYNC_SAVE_SECONDS = 30.0  # interval for saving when the mirror was last in sync
 SHUTDOWN_SECONDS = 14.0  # less than the shutdown timeout of the process
 WHILE_FOLLOWING = frozenset((State.FOLLOWING,))
@@ -73,7 +73,7 @@ class Migration:
     these methods in order:
 
     1. ``prepare`` builds the member's data directory, before the member starts.
-    2. ``start_replication`` starts replication, once the member serves clients.
+    2. ``start_replication`` runs once the member serves clients.
     3. ``prepare_shutdown`` runs at shutdown.
 
     Attributes:
@@ -279,7 +279,9 @@ class Migration:
             raise MigrateError(f"this member is not ready yet: {why}")
 
     def verify(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Compare the mirror with the source, and return the result.
+        """Handle the ``verify`` command: compare the mirror with the source, and return the result.
+
+        An interrupted verification is resumed, unless ``request`` has the option ``restart`` set.
 
         Raises MigrateError in these cases:
 
@@ -301,7 +303,7 @@ class Migration:
             ) from None
 
     def cutover(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Cut over and return the report.
+        """Handle the ``cutover`` command, which moves client writes to the mirror. Return a report for the user.
 
         If the request has ``dry_run`` set, change nothing, and return the steps, unmet preconditions and warnings.
         """

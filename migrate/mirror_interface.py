@@ -81,7 +81,7 @@ class MirrorMember(Replica, ReplicationSource, Protocol):
         """Clear the alarms that came with a snapshot, because they belong to members of the source cluster."""
 
     def set_remaining_ttls(self, seconds: dict[int, float]) -> None:
-        """Set the remaining TTL of leases, by ID."""
+        """Set the remaining TTLs of leases. ``seconds`` maps each lease ID to the new remaining TTL."""
 
     def auth(self) -> mirror.MirroredAuth:
         """Return the member's users and roles."""
@@ -89,7 +89,8 @@ class MirrorMember(Replica, ReplicationSource, Protocol):
     def changes(self, after: int, limit: int) -> list[tuple[int, list[tuple[bool, bytes]]]]:
         """Return the changes of up to ``limit`` revisions after revision ``after``, in order.
 
-        Each item has the form (revision, [(deleted, KeyValue)]).
+        Each item is a pair of a revision and that revision's changes. Each change is a pair (whether the key was
+        deleted, serialized KeyValue).
 
         Raises Compacted if revision ``after + 1`` is older than the compact revision.
         """

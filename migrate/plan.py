@@ -220,7 +220,11 @@ def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:
 
 
 def _run_check(name: str, check: Callable[[], Iterable[Finding]]) -> list[Finding]:
-    """Run ``check`` and return its findings. If it raises RpcError or MigrateError, return the error as a blocker."""
+    """Run ``check`` and return its findings.
+
+    If ``check`` raises RpcError or MigrateError, return one finding that blocks the migration. That finding has
+    ``name`` as its subject and the error message as its text.
+    """
     try:
         return list(check())
     except (grpc.RpcError, MigrateError) as error:
@@ -242,7 +246,11 @@ def _check_size(source: ClusterClient, data_dir: Path, quota_bytes: int) -> list
 
 
 def _observe(source: ClusterClient, fence: str) -> tuple[SourceUsage | None, list[Finding]]:
-    """Observe the clients of the source, and report what a cutover would do to the clients that stay connected."""
+    """Observe the clients of the source, and report what a cutover would do to the clients that stay connected.
+
+    Return the clients' activity (None if it could not be observed) and the findings for the plan. ``fence`` is the
+    ``--fence`` value, or "" if there will be no cutover.
+    """
     if not source.has_quorum:
         return None, []
     try:

@@ -110,7 +110,8 @@ def check_quorum(source: ClusterClient, *, once: bool, copy: str) -> Iterator[Fi
 def check_copy(source: ClusterClient, copy: str) -> Iterator[Finding]:
     """Check how the initial copy can be made, by starting a Snapshot RPC and canceling it.
 
-    The attempt shows whether the source supports snapshots and whether the user may request them.
+    The attempt shows whether the source supports snapshots and whether the user may request them. ``copy`` is the value
+    of ``--copy``: "snapshot", "range" or "auto".
     """
     by_range = (
         "the initial copy uses range requests, which do not copy the revision history or the order of keys within "

@@ -36,9 +36,9 @@ VERIFY_JSON = "verify.json"
 class StateFile:
     """A migration's state file, which stores named values.
 
-    The ``save`` method saves values, and returns only after they are on disk. The values in memory change only after
-    the file has been replaced. Even after a failed write, this object therefore holds the same values that a restarted
-    process would read.
+    The ``save`` method returns only after the values are on disk. The values in memory change only after the file has
+    been replaced. Even after a failed write, this object therefore holds the same values that a restarted process would
+    read.
 
     The constructor raises MigrateError if the file does not contain a valid state.
     """

@@ -56,7 +56,11 @@ def _replication_fields(replication: Replication, state: State) -> Iterator[tupl
 
 
 def summarize_data(member: MirrorMember) -> dict[str, Any]:
-    """Return the amount of data that the member has."""
+    """Return a summary of the member's data for JSON output.
+
+    The summary has the numbers of keys, leases and users, the database size, the revision, and whether authentication
+    is enabled.
+    """
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
     auth = member.auth()
     return {

@@ -86,9 +86,10 @@ def next_page_limit(limit: int, size: int) -> int:
 
 
 def compare_pages(diff: Diff, source_page: bytes, mirror_page: bytes) -> None:
-    """Compare a page of the source's keys (``source_page``) with a page of the mirror's keys (``mirror_page``).
+    """Compare a page of the source's keys with a page of the mirror's keys.
 
-    Both pages start at the same key. The differences and the key at which to resume are recorded in ``diff``.
+    Both pages are serialized RangeResponse messages that start at the same key. The differences and the key at which to
+    resume are recorded in ``diff``.
     """
     remote = rpc.RangeResponse.FromString(source_page)
     diff.total = diff.compared + remote.count

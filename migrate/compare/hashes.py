@@ -145,7 +145,10 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
 
 
 def _compare_once(source: ClusterClient, replica: Replica, revision: int) -> dict[str, Any]:
-    """Hash the source and the mirror at ``revision``, and return both hashes and whether they are equal."""
+    """Hash the source and the mirror at ``revision``, and return both hashes and whether they are equal.
+
+    The result's ``equal`` field is None if the two sides have different compact revisions.
+    """
     # Hashing a large history is slow, so both sides hash at the same time.
     request = rpc.HashKVRequest(revision=revision)
     with ThreadPoolExecutor(1) as pool:

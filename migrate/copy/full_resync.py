@@ -30,7 +30,10 @@ class FullResync:
         self._work: SupervisedThread | None = None
 
     def begin(self, reason: MigrateError) -> None:
-        """Start copying the source again, unless a copy is already in progress."""
+        """Start copying the source again, unless a copy is already in progress.
+
+        ``reason`` is the error that made a new copy necessary. The method adds it to the migration's recent errors.
+        """
         self._errors.record("copying the source again", reason)
         if self._work is None or self._work.has_ended():
             work = REPEATED_COPY, self._copy_and_restart, self._errors

@@ -66,7 +66,7 @@ class DataDirPreparer:
         has_copy = self.state_file.get("moved_in") and self._has_member()
         if state not in PRIMARY_STATES and not has_copy:
             if state is State.CUTTING_OVER:
-                self.state_file.enter_state(State.FOLLOWING)  # the fence is lowered once replication resumes
+                self.state_file.enter_state(State.FOLLOWING)  # the fence is removed once replication resumes
             self._copy_once()
             install_copy(self.state_file)
         if self.state_file.state in (State.COPYING, State.FAILED):

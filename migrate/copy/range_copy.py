@@ -68,9 +68,10 @@ class RangeCopy:
             page = next_page_limit(page, size)
 
     def rows(self) -> Iterator[tuple[int, int, bytes]]:
-        """Yield each copied key as (main revision, sub revision, KeyValue), in order.
+        """Yield each copied key as (main revision, sub revision, serialized KeyValue), in revision order.
 
-        The sub revisions are generated, because the real sub revisions are unknown.
+        The main revision is the key's mod revision. Range responses have no sub revisions, so the method numbers the
+        keys of each main revision from 0.
         """
         main = sub = 0
         for mod, body in self._db.execute("SELECT mod, body FROM kv ORDER BY mod, number"):

@@ -72,6 +72,8 @@ class CutoverCoordinator:
     def find_clients(self, fence: str) -> dict[str, Any]:
         """Observe the source for a few seconds to find the clients that still use the source.
 
+        ``fence`` is the ``--fence`` value, which selects how the cutover will block the writes of those clients.
+
         Return a dictionary with these fields:
 
         - ``warnings``: Messages for the user about those clients.
@@ -80,7 +82,7 @@ class CutoverCoordinator:
         replication = self.replication
         if replication is None or self._state_file.state is not State.FOLLOWING:
             return {"warnings": []}
-        if is_unavailable(replication.health.source_problems):  # A precondition says so.
+        if is_unavailable(replication.health.source_problems):  # An unmet precondition reports the outage.
             return {"warnings": []}
         if replication.source.is_kine:
             return {"warnings": [KINE_WARNING]}
@@ -209,8 +211,8 @@ class CutoverCoordinator:
 
         This member keeps serving. If ``unfence`` is true, the method also unblocks writes to the old cluster.
 
-        After a forced cutover or a cutover from kine, the method only returns the report, because those cutovers
-        complete the migration themselves.
+        A forced cutover completes the migration by itself, and so does a cutover from kine (an etcd API layer on an SQL
+        database). After either of those cutovers, the method only returns the report.
 
         Raises MigrateError in these cases:
 
@@ -219,7 +221,7 @@ class CutoverCoordinator:
         """
         with self._lock.operation():
             if self._state_file.state is State.DONE and "old_cluster" in self._state_file.get("cutover", {}):
-                return self._completion_report()  # a promotion has already completed the migration
+                return self._completion_report()  # a forced or kine cutover has already completed the migration
             if self._state_file.state is not State.REVERSING:
                 is_done = self._state_file.state is State.DONE
                 reason = "The migration is already complete" if is_done else "A cutover must finish first"

@@ -79,7 +79,10 @@ class PrimaryLease:
                 self.state_file.save(home=home)
 
     def renew(self) -> None:
-        """Renew the lease, and ignore a failed request. Call this method every RENEW_SECONDS seconds."""
+        """Renew the lease that shows that this process is running, and ignore a failed request.
+
+        Call this method every RENEW_SECONDS seconds.
+        """
         # If the old cluster has a problem, replication to that cluster also fails and reports the problem.
         with self._lock, suppress(grpc.RpcError, MigrateError):
             if self.lease_id not in (0, self._ended) and self.state_file.state is State.REVERSING:

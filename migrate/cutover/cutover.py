@@ -55,7 +55,10 @@ def timeout_error(problem: str, stall_reason: str, advice: str) -> MigrateError:
 
 
 def pause_exceeded(max_pause: float, stall_reason: str) -> MigrateError:
-    """Return the error for a write pause that took too long."""
+    """Return the error to raise when client writes have been blocked for more than ``max_pause`` seconds.
+
+    ``stall_reason`` says why replication is stalled, or is "" if replication is running.
+    """
     exceeded = f"the write pause exceeded --max-pause ({max_pause:g} s)"
     return timeout_error(exceeded, stall_reason, "retry under less load, or raise --max-pause")
 
@@ -145,6 +148,8 @@ class Cutover:
 
     def _hash_early(self) -> dict[str, Any]:
         """Compare the hashes of both clusters before writes are blocked, and measure how long the comparison takes.
+
+        Return the result of ``compare_hashes``, with the duration in an additional ``seconds`` field.
 
         Raises MigrateError if the hashes differ.
         """
@@ -266,7 +271,7 @@ class Cutover:
         return report
 
     def _check_users(self) -> None:
-        """Check that the mirror has the same users and roles as the source.
+        """Raise MigrateError unless the mirror has the same users and roles as the source.
 
         This check must run before writes are blocked, because ``--fence auth`` blocks writes by changing the source's
         users and roles.

@@ -52,7 +52,7 @@ class ActiveFence:
         self.errors = errors
         self._options = options
         self._shutdown = shutdown
-        self._removed: dict[str, Any] | None = None  # a fence that is lowered but still in the state file
+        self._removed: dict[str, Any] | None = None  # a fence that was removed but is still in the state file
         if password := (state_file.get("fence") or {}).get("password"):
             source.log_in_as(ROOT, password)
 
@@ -78,7 +78,10 @@ class ActiveFence:
             self.errors.mark_stalled(UNFENCE, error)
 
     def remove_unless_needed(self) -> None:
-        """Unblock writes to the source, unless the current state of the migration requires the fence."""
+        """Unblock writes to the source, unless the migration's state requires them to stay blocked.
+
+        If the source is still the primary, or is the primary again, the method also releases the migration lock.
+        """
         state, fence = self.state_file.state, self._recorded_fence()
         if state not in PRIMARY_STATES:
             self.remove()
@@ -114,7 +117,7 @@ class ActiveFence:
 
     def describe_access(self) -> str:
         """Return a message that says whether writes to the old cluster are blocked, and how to unblock them."""
-        # after a promotion
+        # after a forced or kine cutover
         if self.state_file.state is State.DONE and "old_cluster" in self.state_file.get("cutover", {}):
             return str(self.state_file.get("cutover")["old_cluster"])
         record = self.state_file.get("fence") or {}

@@ -83,7 +83,12 @@ def make_fence(
 ) -> Fence:
     """Return the Fence that blocks writes to the source. ``kind`` is the value of ``--fence``, such as "auth".
 
-    Raises MigrateError if a required option is missing.
+    The kind "command" requires ``command``, the shell command that blocks writes. ``undo`` is the shell command that
+    unblocks them. Both commands get less time to finish once the event ``shutdown`` is set.
+
+    The kind "none" requires ``member``, the mirror through which clients send their writes to the source.
+
+    Raises MigrateError if ``kind`` is unknown or a required argument is missing.
     """
     if kind in ALARMS:
         return AlarmFence(source, state_file, kind)
@@ -304,7 +309,11 @@ class CommandFence:
             self._run(self.undo, UNDO_SECONDS, SHUTDOWN_UNDO_SECONDS)
 
     def _run(self, command: str, seconds: float, grace: float) -> None:
-        """Run a user-supplied command, unless the source's endpoint now belongs to a different cluster."""
+        """Run a user-supplied command, unless the source's endpoint now belongs to a different cluster.
+
+        ``seconds`` is the command's timeout. If this process begins to shut down, the command has at most ``grace``
+        more seconds to finish.
+        """
         # Run the command even if the source is unreachable. The user's --fence-command may have cut off the source, and
         # then only the --unfence-command can make the source reachable again.
         with suppress(ClusterUnavailable):
@@ -314,9 +323,9 @@ class CommandFence:
 
 
 class HoldFence:
-    """Blocks writes to the source by pausing the writes that this member forwards.
+    """Blocks writes to the source by making the mirror pause the client writes that it forwards to the source.
 
-    All clients must send their writes through this member.
+    This fence works only if all clients send their writes through the mirror.
     """
 
     stays_after_cutover = True

@@ -1,6 +1,6 @@
 """The migration lock, which prevents two migrations of the same source cluster from both cutting over.
 
-The lock is an ordinary key in the source cluster. In the code and in the state file, the lock is named "claim".
+The lock is an ordinary key in the source cluster. The state file stores the key's value in its "claim" entry.
 
 A cutover writes the key before it blocks writes to the source. The mirror replicates the key like any other key, so the
 two clusters keep the same hashes and revisions.
@@ -46,8 +46,8 @@ class MigrationLock:
         self.source = source
         self.state_file = state_file
         self._holder = {"name": name, "address": ",".join(client_urls)}
-        self._in_doubt_until = 0.0  # the time until which an unacknowledged claim may still be applied
-        self._own_ids: list[str] = []  # this process's claim IDs, because the mirror may still have a released claim
+        self._in_doubt_until = 0.0  # the time until which an unacknowledged lock request may still be applied
+        self._own_ids: list[str] = []  # this process's lock IDs, because the mirror may still have a released lock
 
     @property
     def key(self) -> bytes:
@@ -64,8 +64,8 @@ class MigrationLock:
     def acquire(self) -> None:
         """Acquire the migration lock by creating the lock key in the source.
 
-        Before you call this method, create the key's value with ``new_value()`` and save the value in the state file as
-        ``claim``.
+        The method reads the key's value from the "claim" entry of the state file. The caller must first save the result
+        of ``new_value()`` in that entry.
 
         Raises:
             MigrateError: If another migration holds the lock. The message names that migration.
@@ -93,7 +93,10 @@ class MigrationLock:
             )
 
     def check_held(self, member: MirrorMember) -> None:
-        """Raise MigrateError unless this migration still holds the migration lock."""
+        """Raise MigrateError unless this migration still holds the migration lock.
+
+        The method reads the lock key from the mirror ``member``, which replicates the key from the source.
+        """
         # Read the mirror's copy of the lock key. The source is already fenced, and a fence can also block reads.
         found = self._read_from_mirror(member)
         if found is None or found.value != self._value():

@@ -73,7 +73,7 @@ def cutover_preconditions(
     conditions += _health_conditions("the source", replication.health.source_problems, f" ({IF_LOST})")
     conditions += _health_conditions("this member", replication.health.mirror_problems)
     claimed = replication.health.lock_conflict
-    # This can be transient, because the mirror briefly has a claim that the previous process has just released at the
+    # This can be transient, because the mirror briefly has a lock that the previous process has just released at the
     # source.
     conditions.append(
         Precondition(not claimed, claimed or "no other migration holds the migration lock", transient=True)
@@ -119,7 +119,7 @@ def conditions_as_json(conditions: list[Precondition]) -> dict[str, Any]:
 
     Return a dictionary with two fields:
 
-    - ``conditions``: Every precondition in ``conditions``.
+    - ``conditions``: All preconditions, whether met or unmet.
     - ``obstacles``: The messages of the unmet preconditions.
     """
     return {

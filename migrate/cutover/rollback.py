@@ -43,7 +43,10 @@ class Rollback:
         self.max_pause = max_pause
 
     def run(self) -> dict[str, Any]:
-        """Roll back and return the report. Raises MigrateError, in which case this member still accepts writes."""
+        """Make the old cluster the primary again, and return a report for the user.
+
+        Raises MigrateError if the rollback fails. The new pyetcd member then continues to accept writes.
+        """
         if self.reverse.lag > self.max_lag:
             why = self.reverse.stall_reason or "wait for it to catch up"
             raise MigrateError(

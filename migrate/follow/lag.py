@@ -28,7 +28,11 @@ class LagTracker:
         self._synced_at = time.monotonic()
 
     def should_request_progress(self) -> bool:
-        """Return whether to send a progress request now. Only one request is outstanding at a time."""
+        """Return whether the caller should send a watch progress request to the source now.
+
+        The result is True if no request is waiting for a response, or if the last request was sent at least
+        RESEND_SECONDS ago. When the result is True, the tracker records the request as sent.
+        """
         with self._lock:
             now = time.monotonic()
             if self._requested_at is None:

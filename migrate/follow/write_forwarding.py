@@ -58,8 +58,8 @@ class WriteForwarder:
     def request_revision(self, on_revision: OnRevision) -> None:
         """Query the source's current revision in the background.
 
-        The ``on_revision`` argument is a callback that receives the result on another thread. The callback's arguments
-        are (revision, "") on success, or (0, error message) on failure.
+        ``on_revision`` receives the result on another thread. The callback's arguments are (revision, "") on success,
+        or (0, error message) on failure.
         """
         threading.Thread(target=self._query_revision, args=(on_revision,), daemon=True).start()
 

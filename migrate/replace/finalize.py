@@ -13,7 +13,7 @@ from .membership_model import ClusterView, MemberPair
 
 
 def mark_for_completion(view: ClusterView, pairs: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return copies of the member pairs in ``pairs``, marked for the final stage of the migration.
+    """Return copies of the (old member, new member) pairs, marked for the final stage of the migration.
 
     In that stage, each pyetcd member restarts without ``--compat-release``. The member then reports version 3.7 instead
     of emulating an older etcd version.

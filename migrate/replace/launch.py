@@ -138,9 +138,9 @@ def _has_failed(process: subprocess.Popen[bytes], seconds: float) -> bool:
 
 
 def fill_template(template: str, address: MemberAddress, argv: Sequence[str]) -> str:
-    """Return the ``--run`` template ``template`` with its placeholders filled in and quoted for the shell.
+    """Return the ``--run`` template with its placeholders filled in and quoted for the shell.
 
-    ``{name}`` and ``{host}`` come from the member address ``address``. ``{command}`` is the command line ``argv``.
+    ``{name}`` and ``{host}`` come from ``address``. ``{command}`` is the command line ``argv``.
     """
     text = template.replace("{name}", shlex.quote(address.name)).replace("{host}", shlex.quote(peer_host(address)))
     # Quote the command line twice, because two shells parse it. The local shell passes it to a program such as ssh as

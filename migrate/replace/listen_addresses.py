@@ -13,7 +13,7 @@ CommandLineLookup = Callable[[MemberView], Sequence[str]]
 
 
 def with_listen_urls(pairs: Iterable[MemberPair], view: ClusterView, fetch_argv: CommandLineLookup) -> list[MemberPair]:
-    """Return copies of the (old member, new member) pairs in ``pairs``, with the old members' listen URLs added.
+    """Return copies of the (old member, new member) pairs, with the old members' listen URLs added.
 
     The function reads the URLs from the old member's command line. If the old member is unknown, the function reads the
     new member's ``--inherited-client-urls`` flag instead. A pair stays unchanged if the member to read from does not

@@ -113,7 +113,7 @@ def _unresponsive_advice(view: ClusterView) -> str:
 
 
 def correct_pairs(view: ClusterView, pairs: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the (old member, new member) pairs in ``pairs``, updated for the user's manual membership changes.
+    """Return the (old member, new member) pairs, updated for the user's manual membership changes.
 
     - If an old member was removed and the user added it back, the pair gets that member's new ID.
     - A new member that was already in the cluster normally does not have to be added. If the user has removed such a
@@ -130,13 +130,13 @@ def _correct_pair(view: ClusterView, pair: MemberPair) -> MemberPair:
 
 
 def _is_learner(view: ClusterView, address: MemberAddress) -> bool:
-    """Return whether the member with the address ``address`` is a learner (a non-voting member)."""
+    """Return whether the member at ``address`` is a learner (a non-voting member)."""
     member = view.by_peer_urls(address.peer_urls)
     return member is not None and member.is_learner
 
 
 def reverse_pairs(view: ClusterView, pairs: Sequence[MemberPair]) -> list[MemberPair]:
-    """Plan a rollback by swapping the old and the new member of each pair in ``pairs``. Return the swapped pairs.
+    """Plan a rollback by swapping the old and the new member of each pair. Return the swapped pairs.
 
     A rollback can begin at any stage. Original members that have left will rejoin, and replacement members that have
     joined will leave. A pair that the migration had not reached needs no rollback, but stays in the result in case the

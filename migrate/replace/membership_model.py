@@ -15,7 +15,7 @@ class MemberView:
 
     Attributes:
         name: The member's name, which is empty until its first start.
-        is_healthy: Whether the member is healthy, which means that it responded and reported that it has a leader.
+        is_healthy: Whether the member responded and reported that it has a leader.
         applied_index: The index of its last applied entry.
     """
 
@@ -62,16 +62,16 @@ class ClusterView:
         return next((each for each in self.members if wanted & set(each.peer_urls)), None)
 
     def has_quorum_without(self, id: int) -> bool:
-        """Return whether the responding voters would be a quorum if member ``id`` were removed."""
+        """Return whether the healthy voters would be a quorum if member ``id`` were removed."""
         return is_quorum(each.is_healthy for each in self.voters if each.id != id)
 
     def has_quorum_with(self, id: int) -> bool:
-        """Return whether the responding members would be a quorum if learner ``id`` were promoted."""
+        """Return whether the healthy voters would be a quorum if learner ``id`` were promoted."""
         return is_quorum(each.is_healthy for each in self.members if not each.is_learner or each.id == id)
 
 
 def is_quorum(healthy: Iterable[bool]) -> bool:
-    """Return whether the members that respond form a quorum. ``healthy`` has one Boolean for each member."""
+    """Return whether a majority of the voting members is healthy. ``healthy`` has one Boolean for each voter."""
     votes = list(healthy)
     return 2 * sum(votes) > len(votes)
 

@@ -42,7 +42,10 @@ STALE_MEMBER_ADVICE = (
 def run_preflight_checks(
     membership: MembershipClient, view: ClusterView, pairs: Sequence[MemberPair], folder: Path
 ) -> list[Finding]:
-    """Check the cluster, and then the addresses of the new members."""
+    """Check that a rolling replacement can start, and return the result of each check.
+
+    The checks cover the cluster, the addresses of the new members, and the free disk space in ``folder``.
+    """
     found = [
         *_check_members(membership, view, pairs),
         *check_versions(view),
@@ -72,7 +75,7 @@ def _check_members(membership: MembershipClient, view: ClusterView, pairs: Seque
 def _check_member(view: ClusterView, member: MemberView, raft_ids: Collection[int]) -> Finding:
     """Check that ``member`` is a running, reachable voter, and return the result.
 
-    The argument ``raft_ids`` is the set of member IDs in the leader's Raft state. It is empty if the IDs are unknown.
+    ``raft_ids`` is the set of member IDs in the leader's Raft state. It is empty if the IDs are unknown.
     """
     level, id = BLOCKER, f"{member.id:x}"
     if not member.is_healthy and raft_ids and member.id not in raft_ids and _has_release(view, LISTS_STALE_MEMBERS):

@@ -32,7 +32,7 @@ class ServerProgram:
 def command_line(program: ServerProgram, pair: MemberPair, view: ClusterView, folder: str) -> list[str]:
     """Return the new member's command line.
 
-    Each member gets a new data directory, because the directory of a removed member cannot be reused.
+    Each member gets a new data directory under ``folder``, because the directory of a removed member cannot be reused.
     """
     address, new = pair.joins, pair.new_member(view)
     id = f"{new.id:x}" if new else "ID"

@@ -64,7 +64,7 @@ class ReplacementState:
         }
 
     def record_addresses(self, view: ClusterView, user_endpoints: Iterable[str] = ()) -> bool:
-        """Update this record's cluster ID, endpoints and known addresses from ``view``, the cluster's current state.
+        """Update this object's cluster ID, endpoints and known addresses from ``view``, the cluster's current state.
 
         ``user_endpoints`` is the list of endpoints that the user specified, which also become known addresses. Return
         whether the endpoints or the known addresses have changed.
@@ -79,10 +79,10 @@ class ReplacementState:
         return before != (self.endpoints, self.addresses)
 
     def resolve_endpoints(self, user_endpoints: Sequence[str]) -> list[str]:
-        """Return the endpoints that the state file records, or the user's endpoints if the file records none.
+        """Return the endpoints that the state file records, or ``user_endpoints`` if the file records none.
 
-        The ``user_endpoints`` argument lists the user's endpoints. Raises MigrateError if the file records endpoints,
-        and the user has specified an address that is not in the file.
+        Raises MigrateError if the file records endpoints, and the user has specified an address that is not in the
+        file.
         """
         if not self.endpoints:
             return list(user_endpoints)
@@ -103,14 +103,18 @@ class ReplacementState:
 
 
 def _is_healthy_voter(member: MemberView) -> bool:
-    """Return whether a member can serve all client requests. A learner cannot, because it rejects MemberList."""
+    """Return whether a member is healthy and is not a learner.
+
+    Only such a member can serve all client requests. For example, a learner rejects MemberList.
+    """
     return member.is_healthy and not member.is_learner
 
 
 def read_replacement(data_dir: Path) -> ReplacementState:
     """Read the state file of the rolling member replacement in ``data_dir``.
 
-    Return an empty record if the file does not exist. Raises MigrateError if the file is unreadable or malformed.
+    Return an empty ReplacementState if the file does not exist. Raises MigrateError if the file is unreadable or
+    malformed.
     """
     path = data_dir / NAME
     try:
@@ -135,9 +139,9 @@ def resolve_pairs(
 ) -> list[MemberPair]:
     """Return one MemberPair (an old member and its replacement) for each member to replace.
 
-    The ``new_members`` argument lists the values of the ``--new`` options. If the user passed no ``--new`` option, or
-    named the same members as the state file, the function returns the saved pairs. If the direction of the replacement
-    has changed, it reverses those pairs first. In all other cases, the function creates new pairs.
+    ``new_members`` lists the values of the ``--new`` options. If the user passed no ``--new`` option, or named the same
+    members as the state file, the function returns the saved pairs. If the direction of the replacement has changed, it
+    reverses those pairs first. In all other cases, the function creates new pairs.
 
     Raises MigrateError in these cases:
 

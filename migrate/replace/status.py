@@ -22,7 +22,7 @@ def summary(record: ReplacementState, view: ClusterView | None) -> dict[str, Any
 
     If ``view`` is None, the status has only the information from the state file.
 
-    The ``pairs`` field lists the member replacements. Each entry has these fields:
+    The ``exchanges`` field of the result lists the member replacements. Each entry has these fields:
 
     - ``leaves``: The name of the old member.
     - ``joins``: The name of the new member.

@@ -128,7 +128,7 @@ def _remove_blocker(view: ClusterView, pair: MemberPair) -> str:
 
 
 def _restart_blocker(view: ClusterView, pair: MemberPair) -> str:
-    """Return why the new member of the pair ``pair`` cannot restart now, or "" if it can.
+    """Return why the new member of ``pair`` cannot restart now, or "" if it can.
 
     All other members must be running, so that the cluster stays available during the restart.
     """
@@ -148,7 +148,7 @@ def _unresponsive_names(view: ClusterView) -> str:
 
 
 def successor(view: ClusterView, pair: MemberPair) -> MemberView | None:
-    """Return the member that should take over leadership from the old member of the pair ``pair``.
+    """Return the member that should take over leadership from the old member of ``pair``.
 
     The first choice is the pair's new member, if it is a healthy voter. The second choice is the healthy voter that has
     applied the most entries. Return None if no voter other than the old member is healthy.

@@ -58,7 +58,8 @@ def _steps(status: dict[str, Any]) -> Table:
 def _marks(names: list[str], next_action: str | None) -> list[str]:
     """Return one progress symbol per step: "✓" for done, "…" for in progress, and "" for pending.
 
-    If ``next_action`` is None, the progress is unknown, and every symbol is "".
+    ``names`` lists the steps in order. ``next_action`` is the name of the step in progress, or "" if all steps are
+    done. If ``next_action`` is None, the progress is unknown, and every symbol is "".
     """
     if next_action is None:
         return [""] * len(names)

@@ -304,6 +304,9 @@ class Export:
 
         While both clusters have the same revision numbers (lockstep), each source transaction becomes one target
         transaction, so that the numbers stay equal. Otherwise, the transactions are merged into batches.
+
+        Always return an empty list. The ``Replica`` interface uses the result to report keys that differ from the
+        source, but this method does not compare keys.
         """
         decoded = [mirror.MirrorRequest.FromString(body) for body in requests]
         changes = [(each.revision, selected) for each in decoded if (selected := self._select(each.events))]

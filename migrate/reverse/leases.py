@@ -23,7 +23,7 @@ from ..mirror_interface import ReplicationSource
 
 ROUND_SECONDS = 0.5
 RENEWALS_PER_TTL = 3  # number of renewals per TTL
-LOST_TTL = 60  # the TTL for a lease that ended here before its put was replicated
+LOST_TTL = 60  # the TTL for a lease that ended in the original cluster before its put was replicated
 
 
 class LeaseReplicator:
@@ -33,8 +33,7 @@ class LeaseReplicator:
     ``ensure_granted``.
 
     Args:
-        destination: The client for the destination cluster. It has this name because the old cluster was the
-            migration's source.
+        destination: The client for the destination cluster.
         original: The member or cluster from which the leases are copied.
         has_revision: A function that takes a revision of ``original``, and returns whether the destination has caught
             up to that revision. This class revokes leases only when the destination has caught up.
@@ -58,10 +57,10 @@ class LeaseReplicator:
         self.original = original
         self.has_revision = has_revision
         self.protected_lease = protected_lease
-        self.known: set[int] | None = None  # lease IDs in the old cluster
+        self.known: set[int] | None = None  # lease IDs in the destination
         self._used: set[int] | None = set() if only_used else None
         self._renewed: dict[int, float] = {}
-        self._ttl: dict[int, int] = {}  # granted TTLs, including those of leases that have ended here
+        self._ttl: dict[int, int] = {}  # granted TTLs, even of leases that the original cluster no longer has
         self._lock = threading.Lock()
         work = REVERSE_LEASES, self._sync_once, errors
         self._work = SupervisedThread(*work, interval=ROUND_SECONDS, on_failure=self._handle_failure)
@@ -73,7 +72,10 @@ class LeaseReplicator:
         self._work.stop()
 
     def ensure_granted(self, ids: Iterable[int]) -> None:
-        """Grant these leases in the old cluster if they are missing. Raises grpc.RpcError or ClusterUnavailable."""
+        """Grant each lease in ``ids`` that the destination cluster does not have yet.
+
+        Raises grpc.RpcError or ClusterUnavailable.
+        """
         with self._lock:
             needed = set(ids)
             if self._used is not None:
@@ -87,7 +89,7 @@ class LeaseReplicator:
                     self._grant(lease, local.get(lease, LOST_TTL))
 
     def ensure_all_granted(self) -> None:
-        """Make sure that the old cluster has every lease that this member has, including leases without keys.
+        """Make sure that the destination has every lease of the original cluster, including leases without keys.
 
         Raises grpc.RpcError or ClusterUnavailable.
         """
@@ -99,7 +101,7 @@ class LeaseReplicator:
         return RETRY_INTERVAL_SECONDS
 
     def clear_cache(self) -> None:
-        """Discard the cached list of the old cluster's leases, which may be out of date."""
+        """Discard the cached list of the destination cluster's leases, which may be out of date."""
         with self._lock:
             self.known = None
 
@@ -172,7 +174,7 @@ class LeaseReplicator:
 
 
 def primary_lease_id(lock_value: dict[str, Any] | None) -> int:
-    """Return the ID of the lease that shows that the new member is running as the primary.
+    """Return the ID of the lease that marks the new member as running.
 
     After the cutover, the new member keeps renewing this lease in the old cluster (see
     cutover/copied_data_dir_check.py).

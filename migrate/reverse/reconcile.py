@@ -60,8 +60,8 @@ def _differences(
     Args:
         actual_kvs: The KeyValues that the destination has in the range.
         expected_kvs: The KeyValues that the destination should have in the range.
-        leases: The destination's lease manager. If a wanted key uses a lease that the destination lacks, the function
-            grants that lease.
+        leases: The destination's lease manager. If an expected key uses a lease that the destination lacks, the
+            function grants that lease.
         should_keep: A callback that returns True for a destination key that must stay unchanged.
     """
     wanted = {kv.key: (kv.value, kv.lease) for kv in expected_kvs}

@@ -73,8 +73,7 @@ class LockstepWriter:
             WriteOutcomeUnknown: If a write got no response, so its outcome is unknown.
             UnexpectedWrite: If a write may have reached the wrong cluster. Each write checks the mod revision of one
                 known key, so this error also occurs if another client has modified that key.
-            ClusterUnavailable: If the destination is unreachable. Despite its name, this error applies to any remote
-                cluster.
+            ClusterUnavailable: If the destination is unreachable.
             grpc.RpcError: If the destination rejects a request.
         """
         waiting = deque(make_pending_txn(revision, each) for revision, each in changes)
@@ -137,8 +136,8 @@ class GuardBuilder:
     A guard is an etcd comparison. It makes a transaction fail if the transaction arrives out of order or at the wrong
     cluster.
 
-    The ``first_guards`` argument lists the guards for the group's first transaction. Those guards check only that the
-    transaction has reached the right cluster.
+    ``first_guards`` lists the guards for the group's first transaction. Those guards check only that the transaction
+    has reached the right cluster.
     """
 
     def __init__(self, first_guards: Guards) -> None:
@@ -147,7 +146,7 @@ class GuardBuilder:
         self._touched: set[bytes] = set()
 
     def add(self, txn: PendingTxn) -> Guards | None:
-        """Add the transaction ``txn`` to the group, and return the guards (etcd comparisons) for the next transaction.
+        """Add ``txn`` to the group, and return the guards (etcd comparisons) for the next transaction.
 
         The comparisons are true only if the destination cluster has already applied ``txn``. Return None if no
         comparison can check this.
@@ -203,7 +202,7 @@ def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[PendingTxn, 
             break
         cluster.identity.record_write(txn.operations, response.header.revision)
         yield response.header.revision
-    # Unanswered takes priority, because the caller must wait for such a write to finish before it retries.
+    # WriteOutcomeUnknown takes priority, because the caller must let such a write finish before it retries.
     for error in errors:
         if error.code() in RETRYABLE_CODES:
             raise WriteOutcomeUnknown(error_message(error)) from None

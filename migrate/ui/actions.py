@@ -91,9 +91,11 @@ class ActionRunner:
 
 
 def validate_action(offered: Mapping[str, ActionSpec], name: str, arguments: Any) -> dict[str, Any]:
-    """Validate an action and return the request for its command.
+    """Validate an action that the browser requested, and return the migration command to run.
 
-    Raises MigrateError if the web UI does not offer the action.
+    The result has the command's name under the key "verb", and one entry for each of the command's arguments.
+
+    Raises MigrateError if the web UI does not offer the action, or if an argument is not allowed or is invalid.
     """
     if name not in offered:
         raise MigrateError(f"cannot run the action {name!r}: the action is unknown")

@@ -76,6 +76,9 @@ def format_verification(verify: dict[str, float]) -> str:
 
 
 def stall_name(stall: Mapping[str, object]) -> str:
-    """Return the readable name of a stalled task, or its identifier if the status has no such name."""
+    """Return the display name of a stalled background task, or the task's identifier if the name is missing.
+
+    ``stall`` is one entry from ``ErrorTracker.stalls``.
+    """
     # A migration process of an older version reports only the identifier.
     return str(stall.get("name", stall["what"]))

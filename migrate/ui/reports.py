@@ -49,7 +49,10 @@ def paragraphs(*parts: str) -> str:
 
 
 def format_fields(result: Result, fields: Fields, *, terminal: bool) -> str:
-    """Format a result as a table for a terminal, or as ``name: value`` lines."""
+    """Format a command's result as a table if ``terminal`` is true, and otherwise as ``name: value`` lines.
+
+    ``fields`` maps the name of a field to its label in the table and the function that formats its value.
+    """
     if terminal:
         return table((label, text(result[name])) for name, (label, text) in fields.items() if name in result)
     return "\n".join(f"{name}: {line}" for name in result for line in _plain(name, result[name], fields).splitlines())
