@@ -26,8 +26,10 @@ def member_config(
 ) -> tuple[Config, Logger]:
     """Load the member's settings from flags, environment variables or a configuration file.
 
+    ``verb`` is the ``pyetcd migrate`` subcommand that is running, such as "start".
+
     Return the pair (configuration, logger). By default, the logger writes to the configured log outputs. To leave those
-    outputs unopened, pass your own logger in the ``logger`` argument.
+    outputs unopened, pass your own ``logger``.
 
     Raises FatalExit if a setting is invalid, and MigrateError if a migration does not support a setting.
     """
@@ -107,7 +109,7 @@ def _without_data_dir(environ: Mapping[str, str], data_dir: str) -> Mapping[str,
 def _check_same_directory(data_dir: str, other: str, origin: str) -> None:
     """Raise MigrateError unless ``data_dir`` and ``other`` are the same directory.
 
-    The ``origin`` argument tells the user where the second path came from, such as "the configuration file etcd.yaml".
+    ``origin`` tells the user where the path ``other`` came from, such as "the configuration file etcd.yaml".
     """
     if os.path.realpath(data_dir) != os.path.realpath(other):
         raise MigrateError(f"--data-dir is {data_dir}, but {origin} specifies {other}; use the same directory in both")

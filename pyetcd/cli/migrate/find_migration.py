@@ -49,8 +49,8 @@ def find_migration() -> Path:
 def command_for(subcommand: str, data_dir: Path) -> str:
     """Return a ``pyetcd migrate`` command line that the user can run for the migration in ``data_dir``.
 
-    The ``subcommand`` argument is the subcommand, such as "status". The command line includes ``--data-dir`` only if
-    the subcommand would not find the directory by itself.
+    For example, the subcommand "status" gives ``pyetcd migrate status``. The command line includes ``--data-dir`` only
+    if the subcommand would not find the directory by itself.
     """
     with suppress(MigrateError, OSError):
         if find_migration().samefile(data_dir):

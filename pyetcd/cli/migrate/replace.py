@@ -65,7 +65,7 @@ def _settings(
     """Return the program, the ``--run`` template and the server flags with which to start new members.
 
     Each setting comes from the command line, or else from the state file. The state file has separate settings for each
-    direction. The ``direction`` argument is the direction: TO_PYETCD for a migration, or TO_UPSTREAM for a rollback.
+    direction. ``direction`` is TO_PYETCD for a migration, or TO_UPSTREAM for a rollback.
     """
     known = record.settings.get(direction, {})
     return {
@@ -154,7 +154,7 @@ def _run(args: argparse.Namespace, server_flags: list[str], direction: str, prep
 
     Args:
         args: The command's parsed options.
-        server_flags: The command-line arguments that the parser did not consume.
+        server_flags: The flags for the new members, which are the arguments that the parser did not consume.
         direction: TO_PYETCD to replace etcd members with pyetcd members, or TO_UPSTREAM to roll back.
         prepare: A function that plans the replacement before any member is changed. If the function returns False, the
             command fails. The default is ``_prepare_replacement``.
