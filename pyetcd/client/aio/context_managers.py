@@ -416,7 +416,7 @@ class AsyncOffice(AsyncLock):
         """Change the leader's value without a new election.
 
         Args:
-            value: Value that ``holder`` and ``observe`` return from now on.
+            value: Value that ``AsyncClient.leader`` and ``AsyncClient.observe`` return from now on.
 
         Raises:
             NotHeld: If this candidate has never been elected.

@@ -28,8 +28,8 @@ def backoff_delays(random: Callable[[], float], max_delay: float = MAX_DELAY) ->
 class Outage:
     """Lets a client's requests wait together while no member responds.
 
-    Instead of each request retrying separately, one background task probes the members. The constructor's ``probe``
-    argument is the probe: an async function that returns whether any member is usable.
+    Instead of each request retrying separately, one background task probes the members. The task calls ``probe``, an
+    async function that returns whether any member is usable.
     """
 
     def __init__(self, transport: Transport, probe: Callable[[], Awaitable[bool]]) -> None:
@@ -38,7 +38,7 @@ class Outage:
         self._deadline = 0.0  # the latest deadline of any waiting request
 
     async def wait_for_recovery(self, deadline: float) -> None:
-        """Wait until a member responds or the clock reaches the time ``deadline``.
+        """Wait until a member responds or the clock reaches ``deadline``.
 
         A timeout raises no error. In that case, ``is_active`` is still true.
         """

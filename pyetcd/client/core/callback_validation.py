@@ -14,7 +14,10 @@ F = TypeVar("F", bound=Callable[..., object])
 
 
 def require_sync_function(function: F, name: str) -> F:
-    """Return ``function``. Raises TypeError if it is an ``async def`` function."""
+    """Return ``function``. Raises TypeError if it is an ``async def`` function.
+
+    ``name`` is the name of the argument in the error message.
+    """
     if iscoroutinefunction(function) or iscoroutinefunction(type(function).__call__):
         raise TypeError(
             f"{name} must be a regular function, not an `async def` function, because the client does not await it"

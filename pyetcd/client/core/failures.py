@@ -96,7 +96,10 @@ WRAPPED = re.compile(r"^rpc error: code = \w+ desc = ")  # etcd wraps the reason
 
 
 def classify_failure(failure: CallFailed, idempotent: bool) -> RetryAction:
-    """Return the action to take after ``failure``. ``idempotent`` is true if the request is idempotent."""
+    """Decide whether to retry the failed request, to authenticate again first, or to raise an error.
+
+    ``idempotent`` is true if the request is safe to repeat even if a server has already executed it.
+    """
     if KNOWN.get(failure.text) in TOKEN_ERRORS:
         return RetryAction.LOG_IN
     if isinstance(failure, NotSent) or failure.text in NOT_APPLIED:

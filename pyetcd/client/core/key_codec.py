@@ -59,8 +59,9 @@ class Range(NamedTuple):
 
 
 class KeyCodec:
-    """Adds the client's namespace ``prefix`` to keys and removes it from results, so that the user never sees the
-    prefix.
+    """Adds the client's namespace ``prefix`` to the keys in requests, and removes it from the keys in responses.
+
+    The user therefore never sees the prefix.
     """
 
     def __init__(self, prefix: Text) -> None:

@@ -249,7 +249,7 @@ class Store:
 
 
 async def commit(space: Namespace, builder: TxnBuilder) -> Outcome:
-    """Send the transaction that the builder ``builder`` describes, and return its outcome."""
+    """Send the transaction that ``builder`` describes, and return its outcome."""
     request = builder.request(space.names)
     method = READ_ONLY_TXN if only_reads(request) else TXN
     if method is TXN:

@@ -67,7 +67,7 @@ class ClientLease:
     async def renew(self, timeout: float | None = None) -> None:
         """Reset the lease to its full TTL.
 
-        Background renewals pass a timeout in seconds as ``timeout``, which has two effects:
+        Background renewals pass ``timeout`` (in seconds), which has two effects:
 
         - The value overrides the client's timeout.
         - If all members are unavailable, retries pause until a member responds again.

@@ -85,8 +85,9 @@ class Candidate:
             raise NotAcquired("stopped waiting, because the lock object or election campaign was closed")
 
     async def close(self) -> None:
-        """Leave the queue or release the lock. A waiting ``open`` call is interrupted, even if it runs on another
-        thread.
+        """Leave the queue or release the lock.
+
+        A waiting ``open`` call is interrupted, even if it runs on another thread.
         """
         if self._session.is_inherited:  # the parent process owns this resource
             return
@@ -160,7 +161,7 @@ class Candidate:
 
         Args:
             predecessor: The Range response that contains the key to wait for.
-            deadline: The deadline, or None to wait indefinitely.
+            deadline: The time at which to give up (see ``Transport.now``), or None to wait indefinitely.
 
         Raises:
             NotAcquired: If the deadline passes or ``close`` is called.

@@ -116,8 +116,9 @@ class ReusableLock(Generic[E]):
     async def acquire(self, wait: float | None, *, in_with_block: bool = False) -> None:
         """Acquire the lock, waiting at most ``wait`` seconds.
 
-        Pass ``in_with_block=True`` when acquiring the lock for a ``with`` block. The ``close`` method then releases
-        only the lock on the server, and the block releases the in-process mutex on exit.
+        Pass ``in_with_block=True`` when acquiring the lock for a ``with`` block. If ``close`` is called during that
+        block, the lock on the server is released immediately. Other threads or tasks that share this object must still
+        wait until the block exits and releases the in-process mutex.
 
         Raises NotAcquired if the wait times out or ``close`` is called, and another EtcdError if a request fails.
         """

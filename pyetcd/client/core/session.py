@@ -219,7 +219,7 @@ class Session:
         """Wait until an outage is over.
 
         One background check looks for a usable member on behalf of all waiting requests. Raises Unavailable if no
-        member has responded by the deadline ``deadline``.
+        member has responded by ``deadline``.
         """
         await self._outage.wait_for_recovery(deadline)
         if self._outage.is_active:
@@ -244,9 +244,9 @@ class Session:
     def _attempt_timeout(self, deadline: float, idempotent: bool) -> float:
         """Return the timeout in seconds for one attempt to send a request.
 
-        The timeout is normally all the time that remains until the deadline ``deadline``. If the request is safe to
-        retry (``idempotent``) and there are several endpoints, the timeout is half of that time. The other half is left
-        for a retry on another member.
+        The timeout is normally all the time that remains until ``deadline``. If the request is safe to retry
+        (``idempotent``) and there are several endpoints, the timeout is half of that time. The other half is left for a
+        retry on another member.
         """
         left = max(deadline - self.transport.now(), PAUSE)
         return left / 2 if idempotent and len(self.endpoints) > 1 else left
@@ -266,7 +266,7 @@ class Session:
         return action
 
     def _fail_over(self, endpoint: str) -> None:
-        """Switch to the next endpoint, unless another request has already switched."""
+        """Switch from the failed ``endpoint`` to the next endpoint, unless another request has already switched."""
         if self.endpoint == endpoint:
             self._current = (self._current + 1) % len(self.endpoints)
 

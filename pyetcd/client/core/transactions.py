@@ -303,8 +303,8 @@ OPERATION = (
 def require_callables(values: Sequence[F], message: str) -> Sequence[F]:
     """Check the arguments of ``when``, ``then`` or ``otherwise``, and return them unchanged.
 
-    Raises TypeError if an element of ``values`` is not callable. The ``message`` argument is the start of the error
-    message. A typical cause is to pass ``client.put(...)`` instead of the module-level ``put(...)``.
+    Raises TypeError if an element of ``values`` is not callable. The error text begins with ``message``. A typical
+    mistake is to pass ``client.put(...)`` instead of the module-level ``put(...)``.
     """
     for each in values:
         if not callable(each):

@@ -83,8 +83,8 @@ class ResumingWatch:
     async def _wait_for_changes(self, deadline: float) -> bool:
         """Wait for changes. Return False if the watch has ended.
 
-        Raises TimeoutError if no change arrives before the deadline ``deadline``. Raises EtcdError if the server
-        rejects or cancels the watch, for example after a compaction.
+        Raises TimeoutError if no change arrives before ``deadline``. Raises EtcdError if the server rejects or cancels
+        the watch, for example after a compaction.
         """
         if not self._in_background:
             return await self._fetch()

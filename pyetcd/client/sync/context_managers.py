@@ -335,7 +335,7 @@ class Office(Lock):
         """Change the leader's value without a new election.
 
         Args:
-            value: Value that ``holder`` and ``observe`` return from now on.
+            value: Value that ``Client.leader`` and ``Client.observe`` return from now on.
 
         Raises:
             NotHeld: If this candidate has never been elected.
