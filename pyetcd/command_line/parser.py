@@ -143,6 +143,9 @@ def wrap(paragraph: str, width: int = TEXT_WIDTH) -> str:
 
 
 def did_you_mean(word: str, known: Iterable[str], prefix: str = "") -> str:
-    """Return "; did you mean X?" for the known name that is most similar to ``word``, or "" if no name is similar."""
+    """Return "; did you mean X?" for the known name that is most similar to ``word``, or "" if no name is similar.
+
+    ``prefix``, such as "--", is put in front of the suggested name.
+    """
     near = get_close_matches(word, list(known), n=1, cutoff=0.6)
     return f"; did you mean {prefix}{near[0]}?" if near else ""
