@@ -56,7 +56,9 @@ def _diagnose_address(endpoint: Endpoint) -> str:
 
 
 def _diagnose_http(endpoint: Endpoint, context: ssl.SSLContext | None) -> str:
-    """Identify the server by its responses to HTTP requests.
+    """Send HTTP requests to ``endpoint``, and return the likely reason why it does not respond to gRPC requests.
+
+    For example, the responses can show that the server is not etcd, or that the port is etcd's peer port.
 
     Raises OSError if the connection fails or times out. Raises HTTPException if the response is not valid HTTP, or if
     the server responds that it expects TLS.

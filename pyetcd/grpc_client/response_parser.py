@@ -55,8 +55,8 @@ class CallEnded(grpc.RpcError):  # type: ignore[misc]  # grpcio has no types
 class ResponseParser:
     """Parses the server's side of a connection that carries a single RPC.
 
-    ``replies`` holds the frames to send to the server. ``final_status`` is the final status, or None while the RPC is
-    open.
+    ``replies`` holds the frames to send to the server. ``final_status`` is None until the RPC ends, and then holds the
+    gRPC status code and message.
     """
 
     def __init__(self) -> None:
