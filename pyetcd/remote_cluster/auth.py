@@ -51,8 +51,11 @@ class AuthPoller:
     def status(self, *, fresh: bool = False) -> AuthStatus | None:
         """Return the cluster's authentication status, or None if the status is unknown.
 
-        If ``fresh`` is false, the result may be a cached status that is up to POLL_SECONDS old. Raises grpc.RpcError or
-        ClusterError.
+        If ``fresh`` is false, the result may come from a cache and be out of date by up to POLL_SECONDS. That limit
+        rises to BUSY_POLL_SECONDS while all new Raft log entries appear to be key writes, which cannot change the
+        status.
+
+        Raises grpc.RpcError or ClusterError if the cluster cannot be queried.
         """
         if self._source.is_kine:
             return None
@@ -128,7 +131,7 @@ def _read(source: ClusterClient, previous: AuthStatus | None) -> tuple[AuthStatu
     Reading the status from the metrics adds no entry. If this function has to fall back to the AuthStatus RPC, a
     successful call adds one entry to the cluster's Raft log.
 
-    The argument ``previous`` is the status from the previous read, or None.
+    ``previous`` is the status from the previous read, or None.
     """
     if status := _from_metrics(source, previous):
         return status, 0

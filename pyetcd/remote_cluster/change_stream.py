@@ -36,7 +36,10 @@ class ChangeSink(Protocol):
     last: int
 
     def add(self, timestamp: int, last: int, body: bytes) -> None:
-        """Append ``body``, an encoded WatchResponse, to the buffer. ``last`` is the newest revision in ``body``."""
+        """Append ``body``, an encoded WatchResponse, to the buffer. ``last`` is the newest revision in ``body``.
+
+        ``timestamp`` is the time at which the response was received.
+        """
 
     def ends_with(self, events: Iterable[Any]) -> bool:
         """Return whether ``events`` match the events that the buffer already has for its newest revision.
@@ -178,7 +181,7 @@ class ChangeStream:
         return [event for event in events if event.kv.mod_revision < end]
 
     def _check_not_compacted(self, endpoint: str) -> None:
-        """Raise ClusterUnavailable if the member at ``endpoint`` has compacted the stream's newest revision.
+        """Raise ClusterUnavailable if the member at ``endpoint`` has compacted the last revision in the buffer.
 
         The check is needed because a compaction can make a lagging watch lose events without any error.
         """

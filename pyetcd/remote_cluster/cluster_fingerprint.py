@@ -78,7 +78,10 @@ class ClusterFingerprint:
 
 
 def read_mod_revision(cluster: ClusterClient, key: bytes, revision: int = 0) -> int:
-    """Return a key's mod revision as of ``revision``, or 0 if the key did not exist."""
+    """Return a key's mod revision as of ``revision``, or 0 if the key did not exist.
+
+    A ``revision`` of 0 selects the current revision.
+    """
     found = cluster.range(rpc.RangeRequest(key=key, revision=revision, keys_only=True)).kvs
     return found[0].mod_revision if found else 0
 

@@ -405,7 +405,7 @@ class ClusterIdentity:
             return {self.name: {**known, **foreign}}
 
     def reset(self) -> None:
-        """Discard the known identity, so that a different cluster can be used."""
+        """Discard the identity of the expected cluster, so that a different cluster can be used."""
         self.mark_unverified()
         self._read({})
         self.state_file.save(**{self.name: None})

@@ -22,7 +22,11 @@ def compact(cluster: ClusterClient, revision: int) -> None:
 
 
 def compact_revision(source: ClusterClient, compacted: int) -> int:
-    """Return the cluster's compact revision. ``compacted`` must be a revision that has already been compacted."""
+    """Return the cluster's compact revision, which is the oldest revision that can still be read.
+
+    ``compacted`` must be a revision that can no longer be read. The function tries to watch from that revision, and
+    takes the result from the cluster's rejection.
+    """
     # The cluster cancels a watch that starts at a compacted revision, and the cancellation has the compact revision.
     create = rpc.WatchCreateRequest(key=b"\0", start_revision=max(compacted, 1))
     request = rpc.WatchRequest(create_request=create).SerializeToString()

@@ -24,7 +24,10 @@ class IdentityCheck(Protocol):
     """The interface for verifying that an endpoint belongs to the intended cluster. See cluster_identity.py."""
 
     def is_verified(self, endpoint: str) -> bool:
-        """Return whether ``endpoint`` has already been verified, in which case ``check_request()`` returns quickly."""
+        """Return whether ``endpoint`` has already been verified to belong to the intended cluster.
+
+        For a verified endpoint, ``check_request()`` skips the slow, full verification.
+        """
 
     def check_request(self, endpoint: str, path: str) -> None:
         """Check that the RPC ``path`` may be sent to ``endpoint``.

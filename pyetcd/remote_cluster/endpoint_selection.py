@@ -96,7 +96,12 @@ def _probe(source: ClusterClient, endpoint: str) -> ProbeResult:
 
 
 def choose_endpoint(source: ClusterClient, probes: dict[str, ProbeResult], *, without_quorum: bool = False) -> bool:
-    """Switch ``source`` to the best of the probed endpoints. Return False if none of them can be used."""
+    """Switch ``source`` to the best of the probed endpoints. Return False if none of them can be used.
+
+    The first choice is a voting member that has a leader. The second choice is a server that rejected the Status
+    request, because that server may still serve other requests. If ``without_quorum`` is true, the last resort is the
+    voting member with the highest applied index.
+    """
     statuses = {name: each for name, each in probes.items() if isinstance(each, rpc.StatusResponse)}
     voters = {name: each for name, each in statuses.items() if not each.isLearner}
     usable = [name for name, each in voters.items() if each.leader or is_kine(each)]

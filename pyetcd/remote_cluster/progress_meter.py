@@ -15,7 +15,7 @@ class Progress:
 
     def __init__(self, max_rate: float = 0.0) -> None:
         self.max_rate = max_rate
-        self.cumulative = 0  # total across all steps
+        self.cumulative = 0  # total across all phases
         self._lock = Lock()
         self.begin_phase("")
 

@@ -114,7 +114,7 @@ class ErrorTracker:
     def attempt(self, component: str, action: Callable[[], object]) -> None:
         """Run ``action`` once, and record any exception instead of raising it. The caller is responsible for retrying.
 
-        A failure marks the component named ``component`` as stalled, and a success clears that mark.
+        A failure marks ``component`` as stalled, and a success clears that mark.
         """
         try:
             action()
@@ -124,7 +124,7 @@ class ErrorTracker:
             self.mark_recovered(component)
 
     def mark_recovered(self, component: str) -> None:
-        """Mark the component ``component`` as recovered, if it was stalled."""
+        """Mark ``component`` as recovered, if it was stalled."""
         if component in self._stalled:
             with self._lock:
                 stall = self._stalled.pop(component, None)
@@ -134,17 +134,14 @@ class ErrorTracker:
                 )
 
     def stall_reason(self, component: str) -> str:
-        """Return the reason for a component's stall, or "" if it is not stalled.
-
-        ``component`` is the component's name.
-        """
+        """Return the reason why ``component`` is stalled (has failed and has not recovered), or "" if it is not."""
         return str(self._stalled.get(component, {}).get("why", ""))
 
     def stalls(self) -> list[dict[str, Any]]:
         """Return the stalled components, longest stall first.
 
-        Each entry has the keys "what" (the component's identifier), "name" (its name for people), "why" (the reason)
-        and "since" (a Unix time).
+        Each entry has the keys "what" (the component's identifier), "name" (its display name), "why" (the reason) and
+        "since" (a Unix time).
         """
         with self._lock:
             return [dict(each) for each in self._stalled.values()]

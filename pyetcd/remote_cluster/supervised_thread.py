@@ -69,7 +69,7 @@ class SupervisedThread:
 
     @property
     def stall_reason(self) -> str:
-        """A message that says why this component is stalled. The message is empty if the component is not stalled."""
+        """A message that says why the thread's task is failing, or "" if the task has not failed or has recovered."""
         return self._errors.stall_reason(self.name)
 
     def run(self) -> None:
