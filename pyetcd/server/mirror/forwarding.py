@@ -50,7 +50,7 @@ class Forwarding:
         self.source = source
         self._loop = loop
         self._in_flight: dict[Call, tuple[bytes, Callable[[], None]]] = {}
-        self._waiting: list[tuple[int, int, Callable[[], object]]] = []  # (revision, order, answer)
+        self._waiting: list[tuple[int, int, Callable[[], object]]] = []  # (revision, order, action)
         self._order = 0
         self.renewals: set[ForwardedKeepAlive] = set()
         self.read = MirrorReadBarrier(source, loop, self.when_replicated).read

@@ -39,7 +39,7 @@ class MirrorControl:
     """
 
     def __init__(self, mirror: MirrorRole, stop_server: Callable[[], object]) -> None:
-        """Create the control interface. ``stop_server`` is the function that stops the server."""
+        """Create the control interface. The ``stop`` method uses ``stop_server`` to shut the server down."""
         self._mirror = mirror
         self._parts = mirror.parts
         self._member = mirror.parts.member

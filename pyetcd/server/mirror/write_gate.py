@@ -113,7 +113,7 @@ class WriteGate:
         return partial(self._stream if method.kind is Kind.BIDI else self._unary, method, start)
 
     def set_policy(self, policy: WritePolicy) -> None:
-        """Change the write policy to ``policy``.
+        """Change how the gate handles client writes.
 
         Writes that are already waiting are handled under the new policy. They keep waiting if that policy is HOLD or
         SLOW.
