@@ -75,7 +75,7 @@ class ControlAPI:
             self._active_faults[path] = done
 
     def end_fault(self, path: str) -> None:
-        """End the fault that the URL path ``path`` names, if that fault is active.
+        """End the fault that has the given URL path, if that fault is active.
 
         The path "/faults/" ends all active faults. Raises LookupError for an unknown path.
         """

@@ -118,8 +118,9 @@ class _ServerPorts:
         self._peer_ports = {url.port for url in peers}
 
     def owns_socket(self, descriptor: int) -> bool:
-        """Return whether a socket belongs to an embedded server: a listener, an accepted connection, or a connection
-        between members.
+        """Return whether a socket belongs to an embedded server.
+
+        Such a socket is a listener, an accepted connection, or a connection between members.
         """
         sock = socket.socket(fileno=descriptor)
         try:

@@ -18,8 +18,9 @@ from pyetcd.storage.worker_thread import DoneCallback
 
 
 class RetainedWal(MemoryWal):
-    """An in-memory WAL that keeps what a restart needs: the Raft hard state, and the entries that might not have been
-    applied yet.
+    """An in-memory WAL that keeps what a restart needs.
+
+    A restart needs the Raft hard state and the entries that might not have been applied yet.
     """
 
     def __init__(self) -> None:
@@ -36,7 +37,7 @@ class RetainedWal(MemoryWal):
         return super().save(ready, done)
 
     def discard_applied(self, applied: int) -> None:
-        """Discard the entries up to ``applied``, whose changes are already in the database."""
+        """Discard the entries up to and including the index ``applied``. Their changes are already in the database."""
         self.entries = [entry for entry in self.entries if entry.index > applied]
 
 

@@ -62,7 +62,7 @@ def reject_request(error: EtcdError) -> RequestFault:
 def drop_response(reset_connection: Callable[[], object]) -> RequestFault:
     """Return a fault that lets the request execute, but prevents the client from receiving the response.
 
-    The fault calls the function ``reset_connection`` to reset the connection just before the response is sent.
+    The fault calls ``reset_connection`` just before the response is sent.
     """
 
     def act(start: Start, call: Call, message: tuple[bytes, ...]) -> Any:
