@@ -131,8 +131,9 @@ class GatewayChannel(http.HTTPChannel):
             self.loseConnection()
 
     def request_line(self) -> tuple[str, str]:
-        """Return the HTTP method and the request target (path and query) of the request whose headers were just
-        read.
+        """Return ``(method, target)`` for the request whose headers were just read.
+
+        The target is the path and the query, such as ``/health?serializable=true``.
         """
         command: bytes = self._command
         path: bytes = self._path  # type: ignore[assignment]

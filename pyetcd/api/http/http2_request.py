@@ -30,7 +30,7 @@ class StreamResponseWriter:
 
     The request body is discarded unless the handler needs it.
 
-    Implements ResponseWriter and http2.plain_http.Receiver.
+    Implements ResponseWriter and Receiver (transport/http2/non_grpc_requests.py).
     """
 
     def __init__(self, router: HTTPRouter, plain: PlainStream) -> None:

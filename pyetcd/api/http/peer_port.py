@@ -80,7 +80,10 @@ def peer_site(
     strict: bool = True,
     reactor: Reactor = None,
 ) -> GatewayFactory:
-    """Return the HTTP site of the peer port. ``transport`` is None for a single node."""
+    """Return the Twisted factory for the HTTP connections of the peer port.
+
+    ``transport`` is None for a single node. ``strict`` is the value of --strict-reconfig-check.
+    """
     peer = PeerHandlers(member, version, strict=strict, log=log)
     handlers: dict[str, Handler] = {
         "/version": version_handler(source, version),

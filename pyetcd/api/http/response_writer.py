@@ -144,7 +144,11 @@ class ResponseWriter(Protocol):
         """Close the connection after the response. Call this before the response begins."""
 
     def upgrade(self, raw_headers: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
-        """Send the response header ``raw_headers``, and then switch from HTTP to a bidirectional byte stream."""
+        """Switch the connection from HTTP to a bidirectional byte stream, and return the channel for sending.
+
+        The method first sends ``raw_headers``, which holds the status line and the headers of the response. All further
+        data from the client goes to ``receiver``.
+        """
 
 
 class UpgradeReceiver(Protocol):

@@ -36,7 +36,7 @@ class WriteBuffer:
             self._write(piece)
 
     def end(self, on_done: Callable[[], object]) -> None:
-        """Call the callback ``on_done`` after the last chunk has been written."""
+        """Call ``on_done`` after the last chunk has been written."""
         if self._waiting:
             self._at_end = on_done
         else:

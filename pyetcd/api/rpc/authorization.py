@@ -75,8 +75,8 @@ class Guard:
         """Return True if the request's auth token may be too new for this member to recognize.
 
         A member recognizes a token only after it has applied the Raft log entry that creates the token. A token of
-        etcd's ``simple`` type ends with a log index N, and entry N + 1 creates the token. The result is True if this
-        member has not applied entry N + 1 yet.
+        etcd's ``simple`` type ends with a log index from before that entry. For the token ``abc.41``, for example, the
+        result is True until this member has applied entry 42.
         """
         metadata = call.metadata
         token = metadata.get(TOKEN_HEADERS[0]) or metadata.get(TOKEN_HEADERS[1]) or b""

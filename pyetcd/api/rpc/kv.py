@@ -197,7 +197,10 @@ class KVService:
             call.reply_lazily(size, chain((header,), kvs.pieces(), (tail,) if tail else ()))
 
     def _record_duration(self, kind: str, call: Call, r: Any, start_time: float, outcome: Any) -> None:
-        """Record the duration of a read that is about to be answered."""
+        """Record the duration of the read request ``r`` for the metrics, just before the response is sent.
+
+        ``outcome`` is the read's result or error.
+        """
         durations = self.durations
         seconds = self.member.now() - start_time
         durations.record_read(kind, r, outcome, seconds)

@@ -137,10 +137,10 @@ class Renewal:
         self._resume(error)
 
     def _settled(self) -> None:
-        """Retry the renewal of an expired lease.
+        """Retry a renewal that had to wait because its lease had expired but was not revoked yet.
 
-        The renewal has been waiting for one of two events: the lease is revoked, or this member loses leadership. The
-        retry therefore normally reports a missing lease or the loss of leadership.
+        This method runs when the lease is revoked or this member loses leadership. The retry therefore normally reports
+        a missing lease or the loss of leadership.
         """
         self._resume(None)
 

@@ -1,4 +1,7 @@
-"""The quota check, which runs before the arguments of a write are validated (docs/protocol/kv.md#order-of-checks)."""
+"""Checks whether a write fits in the storage quota (--quota-backend-bytes).
+
+This check runs before the arguments of the write are validated (docs/protocol/kv.md#order-of-checks).
+"""
 
 from __future__ import annotations
 
@@ -20,6 +23,8 @@ def fits_quota(guard: Guard, call: Call, field: str, r: Any) -> bool:
 
     Otherwise, activate the NOSPACE alarm, fail ``call`` and return False. To save time, callers skip this check unless
     the database is almost full (``Quota.near_limit``).
+
+    ``field`` is the name of the request's field in InternalRaftRequest, such as "put".
     """
     member = guard.member
     if member.machine.quota.fits(cost(field, r)):

@@ -24,7 +24,7 @@ If more bytes arrive, the token is checked immediately.
 
 
 def wait_for_token(guard: Guard, method: Method, start: Start) -> Start:
-    """Return an interceptor that delays a request whose auth token may be too new for this member.
+    """Return a wrapper for the handler ``start`` that delays a request if its auth token may be too new to verify.
 
     Another member of the cluster may have just issued the token. The request waits until this member has caught up with
     the leader, and has therefore applied the log entry that created the token.
@@ -91,7 +91,7 @@ class WaitingStream:
             for deliver in buffered:
                 deliver(inbound)
 
-    # -- http2.method.Inbound --------------------------------------------------------------------------------------
+    # -- Inbound (transport/http2/grpc_method.py) ------------------------------------------------------------------
 
     def message(self, body: bytes) -> None:
         self._deliver(lambda inbound: inbound.message(body), len(body))

@@ -195,7 +195,7 @@ class WatchSession:
 
         Notifications are due at whole multiples of the progress interval, counted from when the stream was opened.
 
-        Callers use this method only if at least one watcher on the stream wants progress notifications.
+        Call this method only if at least one watcher on the stream wants progress notifications.
         """
         passed = (self._service.member.now() - self._opened) / self._interval
         # A timer can fire slightly early, and the same tick must not be scheduled twice.

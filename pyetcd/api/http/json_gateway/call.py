@@ -144,8 +144,8 @@ class GatewayCall(Call):
     def set_deadline(self, deadline: float, cancel_timer: Callable[[], object]) -> None:
         """Set the call's deadline.
 
-        ``cancel_timer`` is a function that cancels the timer for the deadline. ``cancel_timer`` runs when the call
-        ends.
+        The caller must run a timer that enforces the deadline. When the call ends, this object calls ``cancel_timer``
+        to stop that timer.
         """
         self.deadline = deadline
         self._cancel_timer = cancel_timer

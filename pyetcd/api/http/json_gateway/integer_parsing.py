@@ -23,7 +23,10 @@ BOUNDS = {
 
 
 def integer(raw: bytes, kind: str) -> int | None:
-    """Return a JSON number as an integer of type ``kind``, or None if it is not an integer or is out of range."""
+    """Parse a JSON number as an integer of the protobuf type ``kind``, such as "int64".
+
+    Return None if the number is not a whole number or is out of range for that type.
+    """
     found = _MANTISSA.match(raw)
     if found is None:
         return None
@@ -59,7 +62,9 @@ def _whole_value(whole: bytes, fraction: bytes, exponent: bytes | None) -> int |
 
 
 def integer_text(text: str, kind: str) -> int | None:
-    """Parse the contents of a JSON string as an integer of type ``kind``. Return None if the string is invalid.
+    """Parse the contents of a JSON string as an integer of the protobuf type ``kind``, such as "int64".
+
+    Return None if the string is invalid.
 
     As in protojson, the number may be followed by other text, which is ignored. That text must begin with a delimiter,
     such as a space or a comma.
@@ -73,7 +78,7 @@ def integer_text(text: str, kind: str) -> int | None:
 def _number_token(raw: bytes) -> bytes | None:
     """Return the number at the start of ``raw``, or None if ``raw`` does not start with a valid number.
 
-    To match protojson, the function accepts an exponent without digits in some cases.
+    To match protojson, the function accepts an exponent without digits if a delimiter follows, as in ``b"1e,"``.
     """
     raw = raw.lstrip(_JSON_SPACE)
     found = _MANTISSA.match(raw)

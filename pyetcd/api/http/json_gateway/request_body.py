@@ -47,7 +47,7 @@ class RequestBody:
 
     @property
     def buffered(self) -> int:
-        """The number of buffered bytes that belong to an incomplete value."""
+        """The number of received body bytes that have not been read as a complete JSON value yet."""
         return self._scanner.buffered
 
 

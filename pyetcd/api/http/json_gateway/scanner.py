@@ -83,9 +83,9 @@ class Scanner:
     def _match_end(self, pattern: re.Pattern[bytes], start: int) -> int:
         """Match ``pattern`` in the buffer at offset ``start``.
 
-        Return the offset at which the match ends, or ``start`` if nothing matches. The function does not return the
-        match object, because a reference to that object could prevent the buffer from being resized.
+        Return the offset at which the match ends, or ``start`` if nothing matches.
         """
+        # Do not return the match object, because a reference to that object could prevent resizing the buffer.
         found = pattern.match(self._buffer, start)
         return start if found is None else found.end()
 

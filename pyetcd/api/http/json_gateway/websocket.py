@@ -53,7 +53,11 @@ def _has_token(headers: dict[str, str], name: str, token: str) -> bool:
 
 
 def upgrade(begin_call: BeginCall, largest_body: int, request: Request, writer: ResponseWriter) -> None:
-    """Complete the WebSocket handshake and start the call, or reject the request."""
+    """Complete the WebSocket handshake, or respond with an HTTP error if the handshake is invalid.
+
+    After the handshake, the function ``begin_call`` starts the gRPC call that the WebSocket carries. ``largest_body``
+    is the size limit for one incoming message, in bytes.
+    """
     rejection = _handshake_error(request)
     if rejection is not None:
         writer.respond(rejection)

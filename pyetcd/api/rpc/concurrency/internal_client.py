@@ -79,8 +79,8 @@ def key_values(result: RangeResult) -> Any:
 class InternalClient:
     """An in-process client through which the Lock and Election services read and write keys.
 
-    The methods pass their result to the callback ``on_done``, and pass an error to the callback ``on_error``. If
-    ``on_error`` is omitted, an error fails the Lock or Election request that is being served.
+    The methods pass their result to ``on_done``, and pass an error to ``on_error``. If ``on_error`` is omitted, an
+    error fails the Lock or Election request that is being served.
 
     Attributes:
         waiting: The Lock, Campaign and Observe requests that are currently blocked. Each request maps to a function
@@ -104,7 +104,7 @@ class InternalClient:
     # -- writing ------------------------------------------------------------------------------------------------
 
     def with_lease(self, call: Call, lease: int, on_done: Callable[[int], object]) -> None:
-        """Call ``on_done`` with the lease ID ``lease``, or with the ID of a newly granted lease if ``lease`` is 0."""
+        """Call ``on_done(lease_id)``. The ID is ``lease``, or the ID of a newly granted lease if ``lease`` is 0."""
         if lease:
             on_done(lease)
             return
