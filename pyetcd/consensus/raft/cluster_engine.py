@@ -125,10 +125,10 @@ class ClusterEngine:
         election_ticks: int = 10,
         pre_vote: bool = True,
     ) -> ClusterEngine:
-        """Create a multi-node engine that replaces this member's single-node engine.
+        """Create a multi-node engine that replaces ``old_engine``, this member's single-node engine.
 
-        The ``old_engine`` argument is the single-node engine. The caller must first apply all of that engine's log
-        entries. This member remains the leader in the same term, and the switch appends no log entry.
+        The caller must first apply all log entries of ``old_engine``. This member remains the leader in the same term,
+        and the switch appends no log entry.
         """
         term, last = old_engine.term, old_engine.last_index
         engine = cls(

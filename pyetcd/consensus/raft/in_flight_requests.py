@@ -73,8 +73,8 @@ class InFlightProposals:
     def pop_lost(self, term: int) -> list[object]:
         """Remove and return the requests that can never be committed, because the leader that received them has exited.
 
-        ``term`` is the term of the latest committed entry. The requests count as lost only after an entry from a newer
-        term than the exited leader's term is committed. Until then, the result is empty.
+        ``term`` is the term of the latest committed entry. The result is empty until ``term`` is higher than the term
+        of the leader that exited. Before then, the next leader could still commit the requests.
         """
         # Once an entry of a later term is committed, no further entry of the exited leader's term can be committed.
         if term <= self._term:
@@ -166,10 +166,10 @@ class ReadIndexBatcher:
         return (int.from_bytes(context[:8]) + int.from_bytes(context[8:])) % (1 << 64)
 
     def pop_reads(self, context: bytes) -> list[object]:
-        """Return the reads that waited for a ReadIndex response. ``context`` is the request ID in that response.
+        """Remove and return the reads that were waiting for the ReadIndex request with the ID ``context``.
 
-        If the request was retried, the same reads can get several responses. This method returns the reads for the
-        first response, and an empty list for any later response.
+        Call this method when the response arrives. If the request was retried, the same reads can get several
+        responses. This method returns the reads for the first response, and an empty list for any later response.
         """
         batch = self._batches.get(context)
         if batch is None:

@@ -75,8 +75,8 @@ class PeerConnection:
     ) -> HTTPResponse:
         """Send a request and return its response.
 
-        To stream a long request body, pass an async iterable of bytes as the argument ``body_stream``. Those bytes are
-        sent after ``body`` with chunked transfer encoding. A streamed request has no timeout.
+        To stream a long request body, pass ``body_stream``. Its bytes are sent after ``body`` with chunked transfer
+        encoding. A streamed request has no timeout.
         """
         exchange = await self._open(url)
         if body_stream is not None:

@@ -96,7 +96,10 @@ class Peer:
         self._start(self._post_snapshot(message, database))
 
     def attach(self, writer: StreamWriter) -> None:
-        """Send messages on the stream ``writer`` from now on, and close any earlier stream of the same kind."""
+        """Send messages to the peer through ``writer`` from now on.
+
+        Any earlier stream of the same kind (``msgapp`` or ``message``) is closed.
+        """
         old = self._writers.get(writer.kind)
         self._writers[writer.kind] = writer
         if old is not None:

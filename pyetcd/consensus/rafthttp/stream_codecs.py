@@ -84,7 +84,8 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
 def _append_prefix(type_and_ids: bytes, term: int) -> bytes:
     """Return the start of an encoded append message (MsgApp), up to and including the tag of its ``index`` field.
 
-    A sender can omit the start of an append message from the stream. The decoder uses this function to restore it.
+    To save space, etcd can omit these leading fields from a message that directly continues the previous message on the
+    stream. The decoder uses this function to restore the fields.
 
     Args:
         type_and_ids: The encoded fields for the message type, the recipient ID and the sender ID.
