@@ -186,8 +186,8 @@ class Applier:
     def _apply(self, entries: list[Entry]) -> None:
         """Apply ``entries`` in order, but stop early instead of blocking the event loop for long.
 
-        The method stops at an entry that is too large to apply in one step, or after it has run for MAX_APPLY_SECONDS
-        seconds. The remaining work runs in later event loop iterations.
+        The method stops at an entry that is too large to apply in one step, or after it has run for MAX_APPLY_SECONDS.
+        The remaining work runs in later event loop iterations.
         """
         self._applied_at = self._now()
         until = inf if self.replaying else self._applied_at + MAX_APPLY_SECONDS

@@ -64,7 +64,8 @@ class CommitBroadcaster:
     def committed(self, entries: list[Entry]) -> None:
         """Tell the followers that ``entries`` are committed, either now or within MAX_DELAY seconds.
 
-        The module docstring explains how the time is chosen.
+        The notification is delayed only if one of this member's clients appears to be writing keys in a loop. The
+        append message for the next write can then carry the commit index. The module docstring has the exact rules.
         """
         self._committed_at = self._loop.now()
         is_forwarded = False

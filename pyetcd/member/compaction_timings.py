@@ -43,7 +43,7 @@ class CompactionTimings:
     def step(self, compaction: Compaction, batch_limit: int, queued_at: float) -> bool:
         """Run the next batch of a compaction, and record its duration. Return True if the compaction is now complete.
 
-        The argument ``queued_at`` is the time at which the compaction was queued.
+        The total duration of the compaction is measured from ``queued_at``.
         """
         pauses = self.pauses if compaction.in_backend else self.index_pauses
         start_time = self._now()

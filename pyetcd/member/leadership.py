@@ -163,9 +163,9 @@ class Leadership:
     def leader_refuses_connections(self) -> None:
         """Record that the leader refuses connections, so an election will start before the election timeout has passed.
 
-        If this member wins that early election, it adds the skipped part of the timeout to every lease. The reason is
-        that the old leader may still be renewing leases. Its process has usually exited, but a firewall can also refuse
-        connections.
+        Refused connections usually mean that the leader's process has exited. However, a firewall can also refuse
+        connections, so the old leader may still be renewing leases. If this member wins the early election, it
+        therefore also extends every lease by the part of the election timeout that was skipped.
         """
         self._regular_election_at = self._loop.now() + self._limits.election_timeout
 
@@ -313,7 +313,12 @@ class Leadership:
         self._consensus.engine.read_index(QuorumCheck(partial(self._confirmed, self.term, self._loop.now(), waiter)))
 
     def _confirmed(self, term: int, requested_at: float, waiter: Waiter | None, index: int) -> None:
-        """Handle the response to a ReadIndex request. A response to a request of an earlier term is ignored."""
+        """Record that a quorum has confirmed this member's leadership by responding to a ReadIndex request.
+
+        The request was made in ``term`` at the time ``requested_at``. The response is ignored if this member is no
+        longer the leader in that term. ``index`` is the read index in the response. ``waiter`` is the lease request
+        that was waiting for the confirmation, if any.
+        """
         if term != self.term:
             return
         self._extend_confirmation(requested_at)

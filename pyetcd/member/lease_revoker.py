@@ -38,8 +38,8 @@ class LeaseRevoker:
     ) -> None:
         """Create a revoker for the leases in ``lessor``.
 
-        ``cutoff_time`` is a function that returns a cutoff time on the event loop's clock. The revoker revokes only
-        leases that expired by the cutoff time, because a renewal of any other lease may still succeed.
+        ``cutoff_time`` returns a time on the event loop's clock. A lease that expired after that time is not revoked
+        yet, because a renewal of the lease may still succeed.
         """
         self._cutoff_time = cutoff_time
         self.lessor = lessor
@@ -77,8 +77,8 @@ class LeaseRevoker:
     def _advance_read_until(self, timestamp: float) -> None:
         """Record that the server has read all lease renewals that arrived by ``timestamp``.
 
-        Leases can then expire up to ``timestamp``, but not past the cutoff time that ``self._cutoff_time`` returns.
-        Every PERIOD seconds, this method also looks for expired leases and proposes their revocation.
+        A lease then counts as expired if its deadline is before both ``timestamp`` and ``self._cutoff_time()``. Every
+        PERIOD seconds, this method also looks for expired leases and proposes their revocation.
         """
         if self._cancel is None:
             return

@@ -69,7 +69,7 @@ class Availability:
         self.failure: EtcdError | None = None
 
     def transition(self, event: Event) -> None:
-        """Change the member's phase in response to ``event``, as the transition table TRANSITIONS specifies.
+        """Change the member's phase in response to ``event``, as the TRANSITIONS table specifies.
 
         The phase stays the same if the table has no entry for the event.
         """

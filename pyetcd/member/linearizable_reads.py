@@ -92,8 +92,8 @@ class PendingReads:
         """Handle Raft's responses to ReadIndex requests.
 
         ``states`` holds ``(request, read index)`` pairs, and must be sorted by read index. If the request is a client's
-        read (Read), the method queues the read until the read index has been applied. If the request is a leadership
-        check (QuorumCheck), the method runs the check's callback.
+        read (PendingRead), the method queues the read until the read index has been applied. If the request is a
+        leadership check (QuorumCheck), the method runs the check's callback.
         """
         for read, index in states:
             if not isinstance(read, PendingRead):

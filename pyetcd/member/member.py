@@ -1,8 +1,8 @@
 """The member, which turns requests into log entries, applies the entries and responds.
 
-All requests that arrive in one event loop iteration (a "turn") form one batch and share one WAL write. While that write
-is in progress, the member applies the previous batch and sends its responses. No request is acknowledged before its
-entry is on disk. consensus/raft/ready.py defines the required order of writing, sending and applying.
+All requests that arrive in one event loop iteration form one batch and share one WAL write. While that write is in
+progress, the member applies the previous batch and sends its responses. No request is acknowledged before its entry is
+on disk. consensus/raft/ready.py defines the required order of writing, sending and applying.
 
 lifecycle.py decides when requests are accepted, and pending_proposals.py tracks the waiting proposals. applier.py
 applies entries, and leadership.py implements the leader's duties.
@@ -374,7 +374,7 @@ class Member:
             for action in waiting:
                 action()
 
-    # -- the turn -----------------------------------------------------------------------------------------------
+    # -- processing proposals and Raft output -------------------------------------------------------------------
 
     def _process(self, work: Callable[[], object] | None = None) -> None:
         """Run ``work``, and then process the pending proposals and Raft output.

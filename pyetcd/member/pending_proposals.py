@@ -75,9 +75,9 @@ class PendingProposals:
             """The next tick retries the proposals, unless a new leader is elected first."""
 
     def add_undelivered(self, undelivered: list[tuple[bytes, object]]) -> None:
-        """Keep the proposals in ``undelivered``, which could not be delivered to a leader.
+        """Keep proposals that did not reach a leader, so that ``retry_undelivered`` can send them again.
 
-        The method ``retry_undelivered`` later sends them to the current leader.
+        Each item is a pair of the log entry's data and the proposal.
         """
         for data, proposal in undelivered:
             assert isinstance(proposal, Proposal)

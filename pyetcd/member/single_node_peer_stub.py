@@ -8,7 +8,7 @@ from pyetcd.member.peer_interface import NoPeers
 
 
 class SingleNodePeers(NoPeers):
-    """The PeerAccess implementation for a member that is alone in its cluster.
+    """The PeerAccess implementation for the member of a single-node cluster.
 
     Args:
         switch_to_multi_node: A function that switches the member to multi-node operation. This class calls it before a
