@@ -181,7 +181,11 @@ def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState
 def _create(
     config: Config, directory: DataDirectory, backend: Backend, files: FileOps, applied: int, log: Logger
 ) -> tuple[WalContents, Engine, Sequence[MemberInfo]]:
-    """Create the WAL and the Raft engine of a new member."""
+    """Create the WAL and the Raft engine of a new member.
+
+    Return ``(WAL contents, engine, members)``. If the member joins a running cluster, ``members`` is that cluster's
+    member list. Otherwise, ``members`` is empty.
+    """
     if applied:
         raise StartError(resolve_fd_paths(missing_wal_message(directory.wal, directory.database, applied)))
     config, members_at_join = with_discovered_cluster(config, log), list[MemberInfo]()
@@ -226,6 +230,9 @@ def _reopen(
 
     This function does not apply the entries after the index ``applied``. After startup, the engine delivers those
     entries to the member, which applies them.
+
+    Return ``(WAL contents, engine, members)``. ``members`` is normally empty. If the first run exited before it wrote a
+    log entry, the member is created again, and the result comes from ``_create``.
     """
 
     def repaired(torn: TornTail) -> None:

@@ -45,6 +45,6 @@ class StorageUsage:
     def defragment(self, done: Callable[[BaseException | None], object]) -> None:
         """Rewrite the RocksDB tables on the background thread.
 
-        As in etcd, writes wait until the rewrite has finished. Reads continue.
+        Unlike in etcd, reads and writes continue during the rewrite. ``done`` receives None on success, or the error.
         """
         self._worker.submit(self._compact_files, done)

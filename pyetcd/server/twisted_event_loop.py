@@ -14,8 +14,8 @@ from pyetcd.transport.net.twisted_event_loop import Reactor, cancel, soon_functi
 class ServerLoop:
     """Schedules the callbacks and timers of one server on a Twisted reactor.
 
-    Worker threads use ``from_thread`` to pass their results to the reactor's thread. Implements
-    member.dependencies.Loop.
+    Worker threads use ``from_thread`` to pass their results to the reactor's thread. Implements Loop
+    (member/constructor_arguments.py).
 
     ``on_error`` is called with every exception that a scheduled function raises.
     """

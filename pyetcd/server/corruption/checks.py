@@ -36,9 +36,10 @@ from pyetcd.state.mvcc.hashes import HashResult
 class CorruptionChecks:
     """Runs the corruption checks of a member.
 
-    The caller must call initial() before the member serves clients, and start() when the member begins to serve.
+    The caller must call run_initial_check() before the member serves clients, and start() when the member begins to
+    serve.
 
-    The constructor's ``request_hashes`` argument is a function that requests the peers' hashes. A single node omits it.
+    A single node has no peers to compare with, so it omits the constructor's ``request_hashes`` argument.
     """
 
     def __init__(self, member: Member, config: Config, log: Logger, request_hashes: RequestHashes = no_peers) -> None:

@@ -66,7 +66,7 @@ def inconsistent_members(
         before: The leader's hash from before it queried the peers. The peers' hashes are compared with this hash.
         after: The leader's hash from after it queried the peers. Only its compact revision is used, because a
             compaction may have run in the meantime.
-        revision: The leader's revision after ``after`` was computed.
+        revision: The leader's revision once both of its hashes were computed.
         peers: The hash that each peer reported, or None for a peer that reported no hash.
         log: The logger, which receives a warning for each inconsistency.
     """

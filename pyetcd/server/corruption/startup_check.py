@@ -21,7 +21,7 @@ def count_mismatches(member: Member, config: Config, own: HashResult, log: Logge
 
     This call blocks.
 
-    Peers that do not respond, are lagging, or have compacted further are not counted.
+    Peers that do not respond, are lagging, or have a different compact revision are not counted.
     """
     context = peer_contexts(config)
     count = 0

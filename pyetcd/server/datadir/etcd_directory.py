@@ -218,7 +218,13 @@ def read_meta_int(reader: BboltReader, name: bytes) -> int:
 
 
 def read_tail(wal: str, after: int, applied: int = 0) -> tuple[WalContents, TornTail | None]:
-    """Read the WAL without modifying it. Return its contents, and the torn tail (an incomplete last record) or None."""
+    """Read the entries with an index above ``after`` from the WAL directory ``wal``, without modifying the WAL.
+
+    ``applied`` is the index of the last entry that the database has applied.
+
+    Return ``(contents, torn)``. ``torn`` gives the position of an incomplete last record, which a crash can leave
+    behind. ``torn`` is None if all records are complete.
+    """
     try:
         return read_wal(wal, after, applied), None
     except TornTail as torn:

@@ -247,7 +247,7 @@ class CopyProgress(Protocol):
 
 
 def copy_rows(database: str, state: str, progress: CopyProgress, members: Container[int] | None = None) -> None:
-    """Verify every page of a bbolt file, and then copy every row of every bucket.
+    """Verify every page of the bbolt file ``database``, and then copy all rows to the RocksDB directory ``state``.
 
     If ``members`` is given, member records with other IDs are dropped. Raises CorruptBboltFile if the file has a
     corrupt page or an invalid row.

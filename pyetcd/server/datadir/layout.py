@@ -72,7 +72,11 @@ def _startup_error(log: Logger, problem: str) -> FatalExit:
 
 
 def identify(path: str, log: Logger) -> str:
-    """Classify a data directory as etcd does, and return ``empty``, ``member`` or ``proxy``."""
+    """Classify a data directory as etcd does, and return ``empty``, ``member`` or ``proxy``.
+
+    The result depends on which subdirectories exist. ``proxy`` means that the directory belongs to etcd's legacy v2
+    proxy.
+    """
     try:
         names = sorted(os.listdir(path))
     except FileNotFoundError:

@@ -235,7 +235,7 @@ class PastState:
         known = {lease.id: lease.ttl for lease in (from_record(row, 0) for _, row in rows)}
         living = self.live_leases(known.keys())
         seconds = known | dict(self.lease_ttls)
-        # A lease that has keys is included even if ``living`` omits it, because the keys would otherwise never expire.
+        # Include a lease that has keys even if ``live_leases`` omits it. Otherwise, the keys would never expire.
         for each in sorted({*living, *self._bound.values()}, key=record_key):
             yield record_key(each), Lease(each, seconds.get(each, FALLBACK_TTL)).to_record()
 

@@ -163,7 +163,10 @@ class DiscoveryService:
     # -- calls ----------------------------------------------------------------------------------------------------
 
     def _request(self, method: str, request: Message, kind: type[Reply]) -> Reply:
-        """Return the response of the first endpoint that responds."""
+        """Send a gRPC request to each discovery endpoint in turn, and return the first successful response.
+
+        ``kind`` is the message class of the response. If all endpoints fail, retry indefinitely with backoff.
+        """
         pause = 1.0
         while True:
             for channel in self._channels:

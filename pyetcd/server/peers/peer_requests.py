@@ -131,7 +131,10 @@ class PeerClient:
             self._interruptible.discard(attempt)
 
     async def _try_leader(self, leader: int, path: str, body: bytes, headers: Mapping[str, str]) -> HTTPResponse | None:
-        """Return the leader's response, or None if the request must be retried."""
+        """Send one POST request to the member ``leader``, and return the response.
+
+        Return None if the caller should retry, because the connection failed or the HTTP status is not 200, 404 or 412.
+        """
         try:
             response = await self.request(leader, "POST", path, body, headers)
         except OSError:

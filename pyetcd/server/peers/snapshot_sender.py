@@ -113,7 +113,11 @@ def _with_storage_version(rows: Iterable[Row], cluster_version: str) -> Iterator
 
 
 def v2_store(membership: Membership) -> dict[str, object]:
-    """Return the smallest serialized v2 store that every etcd release accepts in a snapshot message."""
+    """Return the smallest serialized v2 store that every etcd release accepts in a snapshot message.
+
+    The v2 store is the legacy data format of etcd 2. The result has only the current members, the IDs of removed
+    members and the cluster version.
+    """
     members = [_member(member) for member in membership.sorted()]
     removed = [_node(f"/0/removed_members/{id:x}") for id in sorted(membership.removed)]
     top = [_directory_node("/0/members", members), _directory_node("/0/removed_members", removed)]

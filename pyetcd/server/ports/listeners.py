@@ -268,8 +268,8 @@ class Listeners:
     def _with_auto_tls(self, info: TLSInfo, auto_tls: bool, side: str, urls: Iterable[Url]) -> TLSInfo:
         """Return the TLS settings ``info``, with a self-signed certificate added if one is needed.
 
-        ``auto_tls`` is true if automatic TLS (such as --auto-tls) is enabled. A self-signed certificate is needed if
-        automatic TLS is enabled and ``info`` has no certificate.
+        A self-signed certificate is needed if ``auto_tls`` (--auto-tls or --peer-auto-tls) is true and ``info`` has no
+        certificate.
         """
         if not auto_tls:
             return info

@@ -53,7 +53,10 @@ def on_stop_signals(stop: Callable[[int], object]) -> None:
 
 
 def exit_after(seconds: float, status: Callable[[], int], on_timeout: Callable[[], object]) -> None:
-    """After ``seconds``, call ``on_timeout`` and exit the process, even if a thread or the disk hangs."""
+    """After ``seconds``, call ``on_timeout`` and exit the process, even if a thread or the disk hangs.
+
+    This function returns immediately. When the time is up, ``status()`` provides the exit status.
+    """
 
     def end() -> None:
         try:
