@@ -334,7 +334,7 @@ def _acknowledge_pings(state: ConnectionState) -> None:
 def _start_complete(state: ConnectionState) -> None:
     """Start the unary calls whose request message has arrived, even if the client has not ended the stream.
 
-    If a call's headers were refused, for example because the method is unknown, fail that call instead of starting it.
+    If a call's headers were rejected, for example because the method is unknown, fail that call instead of starting it.
 
     The caller must parse all received bytes before calling this function, as gRPC-Go does. Otherwise, a call could
     start before the server has seen an END_STREAM flag that has already arrived.

@@ -41,8 +41,8 @@ def mark_long_lived(state: ConnectionState) -> None:
 
     The client may reset a long-lived stream without being rate-limited.
 
-    This function sets ``state.aging_at`` to the time at which it must run again. From that time on, the caller must
-    call this function before parsing any more data.
+    The caller must call this function before parsing any data that arrives at or after the time ``state.aging_at``.
+    Each call moves that time to LONG_LIVED_SECONDS from now.
     """
     # Runs are at least LONG_LIVED_SECONDS apart, so the streams that were open at the previous run are old enough. The
     # newer streams were all opened before aging_at, because later data triggers a run before it is parsed. Those

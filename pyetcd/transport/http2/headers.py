@@ -97,7 +97,11 @@ class HuffmanString:
 
 
 def _integer(block: bytes, position: int, prefix: int) -> tuple[int, int]:
-    """Decode a multi-byte HPACK integer, whose prefix bits are all set, and return it with its end offset."""
+    """Decode the multi-byte HPACK integer at ``position`` in ``block``, and return ``(value, end offset)``.
+
+    The integer begins in the low ``prefix`` bits of the first byte. Those bits are all set, which means that more bytes
+    follow (RFC 7541 §5.1).
+    """
     window = block[position : position + _MAX_INTEGER_BYTES]
     try:
         number, consumed = decode_integer(window, prefix)

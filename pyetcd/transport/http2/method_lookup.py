@@ -1,6 +1,6 @@
 """Validates a request's headers, and finds the gRPC method to call or the reason to reject the request.
 
-The result is a ParsedHeaders, which all calls with identical headers share. The checks run in gRPC-Go's order:
+The result is a ParsedHeaders object, which all calls with identical headers share. The checks run in gRPC-Go's order:
 malformed HTTP/2, content-type, header values, :method, and the service (docs/protocol/grpc.md#refused-requests).
 """
 
@@ -86,7 +86,7 @@ def check_trailers(fields: tuple[Field, ...], max_header_list: int) -> None:
 
 
 class RequestResolver:
-    """Validates request header fields and looks up their method in the router, producing a ParsedHeaders."""
+    """Validates request header fields and looks up their method in the router, producing a ParsedHeaders object."""
 
     def __init__(self, router: Router, settings: ConnectionSettings) -> None:
         self._router = router
@@ -96,7 +96,7 @@ class RequestResolver:
         self._services = {path[1 : path.rindex(b"/")] for path in router.methods}
 
     def resolve(self, fields: tuple[Field, ...], timeout: bytes | None = None) -> ParsedHeaders:
-        """Validate a request's header fields, and return a ParsedHeaders with either the method to call or a rejection.
+        """Validate a request's header fields. The result has either the gRPC method to call or a rejection.
 
         Args:
             fields: The header fields, normally without grpc-timeout. The caller parses that header separately, because
@@ -128,7 +128,9 @@ class RequestResolver:
     ) -> None:
         """Check the gRPC headers of a well-formed HTTP/2 request, and look up the gRPC method that the request calls.
 
-        The result is stored in ``headers``. If the headers are invalid, ``headers.abort`` is set to the error response.
+        ``fields`` holds the request's header fields, and ``pseudo`` holds its pseudo-header fields, such as ``:path``.
+        The method stores its result in the ``headers`` object. If a field is invalid, ``headers.abort`` is set to the
+        error response.
         """
         hosts = [value for name, value in fields if name == b"host"]
         if len(hosts) > 1:

@@ -1,6 +1,6 @@
 """ParsedHeaders, the parsed and routed form of a request header block.
 
-All calls with the same header block share one ParsedHeaders.
+All calls with the same header block share one ParsedHeaders object.
 """
 
 from __future__ import annotations

@@ -185,7 +185,7 @@ class Output:
         self._granted = self.room = room if room > 0 and self.writable else 0
 
     def transport_writable(self, writable: bool) -> None:
-        """Resume sending if ``writable`` is true. If ``writable`` is false, the transport is full, so pause sending."""
+        """Pause sending when the transport's write buffer is full, and resume sending when ``writable`` is true."""
         used = self._granted - self.room
         self._window -= used
         self._burst -= used
@@ -256,7 +256,10 @@ class Output:
             self._notify()
 
     def stop_notifying(self) -> None:
-        """Stop reporting new output. Call this method after the connection has closed, so that it can be freed."""
+        """Drop the callback that reports new output, so that a closed connection can be freed immediately.
+
+        Call this method after the connection has closed.
+        """
         # The callback forms a reference cycle with the connection. Only a full garbage collection is sure to free a
         # cycle, and the server tunes the garbage collector so that full collections almost never run.
         self._notify = _ignore
@@ -357,7 +360,10 @@ class Output:
         call.phase = CallPhase.GENERAL
 
     def cancel(self, call: Stream, code: int = 1) -> None:
-        """Notify the handler, at most once, that the call is canceled."""
+        """Notify the handler, at most once, that the call is canceled.
+
+        ``code`` is the gRPC status that the metrics record for the call. The default, 1, is the status Canceled.
+        """
         if not call.open:
             return
         call.open = False

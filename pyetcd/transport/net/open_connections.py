@@ -88,7 +88,7 @@ class Connections:
         """Stop gracefully. Every gRPC client receives GOAWAY, and in-flight requests may finish.
 
         Connections that remain after ``timeout`` seconds are aborted. The Deferred fires when the last connection has
-        closed, or shortly after the limit at the latest.
+        closed, or shortly after the timeout at the latest.
         """
         stopped: Deferred[None] = Deferred()
         self._waiting.append(stopped)

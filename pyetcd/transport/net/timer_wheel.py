@@ -23,7 +23,10 @@ class TimerTarget(Protocol):
 
 
 def _bucket(at: float) -> int:
-    """Return the number of the first time bucket that begins at or after the time ``at``."""
+    """Return the number of the first time bucket that begins after the time ``at``.
+
+    Bucket n begins at the time ``n * GRANULARITY``.
+    """
     return int(at / GRANULARITY) + 1
 
 

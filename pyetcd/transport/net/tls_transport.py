@@ -38,7 +38,7 @@ class TLSTransport(Protocol):
         self._outgoing = outgoing
 
     def attach_protocol(self, protocol: Protocol) -> None:
-        """Connect the application protocol ``protocol``, and pass it any data that has already arrived."""
+        """Connect the application protocol to this transport, and pass it any data that has already arrived."""
         self.protocol = protocol
         protocol.makeConnection(self)
         self._decrypt()

@@ -83,7 +83,7 @@ class ServerContexts:
 def require_trusted_cert(context: ssl.SSLContext, ca_certs: bytes | None, purpose: ssl.Purpose) -> None:
     """Configure ``context`` to require a certificate that is signed by a trusted CA.
 
-    Pass the trusted CA certificates in DER format as ``ca_certs``, or pass None to trust the system's CAs.
+    ``ca_certs`` must be in DER format. Pass None to trust the system's CAs.
     """
     context.verify_mode = ssl.CERT_REQUIRED
     # Go trusts every certificate in the file, even if it is not a root.

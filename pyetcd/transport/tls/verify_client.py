@@ -74,7 +74,7 @@ def check_address(certificate: Certificate, address: str) -> tuple[str, ...]:
 
 
 def check_names(address: str, names: tuple[str, ...]) -> None:
-    """Raise TLSError unless a reverse or forward DNS lookup links the IP address ``address`` to any of ``names``.
+    """Raise TLSError unless a reverse or forward DNS lookup links the client's IP ``address`` to any of ``names``.
 
     This function blocks.
     """
