@@ -188,6 +188,7 @@ def get_json(
     try:
         if parts.scheme == "https":
             connection.sock = context.current().wrap_socket(connection.sock, server_hostname=parts.hostname)
+            context.verify_server(connection.sock)
         connection.request("GET", path, body)
         response = connection.getresponse()
         if response.status != 200:

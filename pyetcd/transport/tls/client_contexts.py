@@ -41,7 +41,7 @@ class ClientContexts:
             raise ConnectionError(str(problem)) from None
         return self._context
 
-    def verify_server(self, tls: ssl.SSLObject) -> None:
+    def verify_server(self, tls: ssl.SSLObject | ssl.SSLSocket) -> None:
         """Check the certificate of the member that this member has connected to.
 
         Raises ConnectionError if the certificate does not match --peer-cert-allowed-cn or --peer-cert-allowed-hostname.
