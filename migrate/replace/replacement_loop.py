@@ -70,15 +70,16 @@ class Replacement:
     def run(self) -> bool:
         """Replace the members. Return True if the replacement finished, or False if it was stopped."""
         while not self._stopped.is_set() and not self.record.is_finished:
-            try:
-                self._run_once()
-            except EXPECTED_ERRORS as problem:  # etcd often rejects requests temporarily during membership changes
-                self._record_wait(describe_error(problem))
-            except Exception as problem:  # also retried, after the next poll
-                self.errors.mark_stalled(COMPONENT, problem)
+            self.errors.attempt(COMPONENT, self._try_next_step)
             self._stopped.wait(0 if self.record.is_finished else POLL_SECONDS)
         self.has_ended = True
         return self.record.is_finished
+
+    def _try_next_step(self) -> None:
+        try:
+            self._run_once()
+        except EXPECTED_ERRORS as problem:  # etcd often rejects requests temporarily during membership changes
+            self._record_wait(describe_error(problem))
 
     def _run_once(self) -> None:
         """Poll the cluster once, and perform at most one step."""
@@ -138,7 +139,7 @@ class Replacement:
         return command_line(self._program, pair, view, str(self.record.path.parent.resolve()))
 
     def _start(self, view: ClusterView, pair: MemberPair) -> None:
-        """Start the new member of the pair ``pair``.
+        """Start the new member of ``pair``.
 
         Raises MigrateError if that member has run before, but its data is not under the ``--data-dir`` of
         ``pyetcd migrate replace``.
