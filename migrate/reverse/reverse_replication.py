@@ -35,7 +35,7 @@ from ..state_file import StateFile
 from .leases import LeaseReplicator, primary_lease_id
 from .reconcile import reconcile
 from .replaced_keys import ReplacedKeys
-from .target_writer import IN_DOUBT_SECONDS, Changes, write_merged
+from .target_writer import IN_DOUBT_SECONDS, Changes, as_operations, split_operations, write_merged
 from .transaction_pipeline import LockstepWriter
 
 BATCH = 200  # revisions read at a time
@@ -221,7 +221,10 @@ class ReverseReplicator:
     def _write_in_lockstep(self, changes: Sequence[tuple[int, Changes]]) -> None:
         for revision, got in self._writer.write_all(changes):
             if got != revision:  # leave lockstep before the hashes can be compared at this revision
-                self._leave_lockstep(got - revision)
+                # A transaction that is too large for the old cluster takes one revision for each of its parts.
+                operations, _ = as_operations(dict(changes)[revision])
+                parts = len(list(split_operations(operations)))
+                self._leave_lockstep(got - revision - (parts - 1))
             self.position = revision
             if not self.lockstep:
                 self._reconcile(UNEXPECTED_REVISION)
@@ -272,7 +275,7 @@ class ReverseReplicator:
     def _save_external_key(self, kv: Any, _: bool) -> bool:
         """Back up ``kv`` if a client wrote it directly to the old cluster.
 
-        This is the ``protected_lease`` callback for ``reconcile``. It always returns False, so that no key is left
+        This is the ``should_keep`` callback for ``reconcile``. It always returns False, so that no key is left
         unrepaired.
         """
         self._replaced.save_before_overwrite(kv)

@@ -61,6 +61,17 @@ def test_each_direct_write_is_saved_once_before_and_after_the_revision_numbers_d
     assert saved(mirror) == [(b"key", b"first direct"), (b"key", b"second direct")]
 
 
+@pytest.mark.all
+@pytest.mark.parametrize("direct_writes", [0, 1])
+def test_transaction_that_replication_must_split_is_not_counted_as_direct_writes(old, mirror, direct_writes):
+    if direct_writes:
+        old.put(b"key", b"direct")
+    Client(mirror.endpoint).txn({b"a": bytes(600_000), b"b": bytes(600_000)}, [])
+    replicate(mirror, b"other", b"1")
+    status = mirror.status()["reverse"]
+    assert (status["lockstep"], status.get("foreign_writes", 0)) == (False, direct_writes)
+
+
 def test_warning_gives_the_revision_of_an_overwritten_value_that_cannot_be_saved(tmp_path):
     old_cluster, troubles = Mock(), Mock()
     old_cluster.range.return_value = rpc.RangeResponse(kvs=[{"key": b"key", "value": b"direct", "mod_revision": 5}])
