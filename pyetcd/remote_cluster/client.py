@@ -282,8 +282,9 @@ class ClusterClient:
     def call_many(self, path: str, requests: Sequence[Any], decode: Callable[[bytes], T]) -> list[T]:
         """Send each of ``requests`` to the unary RPC ``path`` at the current endpoint, and return the responses.
 
-        Up to 100 requests are in flight at a time. The function ``decode`` decodes each response. Raises the same
-        errors as ``call``, but does not retry.
+        Up to 100 requests are in flight at a time. The function ``decode`` decodes each response. Failed requests are
+        not retried. Raises grpc.RpcError for the first request that fails, or WrongCluster if the endpoint does not
+        belong to the expected cluster.
         """
         responses: list[T] = []
         target = self.endpoint
@@ -291,7 +292,11 @@ class ClusterClient:
         for start in range(0, len(requests), 100):
             batch = requests[start : start + 100]
             in_flight = [method.future(r.SerializeToString(), metadata=metadata, timeout=TIMEOUT) for r in batch]
-            responses += [decode(future.result()) for future in in_flight]
+            try:
+                responses += [decode(future.result()) for future in in_flight]
+            except grpc.RpcError as error:
+                self.record_failure(target, error)
+                raise
         return responses
 
     def call_pipelined(
