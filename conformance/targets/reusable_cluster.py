@@ -76,7 +76,7 @@ class SharedClusterSession(ClusterSession):
 
     def begin(self) -> None:
         """Prepare the cluster for a test case, and make the first member the leader."""
-        self._last = 0
+        self._caught_up_member = 0  # Any member may still lack the writes that cleaned up the previous case.
         self._make_leader(1)
         channel = self._channel(self.address)
         # Earlier cases have raised the revision. Save the offsets that make the cluster look new to this case.
