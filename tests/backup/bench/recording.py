@@ -13,6 +13,8 @@ from pathlib import Path
 from subprocess import DEVNULL
 from typing import NamedTuple
 
+from pyetcd.backup.gaps import find_gaps
+
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.backup.archiver import KEY, BackupProcess
 from tests.backup.storage.object_store import ObjectStore
@@ -83,7 +85,7 @@ def steady(folder: Path, puts: Puts) -> Iterator[str]:
         done, seen = _measure_archive_delay(puts, source, archiver)
         cpu = (cpu_seconds(archiver.pid) - before) * 1e6 / puts.writes
         waited = sorted(seen[bisect_left(seen, (revision, 0.0))].at - at for revision, at in done)
-        gaps, nearly_all = archiver.read().catalog.gaps(), waited[len(waited) * 99 // 100]
+        gaps, nearly_all = find_gaps(archiver.read().catalog), waited[len(waited) * 99 // 100]
         yield f"{kind}, {_rate(done)}: {cpu:.0f} ms of CPU for 1,000 writes, {len(gaps)} gaps"
         yield f"{kind}: {bisect_left(waited, 2) / len(waited):.1%} archived within 2 s, 99% within {nearly_all:.2f} s"
         yield (
