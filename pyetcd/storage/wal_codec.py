@@ -236,7 +236,8 @@ class RecordDecoder:
         - The part of the record in one disk sector consists only of zeros.
         - The file ends inside the record.
         - The last byte of the record's protobuf message is zero, and so is the rest of the file. A complete message
-          never ends in a zero byte.
+          can also end in a zero byte, for example a hard state whose commit index is 0. If such a message is corrupt
+          and is the last record of the file, it is also treated as torn.
         """
         data = self.data
         edges = [start, *range((start // _SECTOR + 1) * _SECTOR, min(end, len(data)), _SECTOR), min(end, len(data))]
