@@ -145,9 +145,9 @@ def open_restore_point(archive: Archive, plan: RestorePlan, timestamp: int = 0) 
     """
     if lost := next(filter(plan.needs, archive.catalog.losses.empty_files), None):
         raise CorruptArchive(
-            f"{archive.path_of(lost.name)} is missing. The file held no key changes, but the restored leases may be "
-            f"outdated without the file. To restore anyway, move {MANIFEST} (the list of required files) out of the "
-            "archive, and run the command again"
+            f"{archive.path_of(lost.name)} is missing. That file recorded no puts or deletes, so the keys and values "
+            f"are complete. However, the restored leases may be outdated. To restore anyway, move {MANIFEST} (the "
+            "list of required files) out of the archive, and run the command again"
         )
     compacted, leases = plan.base.compacted, LeaseTracker()
     for _, block in _read_plan_blocks(archive, plan):

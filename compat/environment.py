@@ -185,8 +185,8 @@ def _debian(folder: Path, environment: Path, settings: Settings) -> None:
     version = package.name.split("_")[1]
     if not version.startswith(str(settings["version"])):
         raise NotRun(
-            f"this system's package repository has {settings['package']} {version}, but the test requires "
-            f"a version that starts with {settings['version']!r}. Run this test on a system that has such a version"
+            f"the system package manager offers {settings['package']} {version}, but the test requires a version that "
+            f"starts with {settings['version']!r}. Run this test on a system that has such a version"
         )
     _run(["dpkg", "--extract", str(package), str(environment)], environment)
 

@@ -184,9 +184,8 @@ class _Cleanup:
             if lost.auth_state != plan.base.auth_state and is_expired(lost, start) and is_expired(plan.base, lost):
                 raise CorruptArchive(
                     f"cannot delete expired data yet, because the snapshot {self._archive.path_of(lost.name)} is "
-                    "missing. Without that snapshot, the deletion would lose users and roles that a restore "
-                    "needs. The deletion resumes automatically once the next snapshot is older than the retention "
-                    "period"
+                    "missing. That snapshot held users and roles that are needed to build a new base snapshot. "
+                    "Deletion resumes automatically once the next snapshot is older than the retention period"
                 )
         try:
             _build_and_store(self._archive.storage, start, self._build_base)

@@ -90,7 +90,7 @@ class Member(Process):
     def _healthy(self) -> bool:
         if not self.running:
             raise ScenarioFailed(
-                f"{self.command[0]} exited before it was healthy: {self.log.read_text(errors='replace')[-400:]}"
+                f"{self.command[0]} exited before it became healthy: {self.log.read_text(errors='replace')[-400:]}"
             )
         try:
             with urllib.request.urlopen(f"{self.url}/health", timeout=2) as response:

@@ -89,8 +89,8 @@ def _started(process: CandidateProcess, snapshot: Snapshot) -> Iterator[tuple[Ca
             if not candidate.uses_replay_data_dir():
                 raise NotRun(
                     f"{process.name} is not using the data directory that the replay prepared, so the replay was "
-                    "canceled before writing any data. The --server command must start a new server that loads its "
-                    "etcd data from that directory"
+                    "canceled. No data was written. Pass a --server command that starts a new server on the prepared "
+                    "directory"
                 )
             status = candidate.send_as_root("Maintenance.Status", rpc.StatusRequest())
         except ReplayStopped as error:

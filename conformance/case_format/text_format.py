@@ -47,7 +47,7 @@ def expand(text: str, variables: Mapping[str, int | str]) -> str:
 
     def value(name: str) -> int | str:
         if name not in variables:
-            raise TextError(f"undefined variable ${name}: no earlier step captures it")
+            raise TextError(f"undefined variable ${name}: no earlier step of the test case sets this variable")
         return variables[name]
 
     def inside(match: re.Match[str]) -> str:

@@ -75,8 +75,8 @@ class ScriptGenerator(RequestGenerator):
                 return lines
             vars(self.model).update(before)
         raise CannotTest(
-            "no request in the selected groups is safe to send to an existing server. Select other groups with "
-            "--only, or replace the URLs with commands that start the servers"
+            "all selected requests could harm a server that is already in use. Select other request groups with "
+            "--only. Alternatively, pass server commands instead of URLs, so that the test starts its own servers"
         )
 
     def _generate(self) -> Lines:

@@ -242,7 +242,8 @@ class StepRunner:
                 continue
             if message_type is None or not outcome.responses or outcome.responses[0].body is None:
                 raise ValueError(
-                    f"cannot capture ${name} because the step returned no usable message (status: {outcome.status})"
+                    f"cannot set the variable ${name} because the step received no response that can be decoded "
+                    f"(status: {outcome.status})"
                 )
             value = at_path(message_type.FromString(outcome.responses[0].body), path)
             recorded = value if self.recording else step.captured.get(name, value)

@@ -95,8 +95,8 @@ class DataDirPreparer:
         """
         if self.state_file.state is State.PLANNED and self._has_member():
             raise MigrateError(
-                f"{self.options.data_dir} already contains the data of a regular member, not of a migration; choose "
-                "an empty directory"
+                f"{self.options.data_dir} already contains the data of a regular member, so a migration cannot use "
+                "this directory; choose an empty directory"
             )
         self.state_file.enter_state(State.COPYING, moved_in=None, source=list(self.options.endpoints))
         if self.options.first_contact_seconds is not None and not self.source.has_responded:
@@ -144,8 +144,8 @@ class DataDirPreparer:
             if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
                 raise
             self.errors.log.warn(
-                "mirror: the cluster at the source endpoints is not the original source or cannot be identified; "
-                "restarting the migration with that cluster as the source",
+                "mirror: the --from URLs now lead to a different or unrecognized cluster; restarting the migration "
+                "to copy that cluster",
                 problem=str(problem),
             )
             self._switch_source()

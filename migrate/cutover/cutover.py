@@ -121,7 +121,7 @@ class Cutover:
         finish = self.replication.lock.run_final_step
         finish(partial(self.member.accept_writes, remaining))
         report["pause_ms"] = self._pause_ms()
-        self.log.info("mirror: cutover finished; this member is now the primary", **report)
+        self.log.info("mirror: cutover finished; this member now accepts writes", **report)
         finish(self.replication.start_reverse)
         return {**self._finish_report(report), "old_cluster": self.replication.fence.describe_access()}
 
@@ -141,9 +141,9 @@ class Cutover:
         if self.state_file.get("fence") is not None or self.state_file.get("claim") is not None:
             why = self.replication.errors.stall_reason(UNFENCE)
             raise MigrateError(
-                "cannot cut over yet, because the previous cutover attempt may still block writes to the source or "
-                f"hold the migration lock. Cleaning up after that attempt failed: {why}. Fix the cause of this error, "
-                "and run the cutover again"
+                f"cannot cut over yet, because the cleanup after the previous cutover attempt failed: {why}. Writes "
+                "to the source may still be blocked, and the migration lock may still be held. Fix the cause of this "
+                "error, and run the cutover again"
             )
 
     def _hash_early(self) -> dict[str, Any]:

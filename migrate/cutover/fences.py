@@ -103,12 +103,12 @@ def make_fence(
     if kind == "none":
         if member is None:
             raise MigrateError(
-                "'--fence none' requires --forward-writes. '--fence none' does not block writes on the source, so "
-                "clients must send their writes through the mirror. Choose a different --fence value, or restart "
+                "'--fence none' requires --forward-writes. With '--fence none', a cutover can pause only the writes "
+                "that clients send through the new pyetcd member. Choose a different --fence value, or restart "
                 "'pyetcd migrate start' with --forward-writes"
             )
         return HoldFence(member)
-    raise MigrateError(f"unknown fence {kind!r}: expected one of {', '.join(KINDS)}")
+    raise MigrateError(f"unknown --fence value {kind!r}: expected one of {', '.join(KINDS)}")
 
 
 class AlarmFence:

@@ -176,5 +176,5 @@ def force_cutover(replication: Replication) -> dict[str, Any]:
                 raise
     finally:
         replication.source.retry_timeout = RETRY_SECONDS
-    replication.log.info("mirror: forced cutover finished; this member is now the primary", revision=report["revision"])
+    replication.log.info("mirror: forced cutover finished; this member now accepts writes", revision=report["revision"])
     return report

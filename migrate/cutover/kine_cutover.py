@@ -70,7 +70,7 @@ def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence:
         if replication.state_file.state is State.FOLLOWING:
             replication.undo_cutover()
         raise MigrateError(f"the cutover failed and was undone: {describe_error(error)}") from error
-    replication.log.info("mirror: cutover finished; this member is now the primary", revision=revision)
+    replication.log.info("mirror: cutover finished; this member now accepts writes", revision=revision)
     return report
 
 

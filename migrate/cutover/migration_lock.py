@@ -141,8 +141,8 @@ class MigrationLock:
             self.source.call(TXN, request, rpc.TxnResponse.FromString)
         elif time.monotonic() < self._in_doubt_until:
             raise WriteOutcomeUnknown(
-                "cannot tell yet whether this migration holds the migration lock, because the request to acquire "
-                "the lock got no response. The source may still apply that request in the next few seconds"
+                "the source did not respond to the request for the migration lock. The request may still succeed in "
+                "the next few seconds, so the lock cannot be released yet"
             )
 
     def _value(self) -> bytes:

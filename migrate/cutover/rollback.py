@@ -65,12 +65,12 @@ class Rollback:
         except Exception as error:  # undo after any error, because clients are waiting
             self.replication.lock.run_final_step(self._resume_as_primary)
             raise MigrateError(
-                f"the rollback failed and was undone after {self._pause_ms()} ms, so this member is still the primary: "
-                f"{describe_error(error)}"
+                f"the rollback failed and was undone after {self._pause_ms()} ms, so writes still go to this pyetcd "
+                f"member: {describe_error(error)}"
             ) from error
         self.replication.fence.try_remove()
         report["pause_ms"] = self._pause_ms()
-        self.replication.log.info("mirror: rollback finished; the old cluster is the primary again", **report)
+        self.replication.log.info("mirror: rollback finished; the old cluster accepts writes again", **report)
         self.replication.save_best_effort(rollback={**report, "at": time.time()})
         self.replication.lock.run_final_step(self._resume_as_mirror)
         return {**report, "old_cluster": self.replication.fence.describe_access()}

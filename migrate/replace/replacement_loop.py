@@ -164,9 +164,9 @@ class Replacement:
         new, address = pair.new_member(view), pair.joins
         if new and new.is_healthy and self._launcher.start_command_finished(address):
             raise MigrateError(
-                f"{address.name} was restarted but still reports version {new.version} instead of 3.7. Remove "
-                "--compat-release, which makes pyetcd emulate an older etcd version, from the member's command line, "
-                "and restart the member"
+                f"{address.name} was restarted but still reports version {new.version} instead of 3.7. The flag "
+                "--compat-release makes pyetcd emulate an older etcd version. Remove that flag from the member's "
+                "command line, and restart the member"
             )
         self._launcher.start(address, self._command_line(view, pair), restart_prefix(self._program.argv))
 

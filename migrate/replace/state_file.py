@@ -163,8 +163,8 @@ def resolve_pairs(
     if known and same_direction and not record.is_finished:
         names = ", ".join(each.name for each in known)
         raise MigrateError(
-            f"the cluster's members are already being replaced with {names}; finish or roll back that operation "
-            "before you pass different --new options"
+            f"another replacement is in progress (new members: {names}); finish or roll back that replacement before "
+            "you pass different --new options"
         )
     return pair_members(view, addresses)
 

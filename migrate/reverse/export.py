@@ -205,8 +205,8 @@ class Export:
             if not self.overwrite:
                 raise
             self.log.warn(
-                "export: starting over because --overwrite is set and the source or target cluster has changed since "
-                "the last run",
+                "export: starting over because --overwrite is set and the source or the target is not the same "
+                "cluster as in the last run",
                 problem=str(problem),
             )
             self.position, self.lockstep, self.target.identity = 0, False, NoIdentityCheck()

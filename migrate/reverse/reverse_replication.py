@@ -242,9 +242,9 @@ class ReverseReplicator:
             self.needs_reconcile = self.needs_reconcile or extra_revisions != 0
             self.external_writes += max(extra_revisions, 0)
             self.log.warn(
-                "mirror: the revision numbers of the old cluster and this member have diverged, so after a rollback, "
-                "this member must copy the old cluster's data again. Replication continues, and a rollback is still "
-                "possible",
+                "mirror: the revision numbers of the old cluster and this member have diverged. Replication "
+                "continues, and no action is needed. If you roll back, this member automatically copies the old "
+                "cluster's data again",
                 foreign_writes=self.external_writes,
             )
             self._save_position()

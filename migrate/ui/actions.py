@@ -111,7 +111,7 @@ def validate_action(offered: Mapping[str, ActionSpec], name: str, arguments: Any
             )
     if arguments.get("fence", "auth") not in FENCES:
         raise MigrateError(
-            f"the web UI does not support the fence {arguments['fence']!r}; choose one of these ways to block writes "
-            f"to the source: {', '.join(FENCES)}"
+            f"the web UI cannot block writes to the source with the method {arguments['fence']!r}; choose one of "
+            f"these methods: {', '.join(FENCES)}"
         )
     return {"verb": offer.verb, **arguments, **offer.fixed_args}

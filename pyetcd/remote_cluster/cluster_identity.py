@@ -270,8 +270,8 @@ class ClusterIdentity:
             raise self._wrong_cluster(
                 endpoint,
                 header,
-                f"the endpoint is at revision {header.revision}, but the expected cluster had already reached "
-                f"revision {before}",
+                f"the server at this endpoint is at revision {header.revision}, but the expected cluster had already "
+                f"reached revision {before}",
             )
         recognized = self._has_known_change(cluster, endpoint, header) or self._is_empty(cluster)
         shares = self._compare_history(endpoint)
@@ -372,9 +372,7 @@ class ClusterIdentity:
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
         others = {key: read_mod_revision(cluster, key) for key in list(self.fingerprint.current) if key not in first}
         if any(has_change(cluster, *each) is False for each in self._latest_first()[:1]):
-            raise ClusterUnavailable(
-                f"{cluster.endpoint} now belongs to a different cluster than when its identity was last checked"
-            )
+            raise ClusterUnavailable(f"{cluster.endpoint} now belongs to a different cluster than before")
         with self._lock:
             current = self.fingerprint.current.items()
             written = {key: revision for key, revision in current if revision > page.header.revision}

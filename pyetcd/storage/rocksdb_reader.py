@@ -141,7 +141,7 @@ class RocksReader:
         except Exception as error:
             raise self.report_failure(error) from error
         if follows:
-            raise self.report_failure(f"a scan stopped unexpectedly before key {iterator.key().hex()}")
+            raise self.report_failure(f"a RocksDB scan stopped unexpectedly before key {iterator.key().hex()}")
 
 
 def _bounded_options(high: bytes) -> ReadOptions:

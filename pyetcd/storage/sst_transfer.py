@@ -114,7 +114,7 @@ class TableReceiver:
             block = self._read_list(self._header + block)
         while block:
             if self._descriptor < 0:
-                raise _malformed("received more data than the file sizes that the leader announced")
+                raise _malformed("the snapshot is longer than the total size that the leader announced")
             written = os.write(self._descriptor, block[: self._bytes_left] if self._bytes_left < len(block) else block)
             self._bytes_left -= written
             block = block[written:]
@@ -122,7 +122,7 @@ class TableReceiver:
 
     def commit(self) -> None:
         if self._header is not None or self._descriptor >= 0:
-            raise _malformed("received less data than the file sizes that the leader announced")
+            raise _malformed("the snapshot is shorter than the total size that the leader announced")
         self._files.sync_directory(self._temp_path)
         shutil.rmtree(self.path, ignore_errors=True)  # from an earlier transfer of the same snapshot
         self._files.rename(self._temp_path, self.path)

@@ -51,7 +51,7 @@ def test_truncated_transfer_is_discarded(tmp_path: Path, cut: int) -> None:
     folder = TableReceiver(str(tmp_path), 7, FileOps())
     folder.open()
     folder.write(sent(tmp_path / "sent")[:cut])
-    with pytest.raises(OSError, match="received less data than the file sizes that the leader announced"):
+    with pytest.raises(OSError, match="the snapshot is shorter than the total size that the leader announced"):
         folder.commit()
     folder.discard()
     assert os.listdir(tmp_path) == []

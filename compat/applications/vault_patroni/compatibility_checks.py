@@ -96,7 +96,7 @@ def run(scenario: Callable[[Cluster, Vault, Patroni], None], programs: Path, acc
         for one in (vault, patroni):
             one.start(cluster.urls)
             if not one.write_and_read_back("start"):
-                raise ScenarioFailed(f"the first write and read-back check on {one.name} failed")
+                raise ScenarioFailed(f"{one.name} failed the initial test, which writes a value and reads it back")
         scenario(cluster, vault, patroni)
 
 

@@ -112,7 +112,7 @@ def wait_until(condition: Any) -> None:
     end = time.monotonic() + WAIT_SECONDS
     while not condition():
         if time.monotonic() > end:
-            raise SystemExit("waited in vain")
+            raise SystemExit("timed out waiting for the expected result from the etcd3 client")
         time.sleep(0.05)
 
 

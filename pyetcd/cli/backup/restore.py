@@ -38,9 +38,10 @@ def restore(args: argparse.Namespace) -> int:
     if not args.bump_revision:
         bump = USUAL_BUMP * (1 + (highest - revision + USUAL_BUMP // 2) // USUAL_BUMP)
         print(
-            f"If clients have used the original cluster, pass '--bump-revision {bump} --mark-compacted' to 'snapshot "
-            "restore'. Without these options, a client that has already seen a higher revision will miss changes, "
-            "and a running Kubernetes API server will keep listing objects that no longer exist."
+            f"If clients of the original cluster will connect to the restored cluster, pass '--bump-revision {bump} "
+            "--mark-compacted' to 'snapshot restore'. Without these options, a client that has already seen a higher "
+            "revision will miss changes, and a running Kubernetes API server will keep listing objects that no "
+            "longer exist."
         )
     elif revision + args.bump_revision <= highest:
         warn(

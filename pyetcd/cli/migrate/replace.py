@@ -276,9 +276,9 @@ def _prepare_completion(
     if "{command}" not in (settings["run"] or "{command}") and not args.run:
         raise MigrateError(
             "cannot remove --compat-release from the members' flags, because the saved --run template has no "
-            "{command} placeholder. That flag makes pyetcd emulate an older etcd version. Remove the flag from "
-            "each member's configuration yourself. Then try again with a --run template that restarts a member, "
-            "such as 'ssh {host} systemctl restart {name}'"
+            "{command} placeholder. The flag --compat-release makes pyetcd emulate an older etcd version. Remove "
+            "the flag from each member's configuration yourself. Then try again with a --run template that restarts "
+            "a member, such as 'ssh {host} systemctl restart {name}'"
         )
     view = membership.poll()
     pairs = mark_for_completion(view, resolve_pairs(record, direction, view, args.new))

@@ -56,7 +56,7 @@ class AsyncResource:
         if self._has_exited:
             raise ClientClosed(
                 f"this {type(self).__name__} was closed at the end of an `async with` block and cannot be reused. To "
-                "make another one, repeat the original call"
+                "make another one, call the client method that created this object again"
             )
         return await self
 

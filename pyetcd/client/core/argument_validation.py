@@ -52,7 +52,8 @@ def validate_seconds(value: object, name: str) -> float:
         return inf
     if isinstance(value, bool) or not isinstance(value, Real):
         raise TypeError(
-            f"wrong argument type: got {short(value)}. A valid {name} is a number of seconds, or None for no limit"
+            f"{name} has the wrong type: got {short(value)}. A valid {name} is a number of seconds, or None for no "
+            "limit"
         )
     if isnan(value):
         raise ValueError(f"invalid {name}: got {value}. A valid {name} is a number of seconds, or None for no limit")

@@ -24,8 +24,8 @@ def require_granted(grant: ClientLease | None) -> ClientLease:
     """Return ``grant``. Raises NotHeld if the lease has not been granted yet."""
     if grant is None:
         raise NotHeld(
-            "this lease has not been granted yet, so its TTL has not begun. "
-            "Use the lease in a `with` or `async with` statement, or call `open`"
+            "this lease has not been granted yet, so its countdown has not begun. Use the lease in a `with` or "
+            "`async with` statement, or call `open`"
         )
     return grant
 

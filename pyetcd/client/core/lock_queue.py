@@ -82,7 +82,7 @@ class Candidate:
 
     def _check_open(self) -> None:
         if self._closed:
-            raise NotAcquired("stopped waiting, because the lock object or election campaign was closed")
+            raise NotAcquired("the lock or election campaign was closed while the client was waiting for its turn")
 
     async def close(self) -> None:
         """Leave the queue or release the lock.

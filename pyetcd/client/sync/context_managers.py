@@ -38,7 +38,7 @@ class Resource:
         if self._has_exited:
             raise ClientClosed(
                 f"this {type(self).__name__} was closed at the end of a `with` block and cannot be reused. To make "
-                "another one, repeat the original call"
+                "another one, call the client method that created this object again"
             )
         return self
 

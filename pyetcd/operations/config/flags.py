@@ -669,7 +669,7 @@ _group(
         (),
         S,
         "Peer URLs that identify the old member that this server replaces. This server listens on "
-        "--inherited-client-urls only if the cluster has no member with these peer URLs. Specific to pyetcd.",
+        "--inherited-client-urls only after the old member has been removed from the cluster. Specific to pyetcd.",
     ),
     (
         "config-file",

@@ -173,7 +173,7 @@ class DiscoveryService:
                 try:
                     return self._call(channel, method, request, kind)
                 except grpc.RpcError as error:
-                    self._log.warn(f"{method} failed at the discovery service", error=error.details())
+                    self._log.warn(f"the {method} request to the discovery service failed", error=error.details())
             pause = min(2 * pause, _MAX_BACKOFF)
             self._log.warn("retry connecting to discovery service", reason=method, backoff=format_duration(pause))
             time.sleep(pause)

@@ -61,7 +61,7 @@ def tombstone_keys(main: int, sub: int, count: int) -> list[bytes]:
 def from_key(key: bytes) -> int:
     """Convert a key of the ``key`` bucket to a packed revision. Raises ValueError if it is not a valid revision key."""
     if len(key) not in (17, 18) or key[8] != 0x5F or key[17:] not in (b"", b"t"):
-        raise ValueError(f"not a revision key: {key.hex()}")
+        raise ValueError(f"the database key {key.hex()} is not a valid encoded revision")
     from_bytes = int.from_bytes
     return from_bytes(key[:8], "big") << MAIN_SHIFT | from_bytes(key[9:17], "big") << 1 | len(key) - 17
 

@@ -33,7 +33,7 @@ def branch_children(data: bytes, count: int) -> list[tuple[bytes, int]]:
     """Return the first key and the page ID of every child of a branch page."""
     _check_count(data, count)
     if not count:
-        raise BadNode("the branch has no children")
+        raise BadNode("the branch page has no child pages")
     children = []
     elements_end = count * ELEMENT_BYTES
     at = 0
@@ -48,7 +48,7 @@ def branch_children(data: bytes, count: int) -> list[tuple[bytes, int]]:
 
 def _check_count(data: bytes, count: int) -> None:
     if count * ELEMENT_BYTES > len(data):
-        raise BadNode(f"{count} elements do not fit into {len(data)} bytes")
+        raise BadNode(f"the page declares {count} elements, which do not fit into its {len(data)} bytes")
 
 
 def _element_error(element: int, kind: int, flags: int, key_bytes: int, end: int, size: int) -> BadNode:

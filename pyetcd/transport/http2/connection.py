@@ -313,7 +313,9 @@ def _replenish_window(state: ConnectionState) -> None:
     """
     whole = state.settings.connection_window
     if state.window < 0:
-        raise HTTP2ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, "connection window exceeded")
+        raise HTTP2ConnectionError(
+            ErrorCode.FLOW_CONTROL_ERROR, "the client sent more data than the connection's flow-control window allows"
+        )
     state.output.put(window_frame(0, whole - state.window))
     state.window = whole
 

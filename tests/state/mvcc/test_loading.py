@@ -28,7 +28,7 @@ def test_revision_keys_are_decoded_in_bulk(revs: list[int], skip: int) -> None:
 def test_malformed_revision_key_is_rejected(wrong: bytes, at: int) -> None:
     raws = [to_key(pack(main, 0)) for main in (1, 2, 3)]
     raws[at] = wrong
-    with pytest.raises(ValueError, match="not a revision key"):
+    with pytest.raises(ValueError, match="is not a valid encoded revision"):
         to_packed_revisions(raws)
 
 

@@ -170,7 +170,10 @@ DAMAGES: dict[str, tuple[Callable[[bytes], bytes], str]] = {
     ),
     "zeroed page": (lambda data: at_page(data, 5, 0, bytes(PAGE_SIZE)), "page 5: the header has the wrong page ID 0"),
     "overflow": (lambda data: at_page(data, 2, 12, u32(10**6)), "page 2: 1000000 overflow pages are out of range"),
-    "count": (lambda data: at_page(data, 2, 10, b"\xff\xff"), "page 2: 65535 elements do not fit into 4080 bytes"),
+    "count": (
+        lambda data: at_page(data, 2, 10, b"\xff\xff"),
+        "page 2: the page declares 65535 elements, which do not fit into its 4080 bytes",
+    ),
     "key outside": (lambda data: element(data, 2, 1, u32(4000), 8), "page 2: element 1: the data ends at byte"),
     "value outside": (lambda data: element(data, 2, 0, u32(2**31), 12), "page 2: element 0: the data ends at byte"),
     "empty key": (lambda data: element(data, 2, 0, u32(0), 8), "page 2: element 0: the key is empty"),
@@ -223,7 +226,7 @@ DAMAGES: dict[str, tuple[Callable[[bytes], bytes], str]] = {
     ),
     "no children": (
         lambda data: at_page(data, tree_root(data), 0, encode_branch(tree_root(data), [])),
-        "the branch has no children",
+        "the branch page has no child pages",
     ),
 }
 
