@@ -17,7 +17,7 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
 from pyetcd.launch.proxies import exceptions
 from pyetcd.launch.python_subprocess import python_module
-from pyetcd.launch.shell_words import split_command
+from pyetcd.launch.split_command_line import split_command
 
 from .record import command as record
 from .result_types import NotRun

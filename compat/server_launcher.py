@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
-from pyetcd.launch.shell_words import split_command
+from pyetcd.launch.split_command_line import split_command
 
 from .result_types import NotRun, Target
 

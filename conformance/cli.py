@@ -26,7 +26,7 @@ def main(argv: Sequence[str]) -> int:
     arguments = build_parser().parse_args(list(argv), argparse.Namespace(words=list(argv)))
     with suppress(ValueError):  # Only the main thread can install signal handlers.
         _treat_signals_as_interrupts()
-    from .case_commands import BadCertificate, CaseError
+    from .run_and_record_commands import BadCertificate, CaseError
     from .wire.probe_endpoint import CannotTest
 
     handler: Callable[[argparse.Namespace], int] = arguments.handler
@@ -440,9 +440,9 @@ def _add_connection_options(parser: argparse.ArgumentParser) -> None:
 def _command(name: str) -> Callable[[argparse.Namespace], int]:
     """Import and return the function that implements the subcommand ``name``."""
     # Import here, so that ``--help`` does not load grpcio.
-    from . import case_commands
+    from . import run_and_record_commands
 
-    handler: Callable[[argparse.Namespace], int] = getattr(case_commands, name)
+    handler: Callable[[argparse.Namespace], int] = getattr(run_and_record_commands, name)
     return handler
 
 

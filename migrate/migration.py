@@ -30,19 +30,19 @@ from .copy.auth import AuthReader
 from .copy.full_resync import FullResync
 from .copy.prepare_data_dir import DataDirPreparer
 from .cutover.coordinator import MAX_LAG, CutoverCoordinator
-from .cutover.copied_data_dir_check import RENEW_SECONDS
 from .cutover.fence_removal import ActiveFence
-from .cutover.in_process_lock import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
+from .cutover.operation_mutex import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.options import CutoverOptions
+from .cutover.split_brain_guard import RENEW_SECONDS
 from .cutover.unblock_source_after_crash import UNFENCE_TIMEOUT_SECONDS, leftover_fence_message
 from .errors import MigrateError
-from .follow.auth_sync import AuthSync
-from .follow.compaction_sync import sync_compaction
-from .follow.leases import LeaseSync
-from .follow.source_replicator import SourceReplicator
-from .follow.write_forwarding import WriteForwarder
 from .mirror_interface import DataDirBuilder, MirrorMember
 from .options import MigrationOptions
+from .replication.auth_sync import AuthSync
+from .replication.compaction_sync import sync_compaction
+from .replication.lease_sync import LeaseSync
+from .replication.source_replicator import SourceReplicator
+from .replication.write_forwarding import WriteForwarder
 from .replication_direction import Replication
 from .state_file import StateFile
 from .states import PRIMARY_STATES, State

@@ -16,7 +16,7 @@ from typing import Protocol
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .follow.write_forwarding import WriteForwarder
+from .replication.write_forwarding import WriteForwarder
 
 
 class Replica(Protocol):

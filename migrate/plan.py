@@ -21,8 +21,8 @@ from pyetcd.remote_cluster.recent_errors import describe_error
 
 from . import source_checks as checks
 from .detect_source_clients import SourceUsage, fence_effect, observe_usage
+from .disk_and_port_checks import check_disk, check_ports, check_quota
 from .errors import MigrateError
-from .host_checks import check_disk, check_ports, check_quota
 from .preflight_results import BLOCKER, OK, WARNING, Finding, PlanResult
 from .v2_usage import check_v2
 

@@ -12,8 +12,8 @@ from .background_task_names import SAVE_STATE
 from .compare.hashes import same_history
 from .cutover.fence_removal import ActiveFence
 from .cutover.health import HealthMonitor
-from .cutover.in_process_lock import OperationLock
-from .follow.source_replicator import SourceReplicator
+from .cutover.operation_mutex import OperationLock
+from .replication.source_replicator import SourceReplicator
 from .reverse.reverse_replication import ReverseReplicator
 from .states import State
 

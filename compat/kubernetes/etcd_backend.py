@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.ports import free_port
-from pyetcd.launch.shell_words import split_command
+from pyetcd.launch.split_command_line import split_command
 
 from .processes import Process, ScenarioFailed, wait_until
 

@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 
 from ..result_types import NotRun
-from . import build, cleanup_checks, read_checks, restart_checks, write_checks
+from . import build, read_checks, restart_checks, ttl_and_gc_checks, write_checks
 from .api_server_errors import ErrorLogReader
 from .control_plane import ControlPlane
 from .etcd_backend import EtcdBackend
@@ -82,11 +82,11 @@ def _steps_without_faults(run: ScenarioRun) -> None:
     read_checks.check_lists(run)
     read_checks.check_watch_list(run)
     read_checks.check_watches(run)
-    cleanup_checks.check_event_ttl(run)
-    cleanup_checks.check_garbage_collection(run)
-    cleanup_checks.check_namespace_deletion(run)
-    cleanup_checks.check_compaction(run, old)
-    cleanup_checks.report_called_rpcs(run)
+    ttl_and_gc_checks.check_event_ttl(run)
+    ttl_and_gc_checks.check_garbage_collection(run)
+    ttl_and_gc_checks.check_namespace_deletion(run)
+    ttl_and_gc_checks.check_compaction(run, old)
+    ttl_and_gc_checks.report_called_rpcs(run)
 
 
 def _print_errors(run: ScenarioRun, log: ErrorLogReader, feature: str) -> None:

@@ -11,7 +11,7 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
 from pyetcd.go_compat.flag_values import parse_duration
 from pyetcd.remote_cluster.connection_flags import add_connection_flags
-from pyetcd.traffic_recording.limit_options import parse_size
+from pyetcd.traffic_recording.parse_limits import parse_size
 
 from .console_output import print_message
 

@@ -6,7 +6,7 @@ import argparse
 from contextlib import closing
 from pathlib import Path
 
-from pyetcd.launch.shell_words import split_command
+from pyetcd.launch.split_command_line import split_command
 
 from ..report.write_reports import check_reports_writable, write_reports
 from ..targets.server_process import has_placeholders

@@ -16,7 +16,7 @@ from pyetcd.command_line.passwords import UserCredentials, read_credentials
 from pyetcd.grpc_client.endpoints import parse_endpoints
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.program import NotReady
-from pyetcd.launch.shell_words import split_command
+from pyetcd.launch.split_command_line import split_command
 
 from ..case_format.case import Case, Step
 from ..case_format.id_mapping import IdMapping

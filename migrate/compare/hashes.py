@@ -16,8 +16,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, error_message, is_compacted, is_unimplemented
 
-from ..follow.compaction_sync import sync_compaction
 from ..mirror_interface import MirrorMember, Replica
+from ..replication.compaction_sync import sync_compaction
 from .diff import PAGE_KEYS, Diff, compare_pages
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"

@@ -18,8 +18,8 @@ from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supe
 
 from ..background_task_names import VERIFICATION_FILE
 from ..errors import MigrateError
-from ..follow.auth_sync import AuthSync, normalize_auth
-from ..follow.leases import LeaseSync
+from ..replication.auth_sync import AuthSync, normalize_auth
+from ..replication.lease_sync import LeaseSync
 from ..state_file import VERIFY_JSON, StateFile
 from .diff import Diff, run_diff
 from .hashes import compare_hashes

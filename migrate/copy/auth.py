@@ -9,8 +9,8 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.snapshot import download_snapshot
 
-from ..follow.auth_sync import auth_by_api
 from ..mirror_interface import DataDirBuilder
+from ..replication.auth_sync import auth_by_api
 from ..state_file import StateFile
 
 

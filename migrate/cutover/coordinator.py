@@ -23,8 +23,8 @@ from .fence_removal import ActiveFence
 from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, make_fence
 from .forced_cutover import STEPS, current_loss, force_cutover, source_condition, state_condition
 from .health import is_unavailable
-from .in_process_lock import OperationLock
 from .kine_cutover import can_fence_kine, cut_over_from_kine
+from .operation_mutex import OperationLock
 from .options import CutoverOptions
 from .preconditions import (
     Precondition,

@@ -25,7 +25,7 @@ from pyetcd.remote_cluster.recent_errors import describe_error
 from ..background_task_names import MIRROR, UNFENCE
 from ..compare.hashes import compare_hashes
 from ..errors import MigrateError
-from ..follow.compaction_sync import sync_compaction
+from ..replication.compaction_sync import sync_compaction
 from ..replication_direction import Replication
 from ..reverse.leases import renew_leases
 from ..states import State
@@ -35,7 +35,7 @@ from .options import CutoverOptions
 POLL_SECONDS = 0.005
 HASH_SECONDS = 0.25
 """If hashing takes longer than this, the hashes are compared before and after the write pause instead of during it."""
-EXPIRED_TTL_SECONDS = 1.0  # the remaining TTL that leases.py reports for a lease with no time left
+EXPIRED_TTL_SECONDS = 1.0  # the remaining TTL that lease_sync.py reports for a lease with no time left
 EXPIRY_WAIT_SECONDS = 5.0  # longer than a lease in its last second takes to be revoked
 RENEW_BELOW_SECONDS = 30.0
 """Leases that expire sooner than this are renewed at the source, so that they last until reverse replication starts."""

@@ -22,9 +22,9 @@ from ..background_task_names import UNFENCE
 from ..options import MigrationOptions
 from ..state_file import StateFile
 from ..states import PRIMARY_STATES, State
-from .copied_data_dir_check import PrimaryLease
 from .fences import PASSWORD_FILE, RESPONSE_TIMEOUT_SECONDS, ROOT, CommandFence, Fence, make_fence
 from .migration_lock import MigrationLock
+from .split_brain_guard import PrimaryLease
 
 
 class ActiveFence:

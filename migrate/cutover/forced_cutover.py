@@ -21,7 +21,7 @@ from ..replication_direction import Replication
 from ..state_file import StateFile
 from ..states import PRIMARY_STATES, State
 from ..ui.formatting import format_count, format_past
-from .in_process_lock import OperationLock
+from .operation_mutex import OperationLock
 from .preconditions import Precondition
 
 LOST_SOURCE_SECONDS = 0.2  # The request timeout once the source is known to be lost, so that periodic tasks end soon.

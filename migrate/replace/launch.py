@@ -15,7 +15,7 @@ from pyetcd.durable_files import write_atomically
 from ..errors import MigrateError
 from .member_pairing import peer_host
 from .membership_model import MemberAddress
-from .start_command_line import quote_command
+from .new_member_command_line import quote_command
 
 RESTART_DELAY_SECONDS = 5.0  # delay before restarting a member that failed
 START_GRACE_SECONDS = 60.0  # delay after a start command that succeeded, because the member may still be starting

@@ -16,7 +16,7 @@ from ..compare.hashes import HASH_KV
 from ..errors import MigrateError
 from ..preflight_results import Finding
 from ..v2_usage import check_v2
-from .member_http import fetch_argv, raft_members
+from .member_http_client import fetch_argv, raft_members
 from .membership_model import ClusterView, MemberView
 
 T = TypeVar("T")

@@ -13,16 +13,16 @@ from pyetcd.remote_cluster.auth import has_root_role, is_auth_enabled
 from pyetcd.remote_cluster.client import AUTH_ADVICE, error_message
 from pyetcd.remote_cluster.versions import parse_version
 
+from ..disk_and_port_checks import DEFAULT_QUOTA, free_space
 from ..errors import MigrateError
-from ..host_checks import DEFAULT_QUOTA, free_space
 from ..preflight_results import BLOCKER, OK, WARNING, Finding
 from ..ui.formatting import format_size
 from .launch import is_local_host
-from .member_http import clock_offset
+from .member_http_client import clock_offset
 from .member_pairing import peer_host
 from .membership import MembershipClient
 from .membership_model import ClusterView, MemberAddress, MemberPair, MemberView
-from .start_command_line import oldest_release
+from .new_member_command_line import oldest_release
 
 OLDEST = (3, 5, 0)
 NEWEST = (3, 8, 0)

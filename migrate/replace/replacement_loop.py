@@ -17,7 +17,7 @@ from .launch import Launcher
 from .member_pairing import correct_pairs
 from .membership import MembershipClient
 from .membership_model import ClusterView, MemberPair
-from .start_command_line import ServerProgram, command_line
+from .new_member_command_line import ServerProgram, command_line
 from .state_file import ReplacementState
 from .status import summary
 from .steps import Action, next_pair, next_step, successor

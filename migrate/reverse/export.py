@@ -30,12 +30,12 @@ from ..background_task_names import IDENTIFIERS, SAVE_STATE
 from ..compare.diff import format_key
 from ..compare.hashes import HASH_KV, compare_hashes, equal_hashes
 from ..errors import MigrateError
-from ..follow.compaction_sync import sync_compaction
-from ..follow.lag import LagTracker
-from ..follow.watch_session import ReplicationSession
+from ..replication.compaction_sync import sync_compaction
+from ..replication.lag import LagTracker
+from ..replication.watch_session import ReplicationSession
 from ..state_file import StateFile
+from .export_reader import RemoteSource, check_same_prefix, prefix_range
 from .leases import LeaseReplicator
-from .read_source_cluster import RemoteSource, check_same_prefix, prefix_range
 from .reconcile import reconcile
 from .target_writer import IN_DOUBT_SECONDS, Changes, write_merged
 from .transaction_pipeline import LockstepWriter

@@ -177,7 +177,7 @@ def primary_lease_id(lock_value: dict[str, Any] | None) -> int:
     """Return the ID of the lease that marks the new member as running.
 
     After the cutover, the new member keeps renewing this lease in the old cluster (see
-    cutover/copied_data_dir_check.py).
+    cutover/split_brain_guard.py).
 
     ``lock_value`` is the value of the migration's lock key, and determines the ID. If ``lock_value`` is None, the
     result is 0.

@@ -34,7 +34,7 @@ from ..mirror_interface import MirrorMember
 from ..state_file import StateFile
 from .leases import LeaseReplicator, primary_lease_id
 from .reconcile import reconcile
-from .replaced_keys import ReplacedKeys
+from .save_overwritten_values import ReplacedKeys
 from .target_writer import IN_DOUBT_SECONDS, Changes, as_operations, split_operations, write_merged
 from .transaction_pipeline import LockstepWriter
 

@@ -20,7 +20,7 @@ from pyetcd.cli.startup_error import (
 from pyetcd.emulated_versions import RELEASES
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.experimental_flags import translate_flag
-from pyetcd.operations.config.unvalidated_flags import FatalExit, Settings
+from pyetcd.operations.config.raw_flag_values import FatalExit, Settings
 
 
 def run_server(program: str, arguments: Sequence[str]) -> int:

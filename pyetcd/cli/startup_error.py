@@ -12,7 +12,7 @@ from pyetcd.cli.command_table import SUB_COMMANDS
 from pyetcd.errors import sentence
 from pyetcd.operations.config.command_line import UsageError
 from pyetcd.operations.config.flags import FLAGS
-from pyetcd.operations.config.unvalidated_flags import FatalExit
+from pyetcd.operations.config.raw_flag_values import FatalExit
 
 _IN_USE = re.compile(r"listen tcp (?P<address>\S+): (bind|listen): address already in use")
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Self
 
 from pyetcd.launch.proxies import exceptions
-from pyetcd.launch.shell_words import split_command
+from pyetcd.launch.split_command_line import split_command
 from pyetcd.launch.temp_directory import TemporaryFolder
 
 READY_SECONDS = 30.0

@@ -34,7 +34,7 @@ from .client import TXN, ClusterClient
 from .cluster_fingerprint import MAX_CHANGES, ClusterFingerprint, ModRevisions, has_change, read_mod_revision
 from .endpoint_check import EXPIRING_RPCS, READS
 from .errors import ClusterError, ClusterUnavailable, UnverifiedCluster, WrongCluster
-from .unexpected_writes import ExternalWrites
+from .track_external_writes import ExternalWrites
 
 CHECK_VALID_SECONDS = 0.2
 """How long a check stays valid for requests whose effect expires automatically. Lease grants can be very frequent."""

@@ -12,7 +12,7 @@ from pyetcd.api.rpc.auth import AuthService
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.cluster import ClusterService
 from pyetcd.api.rpc.concurrency.election import ElectionService
-from pyetcd.api.rpc.concurrency.internal_client import InternalClient
+from pyetcd.api.rpc.concurrency.in_process_client import InternalClient
 from pyetcd.api.rpc.concurrency.lock import LockService
 from pyetcd.api.rpc.downgrade import DowngradeService
 from pyetcd.api.rpc.health import HealthService

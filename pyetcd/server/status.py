@@ -18,7 +18,7 @@ HEALTH = rpc.RangeRequest(key=b"health")
 class MemberStatus:
     """Provides the member's status to the health checks and the metrics.
 
-    Implements http.status_source.StatusSource, metrics.server_collectors.ServerSource and RareEventSource.
+    Implements http.member_status.StatusSource, metrics.server_collectors.ServerSource and RareEventSource.
     """
 
     def __init__(self, member: Member, *, unversioned_storage: bool = False) -> None:

@@ -17,8 +17,8 @@ from pyetcd.server.bootstrap import open_member
 from pyetcd.testing.background_loop import BackgroundLoop
 from pyetcd.testing.base_server import AnyEtcd
 from pyetcd.testing.embedded_member import EmbeddedMember, launch
+from pyetcd.testing.faults.expire_leases import advance, notify_expired
 from pyetcd.testing.faults.injection_api import Faults
-from pyetcd.testing.faults.leases import advance, notify_expired
 from pyetcd.testing.fork_safety import running
 from pyetcd.testing.in_process_requests import enable_auth, put_all
 from pyetcd.testing.logging_adapter import PythonLog

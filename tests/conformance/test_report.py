@@ -6,7 +6,7 @@ import json
 from collections import Counter
 
 import pytest
-from pyetcd.conformance import case_commands, skip_reasons
+from pyetcd.conformance import run_and_record_commands, skip_reasons
 from pyetcd.conformance.case_format.case import Outcome, ResponseMessage
 from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.case_format.compare import compare
@@ -52,7 +52,7 @@ def test_progress_bar_is_erased_before_a_message_is_printed(
         monkeypatch.setenv(name, value)
     terminal.cache_clear()
     request.addfinalizer(terminal.cache_clear)
-    for _ in case_commands._progress(terminal(), [report.results[0].case], CaseResult, 1):
+    for _ in run_and_record_commands._progress(terminal(), [report.results[0].case], CaseResult, 1):
         terminal().print("a notice")
     assert "\r\x1b[2Ka notice\n" in capsys.readouterr().err
 

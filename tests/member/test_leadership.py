@@ -9,7 +9,7 @@ import pytest
 
 from pyetcd.errors import LeaderChanged, NotPrimaryLessor
 from pyetcd.operations.config.config import build_config
-from pyetcd.operations.config.unvalidated_flags import Settings
+from pyetcd.operations.config.raw_flag_values import Settings
 from pyetcd.pb import raft_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.corruption.checks import CorruptionChecks

@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.migrate.cutover.options import CutoverOptions
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.follow import lag as lag_module
-from pyetcd.migrate.follow.lag import LagTracker
 from pyetcd.migrate.plan import make_plan
+from pyetcd.migrate.replication import lag as lag_module
+from pyetcd.migrate.replication.lag import LagTracker
 from pyetcd.migrate.reverse.target_writer import MAX_OPS, as_operations, merge_transactions, split_operations
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import TRANSITIONS, State

@@ -7,7 +7,7 @@ from base64 import b64decode
 from unittest.mock import Mock
 
 import pytest
-from pyetcd.migrate.reverse.replaced_keys import ReplacedKeys
+from pyetcd.migrate.reverse.save_overwritten_values import ReplacedKeys
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.migration_process import Mirror, run_subcommand

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from pyetcd.migrate.control_socket import NotRunning, send_command
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.reverse.read_source_cluster import check_same_prefix, prefix_range
+from pyetcd.migrate.reverse.export_reader import check_same_prefix, prefix_range
 from pyetcd.migrate.state_file import StateFile
 
 from tests.migrate.workload import Client, Writer, until

@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 from pyetcd.migrate.background_task_names import MIRROR
-from pyetcd.migrate.cutover.in_process_lock import OperationLock
 from pyetcd.migrate.cutover.kine_cutover import cut_over_from_kine
+from pyetcd.migrate.cutover.operation_mutex import OperationLock
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.states import State
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pyetcd.migrate.host_checks import check_disk, check_ports
+from pyetcd.migrate.disk_and_port_checks import check_disk, check_ports
 
 from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import cast
 
 import pytest
-from pyetcd.migrate.follow.write_forwarding import WriteForwarder
+from pyetcd.migrate.replication.write_forwarding import WriteForwarder
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import State
 

@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.migrate.compare.diff import Diff, compare_pages
 from pyetcd.migrate.compare.verify import Verification
-from pyetcd.migrate.follow.auth_sync import AuthSync
-from pyetcd.migrate.follow.leases import LeaseSync
+from pyetcd.migrate.replication.auth_sync import AuthSync
+from pyetcd.migrate.replication.lease_sync import LeaseSync
 from pyetcd.migrate.state_file import StateFile
 
 from pyetcd.durable_files import write_atomically

@@ -16,7 +16,7 @@ from twisted.internet.selectreactor import SelectReactor
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.errors import Stopped
 from pyetcd.launch.ports import free_port
-from pyetcd.operations.config.unvalidated_flags import FatalExit
+from pyetcd.operations.config.raw_flag_values import FatalExit
 from pyetcd.service import EtcdService
 from pyetcd.storage.data_directory import lock_directory
 from pyetcd.transport.net import host_application_reactor

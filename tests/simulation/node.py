@@ -27,7 +27,7 @@ from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
 from pyetcd.member.request_id import request_ids
 from pyetcd.operations.config.config import build_config
-from pyetcd.operations.config.unvalidated_flags import Settings
+from pyetcd.operations.config.raw_flag_values import Settings
 from pyetcd.pb import membership_pb2 as membership
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.bootstrap import init_auth_revision

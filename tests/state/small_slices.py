@@ -27,7 +27,7 @@ from pyetcd.state.mvcc import (
     sorted_keys,
     watch_history,
 )
-from pyetcd.state.watch import large_revision_delivery
+from pyetcd.state.watch import incremental_delivery
 
 Sizes = Mapping[ModuleType, Mapping[str, int]]
 
@@ -56,7 +56,7 @@ ONE_KEY_A_TURN: Sizes = {
     txn: {"MAX_SINGLE_STEP_COST": 1},
     key_tree: {"MAX_LEAF_KEYS": 2, "INITIAL_LEAF_KEYS": 1, "SPARSE": 1},
     mirrored_transactions: {"SLICE": 2},
-    large_revision_delivery: {"SLICE_WORK": 2},
+    incremental_delivery: {"SLICE_WORK": 2},
     applier: {"MAX_SLICES": 1},
 }
 

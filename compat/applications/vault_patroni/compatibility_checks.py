@@ -29,7 +29,7 @@ from pathlib import Path
 
 from pyetcd.compat.kubernetes.processes import ScenarioFailed
 from pyetcd.compat.result_types import BROKEN
-from pyetcd.launch.shell_words import split_command
+from pyetcd.launch.split_command_line import split_command
 
 from .cluster import Cluster, MigratingCluster
 from .locks import is_still_held, read_lock

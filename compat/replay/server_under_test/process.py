@@ -16,7 +16,7 @@ from pyetcd.conformance.wire.client import call_unary, connect
 from pyetcd.conformance.wire.probe_endpoint import CannotTest
 from pyetcd.launch.etcd_process import NAME, PYETCD, RESPONSE_SECONDS
 from pyetcd.launch.python_subprocess import python_module
-from pyetcd.launch.shell_words import split_command
+from pyetcd.launch.split_command_line import split_command
 
 from ...result_types import NotRun
 from ..comparison import EXTRA_TTL

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Sequence
 
+from pyetcd.api.http.member_status import HealthCounters, StatusSource
 from pyetcd.api.http.response_writer import TEXT, Done, Handler, Request, Response, http_error, method_not_allowed
-from pyetcd.api.http.status_source import HealthCounters, StatusSource
 from pyetcd.log_interface import LineLog
 
 Check = Callable[[StatusSource, Callable[[str | None], object]], object]

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
+from pyetcd.api.http.member_status import StatusSource
 from pyetcd.api.http.raft_endpoints import RaftMessages, RaftSnapshots, RaftStreams
 from pyetcd.api.http.response_writer import (
     TEXT,
@@ -30,7 +31,6 @@ from pyetcd.api.http.response_writer import (
     method_not_allowed,
 )
 from pyetcd.api.http.router import HTTPRouter, version_handler
-from pyetcd.api.http.status_source import StatusSource
 from pyetcd.api.http.twisted_site import GatewayFactory
 from pyetcd.api.rpc.authorization import caller_for_token
 from pyetcd.api.rpc.errors import status

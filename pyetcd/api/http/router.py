@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection, Mapping
 
+from pyetcd.api.http.member_status import StatusSource
 from pyetcd.api.http.response_writer import (
     BeginUpload,
     Done,
@@ -17,7 +18,6 @@ from pyetcd.api.http.response_writer import (
     method_not_allowed,
     not_found,
 )
-from pyetcd.api.http.status_source import StatusSource
 from pyetcd.go_compat import url_paths
 from pyetcd.log_interface import LineLog
 from pyetcd.transport.tls.client_identity import SecurePeer

@@ -23,7 +23,7 @@ from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.load import load_config
-from pyetcd.operations.config.unvalidated_flags import FatalExit
+from pyetcd.operations.config.raw_flag_values import FatalExit
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.datadir.state_at_revision import snapshot_state
 from pyetcd.server.memory_storage import MemoryState

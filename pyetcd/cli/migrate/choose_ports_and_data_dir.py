@@ -19,7 +19,7 @@ from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import PRIMARY_STATES, State
 from pyetcd.operations.config.initial_cluster import single_node_cluster
-from pyetcd.operations.config.unvalidated_flags import Settings
+from pyetcd.operations.config.raw_flag_values import Settings
 from pyetcd.operations.config.urls import parse_url
 from pyetcd.remote_cluster.client import normalize_endpoint
 from pyetcd.remote_cluster.connection_flags import split_endpoints

@@ -72,7 +72,7 @@ def _plan(args: argparse.Namespace, server_flags: list[str]) -> int:
     from pyetcd.cli.migrate.config import data_dir_problem, quiet_member_config, without_ports
     from pyetcd.cli.migrate.find_migration import remove_leftover_fence
     from pyetcd.migrate.plan import make_plan
-    from pyetcd.operations.config.unvalidated_flags import FatalExit
+    from pyetcd.operations.config.raw_flag_values import FatalExit
     from pyetcd.remote_cluster.client import ClusterClient
 
     choices = choose_settings(args, server_flags)

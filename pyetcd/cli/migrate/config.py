@@ -15,7 +15,7 @@ from pyetcd.operations.config.config_file import read_config_file
 from pyetcd.operations.config.environment import apply_environment
 from pyetcd.operations.config.initial_cluster import parse_initial_cluster, verify_bootstrap
 from pyetcd.operations.config.load import load_config
-from pyetcd.operations.config.unvalidated_flags import FatalExit, Settings
+from pyetcd.operations.config.raw_flag_values import FatalExit, Settings
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
 from pyetcd.server.datadir.classify import MIGRATE_KINDS, DirKind, classify_directory
 from pyetcd.storage.data_directory import DirectoryInUse, lock_directory

@@ -16,7 +16,7 @@ from pyetcd.migrate.cutover.preconditions import Precondition, conditions_as_jso
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.mirror_interface import MirrorMember
 from pyetcd.migrate.state_file import StateFile
-from pyetcd.operations.config.unvalidated_flags import FatalExit
+from pyetcd.operations.config.raw_flag_values import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger
 from pyetcd.remote_cluster.client import normalize_endpoint
 from pyetcd.server.datadir.classify import MIGRATE_KINDS, classify_directory

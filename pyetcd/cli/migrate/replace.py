@@ -17,13 +17,13 @@ from pyetcd.cli.migrate.replacement_flags import build_replace_parser
 from pyetcd.cli.migrate.replacement_status import connect_membership, show_status
 from pyetcd.cli.migrate.restart_member import restart
 from pyetcd.launch.python_subprocess import python_module
-from pyetcd.launch.shell_words import split_command
+from pyetcd.launch.split_command_line import split_command
 
 if TYPE_CHECKING:
     from pyetcd.migrate.replace.membership import MembershipClient
     from pyetcd.migrate.replace.membership_model import MemberPair
+    from pyetcd.migrate.replace.new_member_command_line import ServerProgram
     from pyetcd.migrate.replace.replacement_loop import Replacement
-    from pyetcd.migrate.replace.start_command_line import ServerProgram
     from pyetcd.migrate.replace.state_file import ReplacementState
     from pyetcd.migrate.ui.server import WebServer
 
@@ -84,7 +84,7 @@ def _program(settings: dict[str, Any], direction: str, pairs: Sequence[MemberPai
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.launch import is_local_host
     from pyetcd.migrate.replace.member_pairing import peer_host
-    from pyetcd.migrate.replace.start_command_line import ServerProgram
+    from pyetcd.migrate.replace.new_member_command_line import ServerProgram
     from pyetcd.migrate.replace.state_file import TO_PYETCD
 
     is_pyetcd = direction == TO_PYETCD

@@ -37,7 +37,7 @@ def show_status(args: argparse.Namespace, _: list[str]) -> int:
     """Print the status once, or continuously with ``--watch``."""
     status = partial(_read_status, args)
     if args.watch:
-        from pyetcd.migrate.replace.terminal_status import ReplacementRenderer
+        from pyetcd.migrate.replace.status_display import ReplacementRenderer
         from pyetcd.migrate.ui.terminal import watch
 
         watch(status, ReplacementRenderer(), args.json)

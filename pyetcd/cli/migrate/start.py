@@ -36,7 +36,7 @@ from pyetcd.migrate.status import build_status, summarize_data
 from pyetcd.migrate.ui.progress_bar import copy_progress, show_progress, verify_progress
 from pyetcd.migrate.ui.reports import format_verification_result, table
 from pyetcd.operations.config.config import Config
-from pyetcd.operations.config.unvalidated_flags import FatalExit
+from pyetcd.operations.config.raw_flag_values import FatalExit
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints, with_credentials
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
 from pyetcd.operations.config.flags import FLAGS
-from pyetcd.operations.config.unvalidated_flags import Settings
+from pyetcd.operations.config.raw_flag_values import Settings
 
 
 class UsageError(Exception):

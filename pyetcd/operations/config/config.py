@@ -15,8 +15,8 @@ from pyetcd.go_compat.flag_values import ValueSyntaxError
 from pyetcd.operations.config import feature_gates
 from pyetcd.operations.config.auto_compaction import Retention, parse_retention
 from pyetcd.operations.config.flags import FLAGS
+from pyetcd.operations.config.raw_flag_values import Settings
 from pyetcd.operations.config.tls_flags import client_tls, peer_tls
-from pyetcd.operations.config.unvalidated_flags import Settings
 from pyetcd.operations.config.urls import Url
 from pyetcd.transport.tls.settings import TLSInfo
 

@@ -16,7 +16,7 @@ from typing import Any
 from pyetcd.errors import ConfigError, reason
 from pyetcd.go_compat.flag_values import ValueSyntaxError
 from pyetcd.operations.config.flags import DURATION, FLAGS, Flag, Value, ValueKind
-from pyetcd.operations.config.unvalidated_flags import FatalExit, Settings
+from pyetcd.operations.config.raw_flag_values import FatalExit, Settings
 from pyetcd.operations.config.urls import parse_urls
 
 _BOUNDS = {

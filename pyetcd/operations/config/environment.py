@@ -8,7 +8,7 @@ from pyetcd.command_line.redact_args import redact_value
 from pyetcd.errors import ConfigError
 from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
 from pyetcd.operations.config.flags import FLAGS
-from pyetcd.operations.config.unvalidated_flags import FatalExit, Settings
+from pyetcd.operations.config.raw_flag_values import FatalExit, Settings
 from pyetcd.operations.logs.logger import Logger
 
 SHADOWED = (

@@ -18,7 +18,7 @@ from pyetcd.operations.config.config_file import read_config_file
 from pyetcd.operations.config.default_host import default_host, with_default_host
 from pyetcd.operations.config.environment import apply_environment
 from pyetcd.operations.config.logging_flags import build_logger
-from pyetcd.operations.config.unvalidated_flags import FatalExit, Settings, UnsetAdvertiseClientUrls
+from pyetcd.operations.config.raw_flag_values import FatalExit, Settings, UnsetAdvertiseClientUrls
 from pyetcd.operations.config.urls import Url
 from pyetcd.operations.config.validate import check_settings
 from pyetcd.operations.logs.logger import Logger

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyetcd.operations.config.unvalidated_flags import Settings
+from pyetcd.operations.config.raw_flag_values import Settings
 from pyetcd.transport.tls.settings import TLSInfo
 
 CLIENT_FLAGS = frozenset(

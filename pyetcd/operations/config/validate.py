@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pyetcd.errors import ConfigError
 from pyetcd.go_compat.flag_values import ValueSyntaxError, format_duration, quote
 from pyetcd.operations.config.feature_gates import enabled
-from pyetcd.operations.config.unvalidated_flags import Settings, UnsetAdvertiseClientUrls
+from pyetcd.operations.config.raw_flag_values import Settings, UnsetAdvertiseClientUrls
 from pyetcd.operations.config.urls import Url, check_bind_urls, check_host_urls
 from pyetcd.operations.logs.logger import Logger
 

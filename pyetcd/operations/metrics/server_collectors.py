@@ -8,7 +8,7 @@ from typing import Protocol
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from pyetcd.api.http.status_source import HealthCounters
+from pyetcd.api.http.member_status import HealthCounters
 from pyetcd.latency_histogram import Histogram
 from pyetcd.operations.metrics.samples import bucket_bounds, histogram, scalar, scalars
 

@@ -16,8 +16,8 @@ from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.member.latency_metrics import TRACE_THRESHOLD, RequestTimings
 from pyetcd.member.proposal import Proposal
 from pyetcd.operations.logs import messages
+from pyetcd.operations.logs.catch_logging_errors import log_exceptions
 from pyetcd.operations.logs.logger import Logger, Seconds, timestamp
-from pyetcd.operations.logs.safe_log_callbacks import log_exceptions
 from pyetcd.operations.request_telemetry.request_format import entry_text, message_text, put_text, txn_text
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import read_varint, varint

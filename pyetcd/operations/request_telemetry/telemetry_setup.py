@@ -8,8 +8,8 @@ from typing import Any, Final
 from pyetcd.member.latency_metrics import TRACE_THRESHOLD, RequestTimings
 from pyetcd.member.proposal import Proposal
 from pyetcd.operations.config.config import Config
+from pyetcd.operations.logs.catch_logging_errors import log_exceptions
 from pyetcd.operations.logs.logger import Level, Logger
-from pyetcd.operations.logs.safe_log_callbacks import log_exceptions
 from pyetcd.operations.metrics.call_timings import CallTimings
 from pyetcd.operations.request_telemetry.request_log import ApplyLogger, RequestStatsLogger, TraceLogger
 from pyetcd.transport.http2.call_observer import CallObserver

@@ -7,7 +7,7 @@ import stat
 
 from pyetcd.errors import sentence
 from pyetcd.operations.config.config import Config
-from pyetcd.operations.config.unvalidated_flags import FatalExit
+from pyetcd.operations.config.raw_flag_values import FatalExit
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.operations.logs.messages import START_FAILED
 from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, MIGRATION, PARTIAL, SERVE_KINDS, classify_directory

@@ -16,7 +16,7 @@ from functools import partial
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Protocol
 
-from pyetcd.api.rpc.concurrency.internal_client import WAITS_FOR_OTHERS
+from pyetcd.api.rpc.concurrency.in_process_client import WAITS_FOR_OTHERS
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import Fenced
 from pyetcd.event_loop_interface import abort_on_error

@@ -26,7 +26,7 @@ from pyetcd.transport.http2.non_grpc_requests import MixedResolver, PlainResolve
 from pyetcd.transport.net.handshake_limiter import HandshakeQueue
 from pyetcd.transport.net.http2_session import ConnectionFactory
 from pyetcd.transport.net.listener import listen_on
-from pyetcd.transport.net.port import Port, ProtocolDetection, TLSOptions
+from pyetcd.transport.net.server_port import Port, ProtocolDetection, TLSOptions
 from pyetcd.transport.net.twisted_event_loop import ReactorLoop
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from pyetcd.server.member_builder import MemberParts
 from pyetcd.server.ports.accept_connections import Ports
 from pyetcd.server.ports.listeners import ListenError, Listeners
 from pyetcd.transport.net.address import CannotListen
-from pyetcd.transport.net.port import Port
+from pyetcd.transport.net.server_port import Port
 
 POLL_SECONDS = 0.1
 

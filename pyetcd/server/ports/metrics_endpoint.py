@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
-from pyetcd.api.http.status_source import HealthCounters
+from pyetcd.api.http.member_status import HealthCounters
 from pyetcd.consensus.rafthttp.incoming_snapshot import UNKNOWN_SENDER_ID
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.transport import Transport

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 from pyetcd.state.mvcc.bulk_delete import changed_keys
 from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.watch.catch_up import CatchUpScheduler
-from pyetcd.state.watch.large_revision_delivery import notify_in_slices
+from pyetcd.state.watch.incremental_delivery import notify_in_slices
 from pyetcd.state.watch.registry import FRAGMENT_LIMIT, WatchedStore, WatchRegistry
 from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.watcher import ResponseStream, Watcher, WatcherState

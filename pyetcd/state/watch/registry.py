@@ -2,7 +2,7 @@
 
 The state consists of the store, the set of up-to-date watchers, and the server's callbacks.
 
-hub.py uses this state for live events, catch_up.py for lagging watchers, and large_revision_delivery.py for very large
+hub.py uses this state for live events, catch_up.py for lagging watchers, and incremental_delivery.py for very large
 revisions.
 """
 

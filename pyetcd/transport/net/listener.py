@@ -11,8 +11,8 @@ from twisted.internet.protocol import Factory
 from pyetcd.transport.net.address import PathSocket, format_peer
 from pyetcd.transport.net.fd_limit import first_reserved
 from pyetcd.transport.net.http2_session import ConnectionFactory
-from pyetcd.transport.net.port import Port, ProtocolDetection, TLSOptions
 from pyetcd.transport.net.protocol_detection import ProtocolDetector
+from pyetcd.transport.net.server_port import Port, ProtocolDetection, TLSOptions
 from pyetcd.transport.net.twisted_event_loop import Reactor, ReactorLoop
 
 

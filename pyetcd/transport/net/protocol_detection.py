@@ -19,7 +19,7 @@ from twisted.internet.protocol import Protocol
 from pyetcd.transport.http2.frames import PREFACE
 from pyetcd.transport.net.address import format_address, set_tcp_options
 from pyetcd.transport.net.http2_session import ConnectionFactory, Session
-from pyetcd.transport.net.port import DETECTION_TIMEOUT, Port, ProtocolDetection, TLSOptions
+from pyetcd.transport.net.server_port import DETECTION_TIMEOUT, Port, ProtocolDetection, TLSOptions
 
 Detected = Literal["grpc", "http", "neither"]
 

@@ -17,7 +17,7 @@ from zope.interface import classImplements
 from pyetcd.transport.net.address import address_host, format_address
 from pyetcd.transport.net.disconnect_reason import describe_cause
 from pyetcd.transport.net.http2_session import Session
-from pyetcd.transport.net.port import Port, TLSOptions
+from pyetcd.transport.net.server_port import Port, TLSOptions
 from pyetcd.transport.net.tls_transport import TLSTransport
 from pyetcd.transport.tls.cipher_suites import forbidden_for_http2
 from pyetcd.transport.tls.client_hello import ClientHello, hello_size, looks_like_tls, read_hello

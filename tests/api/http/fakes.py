@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable
 from twisted.internet.testing import StringTransport
 
 from pyetcd.api.http.health import health_handlers
+from pyetcd.api.http.member_status import HealthCounters
 from pyetcd.api.http.router import HTTPRouter, version_handler
-from pyetcd.api.http.status_source import HealthCounters
 from pyetcd.api.http.twisted_site import GatewayFactory
 from tests.api.http.exchanges import mask
 

@@ -11,8 +11,8 @@ from twisted.internet.testing import StringTransport
 from twisted.python.failure import Failure
 
 from pyetcd.api.http.health import health_handlers
+from pyetcd.api.http.member_status import HealthCounters
 from pyetcd.api.http.router import HTTPRouter
-from pyetcd.api.http.status_source import HealthCounters
 from pyetcd.api.http.twisted_site import GatewayFactory
 from tests.api.http.exchanges import RECORDED
 from tests.api.http.fakes import FakeMember, SilentLog, send_request

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyetcd.api.rpc.concurrency.election import ElectionService
-from pyetcd.api.rpc.concurrency.internal_client import InternalClient
+from pyetcd.api.rpc.concurrency.in_process_client import InternalClient
 from pyetcd.api.rpc.concurrency.lock import LockService
 from pyetcd.pb import election_pb2 as election
 from pyetcd.pb import lock_pb2 as lock

@@ -26,8 +26,8 @@ from pyetcd.storage.worker_thread import ThreadWorker
 from pyetcd.transport.net.address import bind, parse_url
 from pyetcd.transport.net.handshake_limiter import HandshakeQueue
 from pyetcd.transport.net.listener import listen_on
-from pyetcd.transport.net.port import ProtocolDetection, TLSOptions
 from pyetcd.transport.net.reactor.reactor import LoopReactor
+from pyetcd.transport.net.server_port import ProtocolDetection, TLSOptions
 from pyetcd.transport.net.twisted_event_loop import ReactorLoop
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts

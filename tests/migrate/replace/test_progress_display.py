@@ -10,8 +10,8 @@ import pytest
 from pyetcd.migrate.replace.membership_model import MemberPair
 from pyetcd.migrate.replace.state_file import ReplacementState
 from pyetcd.migrate.replace.status import action_names, summary
+from pyetcd.migrate.replace.status_display import ReplacementRenderer
 from pyetcd.migrate.replace.steps import STEPS
-from pyetcd.migrate.replace.terminal_status import ReplacementRenderer
 from rich.console import Console
 
 from tests.browser import Browser

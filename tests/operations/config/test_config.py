@@ -14,8 +14,8 @@ from pyetcd.operations.config.config import Config, build_config
 from pyetcd.operations.config.default_host import with_default_host
 from pyetcd.operations.config.feature_gates import DEFAULTS, parse_gates, stages
 from pyetcd.operations.config.flags import FLAGS, Support
+from pyetcd.operations.config.raw_flag_values import Settings
 from pyetcd.operations.config.tls_flags import CLIENT_FLAGS, COMMON_FLAGS, PEER_FLAGS
-from pyetcd.operations.config.unvalidated_flags import Settings
 from pyetcd.operations.config.urls import parse_url, parse_urls, split_host_port
 from pyetcd.server.bootstrap import minimum_ttl
 

@@ -13,7 +13,7 @@ import pytest
 
 from pyetcd.errors import ConfigError
 from pyetcd.operations.config.logging_flags import build_logger
-from pyetcd.operations.config.unvalidated_flags import Settings
+from pyetcd.operations.config.raw_flag_values import Settings
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput, Seconds, parse_level, timestamp
 from pyetcd.operations.logs.systemd_journal import SystemdJournal
 

@@ -16,7 +16,7 @@ import pytest
 
 from pyetcd.errors import ConfigError
 from pyetcd.operations.config.logging_flags import build_logger
-from pyetcd.operations.config.unvalidated_flags import Settings
+from pyetcd.operations.config.raw_flag_values import Settings
 from pyetcd.operations.logs import rotation
 from pyetcd.operations.logs.library_logs import log_uncaught_exceptions
 from pyetcd.operations.logs.logger import Logger, LogOutput

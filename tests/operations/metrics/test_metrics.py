@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from pyetcd.api.http.member_status import HealthCounters
 from pyetcd.api.http.response_writer import Request, Response
-from pyetcd.api.http.status_source import HealthCounters
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.errors import LeaseNotFound, Timeout
 from pyetcd.latency_histogram import Histogram

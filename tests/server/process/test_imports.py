@@ -15,7 +15,7 @@ WHEN_NEEDED = {
     "bcrypt", "cryptography", "dns", "grpc", "h11", "jwt", "opentelemetry", "pathlib", "prometheus_client", "rich",
     "yaml", "twisted.application", "twisted.conch", "twisted.internet.reactor", "twisted.names", "twisted.trial",
     "pyetcd.api.http.peer_port", "pyetcd.server.joining.existing_cluster", "pyetcd.operations.logs.rotation",
-    "pyetcd.consensus.rafthttp", "pyetcd.server.capture", "pyetcd.traffic_recording",
+    "pyetcd.consensus.rafthttp", "pyetcd.server.traffic_capture", "pyetcd.traffic_recording",
     "pyetcd.server.peers.peers", "pyetcd.service", "pyetcd.transport.tls.contexts",
 }  # fmt: skip
 

@@ -20,7 +20,7 @@ from pyetcd.pb.rpc_pb2 import WatchResponse
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.mvcc.store import Store
-from pyetcd.state.watch import catch_up, history_scan, hub, large_revision_delivery, watcher
+from pyetcd.state.watch import catch_up, history_scan, hub, incremental_delivery, watcher
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.state.watch.stream import WatchStream
 from pyetcd.state.watch.watcher import NO_DELETE, NO_PUT
@@ -171,7 +171,7 @@ class Guarantees(RuleBasedStateMachine):
         patch.object(history_scan, "BATCH_REVISIONS", BATCH),
         patch.object(history_scan, "SLICE_REVISIONS", 2),
         patch.object(history_scan, "SLICE_CHANGES", 2),
-        patch.object(large_revision_delivery, "SLICE_WORK", 2),
+        patch.object(incremental_delivery, "SLICE_WORK", 2),
     )
 
     def __init__(self) -> None:

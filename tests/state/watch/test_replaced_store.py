@@ -6,7 +6,7 @@ from itertools import islice
 
 import pytest
 
-from pyetcd.state.watch import large_revision_delivery
+from pyetcd.state.watch import incremental_delivery
 from tests.state.watch.store_with_hub import World
 
 KEYS = (b"a", b"b", b"c")
@@ -17,7 +17,7 @@ DELETION = 2 + len(KEYS)
 def test_no_event_is_lost_or_repeated_if_a_snapshot_is_installed_during_delivery_of_a_large_revision(
     slices: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(large_revision_delivery, "SLICE_WORK", 0)
+    monkeypatch.setattr(incremental_delivery, "SLICE_WORK", 0)
     world = World()
     for key in KEYS:
         world.put(key)

@@ -8,8 +8,8 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 
 from pyetcd.transport.http2.frames import PREFACE
-from pyetcd.transport.net.port import DETECTION_TIMEOUT, Port
 from pyetcd.transport.net.protocol_detection import ProtocolDetector
+from pyetcd.transport.net.server_port import DETECTION_TIMEOUT, Port
 from pyetcd.transport.net.twisted_event_loop import ReactorLoop
 
 

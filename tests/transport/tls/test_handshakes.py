@@ -21,8 +21,8 @@ from pyetcd.transport.net import tls_handshake
 from pyetcd.transport.net.address import bind, parse_url
 from pyetcd.transport.net.handshake_limiter import HandshakeQueue
 from pyetcd.transport.net.listener import PortFactory
-from pyetcd.transport.net.port import Port, TLSOptions
 from pyetcd.transport.net.reactor.reactor import LoopReactor
+from pyetcd.transport.net.server_port import Port, TLSOptions
 from pyetcd.transport.net.tls_handshake import ServerHandshake
 from pyetcd.transport.net.twisted_event_loop import ReactorLoop
 from pyetcd.transport.tls.client_identity import peer_common_name

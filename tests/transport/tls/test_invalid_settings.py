@@ -13,7 +13,7 @@ import pytest
 from pyetcd.launch.certificates import Authority
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.load import load_config
-from pyetcd.operations.config.unvalidated_flags import FatalExit
+from pyetcd.operations.config.raw_flag_values import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
 from pyetcd.server.ports.listeners import AutoTLSError, ListenError, Listeners, ServingError
 from tests.servers import free_ports

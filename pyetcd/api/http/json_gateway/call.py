@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Protocol
 
-from pyetcd.api.rpc.concurrency.internal_client import WAITS_FOR_OTHERS
+from pyetcd.api.rpc.concurrency.in_process_client import WAITS_FOR_OTHERS
 from pyetcd.transport.http2.call_interface import BACKLOG_BYTES, Call, CallEndHook
 from pyetcd.transport.http2.grpc_method import Code, Inbound, Kind, Metadata, Method
 from pyetcd.transport.http2.send_buffer import Traffic

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from pyetcd.api.rpc.concurrency.internal_client import (
+from pyetcd.api.rpc.concurrency.in_process_client import (
     InternalClient,
     QueueWait,
     fail_request,

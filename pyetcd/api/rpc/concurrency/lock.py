@@ -6,7 +6,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd.api.rpc.concurrency.internal_client import InternalClient, QueueWait, fail_request, holder_range, waiter_key
+from pyetcd.api.rpc.concurrency.in_process_client import (
+    InternalClient,
+    QueueWait,
+    fail_request,
+    holder_range,
+    waiter_key,
+)
 from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.errors import EtcdError
 from pyetcd.pb import lock_pb2 as lock

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from pyetcd.api.rpc.concurrency.internal_client import DELETE, InternalClient, holder_range, key_values
-from pyetcd.api.rpc.concurrency.internal_watch import InternalWatch
+from pyetcd.api.rpc.concurrency.in_process_client import DELETE, InternalClient, holder_range, key_values
+from pyetcd.api.rpc.concurrency.in_process_watcher import InternalWatch
 from pyetcd.errors import EtcdError
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint

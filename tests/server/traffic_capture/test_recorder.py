@@ -14,9 +14,9 @@ import pytest
 from pyetcd.launch.program import NotReady
 from pyetcd.pb import lock_pb2
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.capture import free_space_check, recorder
-from pyetcd.server.capture.request_capture import CapturedCall
 from pyetcd.server.datadir.state_at_revision import key_rows
+from pyetcd.server.traffic_capture import free_space_check, recorder
+from pyetcd.server.traffic_capture.request_capture import CapturedCall
 from pyetcd.testing import Etcd, EtcdCluster
 from pyetcd.traffic_recording import writer
 from pyetcd.traffic_recording.reader import Recording
@@ -32,7 +32,7 @@ from pyetcd.traffic_recording.records import (
 )
 from tests.clusters.cluster import eventually
 from tests.clusters.raw_requests import OK, call
-from tests.server.capture.traffic import PASSWORD, log_in, post, watching
+from tests.server.traffic_capture.traffic import PASSWORD, log_in, post, watching
 from tests.servers import Server, command_under_test
 from tests.upstream_tools import require_raft_extension
 

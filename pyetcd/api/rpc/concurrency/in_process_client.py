@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from pyetcd.api.rpc.authorization import Guard
-from pyetcd.api.rpc.concurrency.internal_watch import InternalWatch
+from pyetcd.api.rpc.concurrency.in_process_watcher import InternalWatch
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.request_validation import check_delete, check_txn
 from pyetcd.errors import Compacted, DeadlineExceeded, EtcdError

@@ -14,10 +14,10 @@ from google.protobuf.message import DecodeError
 from pyetcd.errors import sentence
 from pyetcd.operations.logs.background_writer import BackgroundFile
 from pyetcd.server.bootstrap import StartError
-from pyetcd.server.capture.free_space_check import ALMOST_FULL, FreeSpaceCheck
-from pyetcd.server.capture.interceptor import CaptureInterceptor
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.member_builder import MemberParts
+from pyetcd.server.traffic_capture.free_space_check import ALMOST_FULL, FreeSpaceCheck
+from pyetcd.server.traffic_capture.interceptor import CaptureInterceptor
 from pyetcd.traffic_recording.recorded_rpcs import METHODS
 from pyetcd.traffic_recording.records import NO_STATUS, Origin
 from pyetcd.transport.http2.grpc_method import Code

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.launch.shell_words import split_command
+from pyetcd.launch.split_command_line import split_command
 
 
 @pytest.mark.parametrize("folder", ["plain", "my  programs", "o'brien"])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from pyetcd.migrate.replace.member_http import clock_offset, fetch_argv
+from pyetcd.migrate.replace.member_http_client import clock_offset, fetch_argv
 
 from pyetcd.remote_cluster.client import AccessSettings
 from pyetcd.testing import Etcd

@@ -17,11 +17,11 @@ from typing import Final
 from pyetcd.encryption_keys import KeyFileError, read_key
 from pyetcd.errors import DiskFailure, sentence
 from pyetcd.server.bootstrap import StartError
-from pyetcd.server.capture.free_space_check import ALMOST_FULL, FreeSpaceCheck
-from pyetcd.server.capture.interceptor import CaptureInterceptor
-from pyetcd.server.capture.store_change_recorder import ChangeFeed
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.member_builder import MemberParts
+from pyetcd.server.traffic_capture.free_space_check import ALMOST_FULL, FreeSpaceCheck
+from pyetcd.server.traffic_capture.interceptor import CaptureInterceptor
+from pyetcd.server.traffic_capture.store_change_recorder import ChangeFeed
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.writer import BboltImage
 from pyetcd.traffic_recording.block_encoder import CallLog

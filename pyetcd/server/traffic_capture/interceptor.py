@@ -7,9 +7,9 @@ from typing import Final
 
 from pyetcd.api.rpc.authorization import FROM_GATEWAY, TOKEN_HEADERS, caller_for_token
 from pyetcd.errors import InvalidAuthToken
-from pyetcd.server.capture.request_capture import CapturedCall, CapturedInbound, CapturedStream, CaptureSink
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.member_builder import MemberParts
+from pyetcd.server.traffic_capture.request_capture import CapturedCall, CapturedInbound, CapturedStream, CaptureSink
 from pyetcd.traffic_recording.records import Origin
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Inbound, Kind, Metadata, Method, Start

@@ -27,7 +27,7 @@ from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler
 
 from ..mirror_interface import Replica
 from .lag import LagTracker
-from .leases import LeaseSync
+from .lease_sync import LeaseSync
 
 PROGRESS_WATCH_ID = -1  # the watch ID in the response to a progress request
 PROGRESS_SECONDS = 0.25  # interval between progress requests

@@ -12,7 +12,7 @@ from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.replace.launch import Launcher, fill_template, is_local_host
 from pyetcd.migrate.replace.member_pairing import NO_ADDRESS
 from pyetcd.migrate.replace.membership_model import MemberAddress, MemberPair
-from pyetcd.migrate.replace.start_command_line import ServerProgram, command_line, oldest_release
+from pyetcd.migrate.replace.new_member_command_line import ServerProgram, command_line, oldest_release
 
 from tests.migrate.replace.fake_cluster import cluster, make_address, member
 from tests.migrate.workload import until

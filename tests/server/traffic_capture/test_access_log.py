@@ -15,12 +15,12 @@ from pyetcd.launch.program import NotReady
 from pyetcd.operations.logs import background_writer
 from pyetcd.operations.logs.background_writer import TOO_SLOW, BackgroundFile
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.capture import free_space_check
+from pyetcd.server.traffic_capture import free_space_check
 from pyetcd.testing import Etcd
 from tests.clusters.cluster import eventually
 from tests.clusters.raw_requests import OK, call
 from tests.doc_pages import blocks
-from tests.server.capture.traffic import PASSWORD, log_in, post, watching
+from tests.server.traffic_capture.traffic import PASSWORD, log_in, post, watching
 
 
 @pytest.fixture

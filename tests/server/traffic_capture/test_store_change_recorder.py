@@ -7,7 +7,7 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from pyetcd.server.capture.store_change_recorder import ChangeFeed
+from pyetcd.server.traffic_capture.store_change_recorder import ChangeFeed
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 

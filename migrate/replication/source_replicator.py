@@ -19,7 +19,7 @@ from ..errors import MigrateError
 from ..state_file import StateFile
 from .auth_sync import AuthSync
 from .lag import LagTracker
-from .leases import LeaseSync
+from .lease_sync import LeaseSync
 from .watch_session import ReplicationSession
 
 FREE_BYTES = 200 << 20
