@@ -42,7 +42,9 @@ def lost_revisions(archive: Path) -> list[tuple[int, int]]:
 
 
 @pytest.mark.parametrize("program", ["etcd", *OTHERS])
-def test_restored_hashes_match_source_after_backup_process_is_killed(program: str, tmp_path: Path) -> None:
+def test_restored_data_matches_the_cluster_even_if_the_backup_process_was_killed_and_restarted(
+    program: str, tmp_path: Path
+) -> None:
     archive = tmp_path / "archive"
     quick = ["--unsafe-no-fsync"]
     with (

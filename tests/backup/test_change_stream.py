@@ -117,7 +117,7 @@ def test_backup_discards_a_watch_response_that_a_concurrent_compaction_may_have_
     assert isinstance(watching.fatal_error, WatchCompacted) and watching.buffer.last == 2
 
 
-def test_backup_keeps_the_past_events_from_its_watch_if_no_compaction_affected_them(
+def test_backup_accepts_historical_watch_events_if_their_revisions_were_not_compacted(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     """A compaction can remove some events of a revision, so the backup checks for compactions first."""

@@ -219,7 +219,7 @@ def test_archive_copy_is_restorable_even_if_its_metadata_is_newer_than_its_data_
     assert values_in(tmp_path / "copy.db") == {b"a": b"1"}
 
 
-def test_merge_keeps_the_original_change_files_if_an_input_or_its_output_is_corrupt(
+def test_merging_archive_files_keeps_the_originals_if_an_input_or_output_file_is_corrupt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The merge fails with an error that names the corrupt file."""

@@ -69,7 +69,9 @@ def test_etcd_starts_at_the_bumped_revision_after_a_restore(archive: Path, tmp_p
         assert client.put(b"k", b"new") == 1006
 
 
-def test_restore_keeps_the_revision_of_a_snapshot_that_an_earlier_restore_bumped(archive: Path, tmp_path: Path) -> None:
+def test_restoring_a_snapshot_preserves_the_revision_bump_from_an_earlier_restore(
+    archive: Path, tmp_path: Path
+) -> None:
     """The bump adds no keys to the restored file."""
     bumped = Recording(Source(), tmp_path / "bumped")
     bumped.storage.remove(BaseSnapshot(1, 1, 0, 2, NOON).name)

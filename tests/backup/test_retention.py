@@ -73,7 +73,9 @@ def test_retention_cleanup_is_skipped_when_data_is_only_slightly_past_the_retent
     assert recording.storage.sizes() == before
 
 
-def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_retention_does_not_delete_backups_early_if_the_clock_jumps_forward(
+    recording: Recording, monkeypatch: pytest.MonkeyPatch
+) -> None:
     storage = recording.storage
     recorder = Mock(
         errors=ErrorTracker(PlainLog()), manifest_updater=recording.manifest_updater, writer=recording.writer
@@ -94,7 +96,7 @@ def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monke
     assert begin_of_the_archive(YEAR + 80, 50) == 20
 
 
-def test_retention_waits_one_retention_period_before_it_trusts_a_forward_clock_jump() -> None:
+def test_backup_cleanup_ignores_a_forward_clock_jump_until_one_retention_period_has_passed() -> None:
     horizon = RetentionCutoff(60)
     assert horizon.at(1000, 0) == 940
     assert [horizon.at(9000 + steady, steady) for steady in (10, 60, 61)] == [950, 1000, 9001]

@@ -73,7 +73,7 @@ def test_metric_for_the_latest_restorable_time_is_zero_if_the_archive_cannot_be_
     assert until(lambda: not archiver.metric("safe_until_timestamp_seconds") and archiver.metric("standstills"))
 
 
-def test_restarted_backup_fetches_changes_from_the_source_again_if_the_newest_change_file_is_corrupt(
+def test_restarted_backup_repairs_the_archive_if_the_newest_change_file_is_corrupt(
     archiver: BackupProcess,
 ) -> None:
     archiver.stop()
@@ -85,7 +85,7 @@ def test_restarted_backup_fetches_changes_from_the_source_again_if_the_newest_ch
     assert values_in(restore(archiver.archive, "--at=latest")) == {b"k": b"first"}
 
 
-def test_backup_detects_that_the_source_was_restored_with_a_bumped_revision(
+def test_backup_detects_that_the_source_cluster_was_restored_with_a_bumped_revision(
     source: EtcdProcess, archiver: BackupProcess, tmp_path: Path
 ) -> None:
     etcdctl(source, "snapshot", "save", str(tmp_path / "older.db"))

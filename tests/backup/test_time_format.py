@@ -104,14 +104,14 @@ def test_formatted_time_round_trips() -> None:
     assert parse_file_time(format_file_time(PRESENT + 7)) == PRESENT + 7
 
 
-def test_formatted_time_round_trips_in_the_hour_that_daylight_saving_repeats() -> None:
+def test_formatted_time_round_trips_during_the_repeated_hour_at_the_end_of_daylight_saving_time() -> None:
     first = 1_792_888_200_000
     both = [first, first + 3_600_000]
     assert [format_time(each) for each in both] == ["2026-10-25 02:30:00 CEST", "2026-10-25 02:30:00 CET"]
     assert [parse_time(format_time(each), PRESENT) for each in both] == both
 
 
-def test_time_that_daylight_saving_repeats_is_parsed_as_its_most_recent_occurrence() -> None:
+def test_ambiguous_time_at_the_end_of_daylight_saving_is_parsed_as_the_most_recent_occurrence() -> None:
     first = 1_792_888_200_000
     assert [parse_time("02:30", first + each) for each in (60_000, 7_200_000)] == [first, first + 3_600_000]
 
@@ -130,7 +130,7 @@ def test_ambiguous_or_nonexistent_time_is_rejected(text: str, reason: str) -> No
         parse_time(text, PRESENT)
 
 
-def test_time_without_zone_is_read_in_the_given_zone() -> None:
+def test_time_without_a_time_zone_is_interpreted_in_the_given_time_zone() -> None:
     assert parse_time("04:31:05", PRESENT, find_zone("America/New_York")) == PRESENT
 
 

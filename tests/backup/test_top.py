@@ -34,7 +34,7 @@ def test_key_is_grouped_by_its_first_two_path_components_or_by_its_kubernetes_re
     assert prefix_for_key(key) == place
 
 
-def test_top_reports_writes_and_deletes_by_prefix() -> None:
+def test_top_command_reports_writes_and_deletes_by_prefix() -> None:
     with EtcdProcess(str(require_tool("etcd")), flags=["--unsafe-no-fsync"]) as etcd:
         client, over = Client(etcd.endpoint), threading.Event()
 
@@ -60,7 +60,7 @@ def test_top_reports_writes_and_deletes_by_prefix() -> None:
     assert float(found["/registry/pods"][1]) > 0 and float(found["/registry/leases"][1]) == 0
 
 
-def test_top_fails_when_cluster_is_unreachable(capsys: pytest.CaptureFixture[str]) -> None:
+def test_top_command_fails_if_the_cluster_is_unreachable(capsys: pytest.CaptureFixture[str]) -> None:
     port = free_port()
     assert main(["top", f"http://127.0.0.1:{port}", "--count=1"]) == 1
     assert f"127.0.0.1:{port}" in capsys.readouterr().err

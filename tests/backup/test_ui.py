@@ -128,7 +128,7 @@ def test_web_ui_reports_when_the_selected_time_is_in_a_gap_of_the_archive(browse
     browser.save_screenshots("gap", tmp_path)
 
 
-def test_ui_does_not_render_stored_html_or_show_secrets_by_default(browser: Browser) -> None:
+def test_web_ui_escapes_html_in_stored_data_and_hides_secrets_by_default(browser: Browser) -> None:
     """The UI escapes keys and values. A secret stays hidden until the user reveals it."""
     browser.click("#path button")
     press(browser, 'odd <b>&amp;"\\n\\x1b[31m')
@@ -172,7 +172,9 @@ def test_web_ui_is_usable_with_keyboard_only(browser: Browser) -> None:
 
 
 @pytest.mark.all
-def test_selecting_a_deletion_shows_the_value_before_the_deletion(browser: Browser, tmp_path: Path) -> None:
+def test_web_ui_shows_the_last_value_of_a_deleted_key_when_the_deletion_is_selected(
+    browser: Browser, tmp_path: Path
+) -> None:
     """The user can download that value."""
     browser.command("Page.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
     browser.click("#find-deleted")

@@ -86,7 +86,7 @@ def test_small_change_files_are_merged(recording: Recording) -> None:
 
 
 @pytest.mark.all
-def test_merging_small_archive_files_again_leaves_large_merged_files_unchanged(recording: Recording) -> None:
+def test_repeated_merges_of_small_archive_files_leave_large_files_unchanged(recording: Recording) -> None:
     random = Random(1)
     for _ in range(40):
         recording.second((b"a", random.randbytes(700_000)))

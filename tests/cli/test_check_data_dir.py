@@ -103,7 +103,7 @@ def test_data_directory_passes_the_consistency_check_after_each_auth_change(
     assert main([str(server.data_dir)]) == CONSISTENT
 
 
-def test_check_reports_a_consistent_directory_if_the_member_was_killed_before_its_first_database_flush(
+def test_data_directory_is_consistent_if_the_member_was_killed_before_its_first_database_flush(
     tmp_path: Path,
 ) -> None:
     server = Server(command_under_test(), tmp_path)
@@ -215,7 +215,7 @@ def test_each_database_inconsistency_is_reported(data_dir: Path, capsys: pytest.
     assert argv in problems(data_dir, capsys)
 
 
-def test_failed_index_check_without_a_message_is_reported_with_its_source_line(
+def test_check_command_prints_the_line_of_code_if_a_failed_assertion_has_no_message(
     data_dir: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def broken(store: Store) -> None:

@@ -74,7 +74,7 @@ def test_version_option_imports_no_large_libraries() -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_process_shuts_down_once_and_exits_by_the_signal_if_a_stop_signal_is_repeated(number: signal.Signals) -> None:
+def test_shutdown_handler_runs_only_once_if_sigint_or_sigterm_is_sent_twice(number: signal.Signals) -> None:
     script = """
         import os, signal, sys
         from pyetcd.server.process.signals import exit_by_signal, go_name, on_stop_signals

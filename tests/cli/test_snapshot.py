@@ -82,7 +82,7 @@ def test_restore_into_directory_locked_by_another_process_fails_without_removing
     assert restore(snapshot, tmp_path / "data") == 0
 
 
-def test_different_cluster_tokens_produce_different_ids(snapshot: Path, tmp_path: Path) -> None:
+def test_restoring_with_different_cluster_tokens_produces_different_ids(snapshot: Path, tmp_path: Path) -> None:
     found = set()
     for token in ("one", "two"):
         assert restore(snapshot, tmp_path / token, f"--initial-cluster-token={token}") == 0
@@ -132,7 +132,9 @@ def test_restore_with_the_bump_revision_option_increases_the_revision(snapshot: 
 
 
 @pytest.mark.parametrize("flags", [["--bump-revision=5"], ["--mark-compacted"], ["--bump-revision=-1"], ["--unknown"]])
-def test_invalid_options_fail_without_creating_directory(snapshot: Path, tmp_path: Path, flags: list[str]) -> None:
+def test_restore_with_invalid_options_fails_without_creating_the_data_directory(
+    snapshot: Path, tmp_path: Path, flags: list[str]
+) -> None:
     assert restore(snapshot, tmp_path / "data", *flags) == BAD_ARGUMENTS
     assert not (tmp_path / "data").exists()
 

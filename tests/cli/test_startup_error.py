@@ -61,6 +61,6 @@ def test_address_in_use_error_says_which_flag_to_change(tmp_path: Path) -> None:
     assert "--listen-client-urls" in output.splitlines()[-1]
 
 
-def test_error_for_an_unexpected_argument_is_all_json_if_stderr_is_not_a_terminal(tmp_path: Path) -> None:
+def test_unexpected_argument_is_reported_in_json_lines_if_stderr_is_not_a_terminal(tmp_path: Path) -> None:
     done = subprocess.run([*command_under_test(), "start"], cwd=tmp_path, capture_output=True, text=True)
     assert all(line.startswith("{") for line in done.stderr.splitlines())

@@ -37,7 +37,7 @@ def test_exported_alias_refers_to_the_original_class(alias: str, original: str) 
     assert kind.__name__ == original
 
 
-def test_old_name_of_the_not_supported_for_learner_error_refers_to_the_same_class() -> None:
+def test_old_and_new_names_of_the_learner_error_refer_to_the_same_class() -> None:
     assert errors.NotSupportedForLearner is errors.LearnerRefuses
 
 

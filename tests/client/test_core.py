@@ -207,7 +207,7 @@ def test_client_and_server_use_the_same_message_for_each_known_error_class() -> 
     assert {text: kind for text, kind in KNOWN.items() if wire.status(kind())[1] != text} == {}
 
 
-def test_core_client_logic_imports_no_network_concurrency_clock_or_random_modules() -> None:
+def test_client_core_imports_no_modules_for_networking_or_concurrency_or_time_or_randomness() -> None:
     imported = set()
     for path in CORE.glob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):

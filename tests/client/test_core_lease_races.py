@@ -123,7 +123,7 @@ def test_lease_with_failing_renewals_is_marked_lost_one_ttl_after_the_last_succe
     assert 9.5 < renewed.lost - renewed.sent[-1] < 10.5
 
 
-def test_lease_unknown_to_server_is_lost_immediately() -> None:
+def test_client_marks_a_lease_as_lost_as_soon_as_the_server_reports_the_lease_as_missing() -> None:
     member = Member()
     lost: list[float] = []
     grant = ClientLease(member.space().session, lambda: lost.append(member.clock))

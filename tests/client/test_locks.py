@@ -40,7 +40,7 @@ def test_lock_is_acquired_again_in_each_with_block(client: Client) -> None:
     assert client.lock("jobs").acquire(timeout=0)
 
 
-def test_lock_is_acquired_on_entry_not_on_creation(client: Client) -> None:
+def test_lock_is_not_acquired_until_its_with_block_is_entered(client: Client) -> None:
     lock = client.lock("jobs")
     assert client.leader("jobs") is None
     with lock:
@@ -85,7 +85,7 @@ def test_lock_behaves_like_threading_lock(client: Client) -> None:
     assert not lock.locked()
 
 
-def test_closing_lock_cancels_waiting_threads(client: Client) -> None:
+def test_closing_a_lock_cancels_the_wait_of_other_threads(client: Client) -> None:
     lock = client.lock("jobs")
     with client.lock("jobs"), ThreadPoolExecutor(3) as pool:
         waiting = [pool.submit(lock.acquire) for _ in range(3)]
@@ -97,7 +97,7 @@ def test_closing_lock_cancels_waiting_threads(client: Client) -> None:
     assert lock.acquire(timeout=TIMEOUT)
 
 
-def test_lock_object_cannot_be_reacquired_inside_the_block_that_closed_it(client: Client) -> None:
+def test_closed_lock_cannot_be_reacquired_until_its_with_block_ends(client: Client) -> None:
     """``close()`` releases the lock, but the object stays in use until its ``with`` block ends."""
     lock = client.lock("jobs")
     with lock:
@@ -127,7 +127,7 @@ def end_lease(client: Client, etcd: EtcdProcess) -> None:
     assert etcdctl(etcd.endpoint, "lease", "revoke", f"{item.lease:x}").returncode == 0
 
 
-def test_closing_lock_that_was_never_acquired_warns() -> None:
+def test_closing_a_lock_emits_a_warning_if_the_lock_was_never_acquired() -> None:
     with Client("127.0.0.1:1") as client:
         lock = client.lock("jobs")
         with pytest.warns(RuntimeWarning, match="never taken"):
@@ -192,7 +192,7 @@ def test_canceled_waiters_are_removed_from_lock_queue(client: Client, etcd: Etcd
         asyncio.run(story())
 
 
-def test_losing_an_async_lock_cancels_the_code_that_holds_it(client: Client, etcd: EtcdProcess) -> None:
+def test_task_that_holds_an_async_lock_is_canceled_if_the_lock_is_lost(client: Client, etcd: EtcdProcess) -> None:
     require_tool("etcdctl")
 
     async def story() -> None:

@@ -40,7 +40,7 @@ def test_with_statement_on_a_closed_watch_succeeds_but_yields_no_changes(server:
         assert list(again) == []
 
 
-def test_reentering_an_async_context_neither_closes_a_prefix_cache_nor_reopens_a_watch(
+def test_prefix_cache_stays_open_and_watch_stays_closed_after_a_second_async_with_block(
     server: Etcd,
 ) -> None:
     """``client.mapping()`` returns the prefix cache. The open mapping stays open, and the closed watch stays closed."""

@@ -64,7 +64,7 @@ def test_client_warns_if_a_campaign_is_created_but_never_started(server: Etcd, i
     assert len(issued) == 1
 
 
-def test_put_is_not_sent_if_an_unused_lock_causes_a_warning_and_warnings_are_errors(server: Etcd) -> None:
+def test_put_is_not_sent_if_the_warning_about_an_unacquired_lock_is_raised_as_an_error(server: Etcd) -> None:
     client = server.client()
     lock = client.lock("jobs")
     with warnings.catch_warnings(), pytest.raises(LockNotAcquiredWarning):

@@ -12,7 +12,7 @@ from tests.servers import etcdctl
 
 @pytest.mark.all
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_downgrade_is_enabled_and_canceled_through_followers(kinds: str, tmp_path: Path) -> None:
+def test_followers_accept_requests_to_enable_and_cancel_a_downgrade(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         leader = cluster.leader()
         first, second = (name for name in cluster.members if name != leader)

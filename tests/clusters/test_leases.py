@@ -18,7 +18,7 @@ def grant(cluster: Cluster, name: str, seconds: int) -> str:
 
 
 @pytest.mark.parametrize("kinds", ["ppp", "opo"])
-def test_every_member_grants_renews_and_reports_leases(kinds: str, tmp_path: Path) -> None:
+def test_leases_can_be_granted_and_renewed_and_queried_through_any_member(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         for name in cluster.members:
             lease = grant(cluster, name, 100)

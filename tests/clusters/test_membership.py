@@ -15,7 +15,7 @@ from tests.servers import etcdctl
 
 
 @pytest.mark.parametrize("kinds", ["ppp", "oop", "poo"])
-def test_one_member_grows_to_three_and_shrinks_again(kinds: str, tmp_path: Path) -> None:
+def test_cluster_grows_from_one_member_to_three_and_shrinks_again(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds[0], tmp_path) as cluster:
         cluster.ask("a", "put", "key", "first")
         for name, kind in zip("bc", kinds[1:], strict=True):
@@ -45,7 +45,7 @@ def test_learner_is_promoted_after_it_catches_up(kinds: str, tmp_path: Path) -> 
         assert not any(member.get("isLearner") for member in members)
 
 
-def test_follower_forwards_promotion_with_the_callers_token(tmp_path: Path) -> None:
+def test_learner_promotion_through_a_follower_succeeds_with_auth_enabled(tmp_path: Path) -> None:
     with Cluster("pp", tmp_path) as cluster:
         follower = next(name for name in cluster.members if name != cluster.leader())
         assert eventually(cluster.in_step)
@@ -64,7 +64,7 @@ def _said(cluster: Cluster, name: str, *arguments: str) -> str:
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_member_removed_while_down_exits_after_restart(kinds: str, tmp_path: Path) -> None:
+def test_member_exits_on_restart_if_it_was_removed_from_the_cluster_while_stopped(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         gone = cluster.members["c"]
         id = cluster.id_of("c")

@@ -92,7 +92,7 @@ def test_members_can_join_only_after_migration_is_complete(cluster: Migrated) ->
     assert eventually(cluster.in_step)
 
 
-def test_migration_mirror_refuses_to_start_if_its_target_is_a_multi_node_cluster(cluster: Migrated) -> None:
+def test_migration_refuses_to_start_if_its_target_is_a_multi_node_cluster(cluster: Migrated) -> None:
     cluster.switch()
     cluster.crash().start()
     cluster.add("b", "o", learner=True)

@@ -52,7 +52,7 @@ def test_cluster_works_with_ca_signed_peer_certificates(kinds: str, tmp_path: Pa
 
 
 @pytest.mark.all
-def test_member_signed_by_untrusted_ca_cannot_join(tmp_path: Path) -> None:
+def test_member_cannot_join_if_its_certificate_is_signed_by_an_untrusted_ca(tmp_path: Path) -> None:
     """That member takes part in no election, and the other members continue without it."""
     flags = certified(Authority(tmp_path / "ca"))
     with Cluster("ppp", tmp_path, flags, scheme="https") as cluster:

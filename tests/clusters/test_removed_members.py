@@ -19,7 +19,7 @@ def names(cluster: Cluster, asked: str) -> list[str]:
 
 
 @pytest.mark.all  # requires an earlier etcd version
-def test_removed_member_that_remains_in_an_etcd_3_5_database_is_not_a_voter(tmp_path: Path) -> None:
+def test_removed_member_is_not_a_voter_even_if_an_etcd_3_5_database_still_lists_the_member(tmp_path: Path) -> None:
     """With an extra voter, the remaining member could not elect itself."""
     with Cluster("5", tmp_path) as cluster:
         cluster.ask("a", "put", "key", "value")

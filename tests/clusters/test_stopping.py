@@ -60,7 +60,7 @@ def go_on(writers: list[Writer]) -> None:
 
 
 @pytest.mark.all
-def test_no_write_fails_during_leadership_transfer(tmp_path: Path) -> None:
+def test_all_writes_succeed_during_a_leadership_transfer(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster, writing(cluster, list(cluster.members)) as writers:
         for name in "abcab":
             go_on(writers)

@@ -96,7 +96,7 @@ def test_etcd_cluster_for_the_kubernetes_suite_becomes_healthy_again_after_its_l
         store.stop()
 
 
-def test_build_without_go_says_that_go_is_missing(monkeypatch, tmp_path):
+def test_kubernetes_build_reports_an_error_if_the_go_toolchain_is_not_installed(monkeypatch, tmp_path):
     (tmp_path / "nice").symlink_to(shutil.which("nice"))
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("PYETCD_COMPAT_CACHE", str(tmp_path))

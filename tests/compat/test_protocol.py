@@ -106,7 +106,7 @@ def test_client_feature_passes_only_if_its_output_is_the_same_on_both_servers() 
     assert verdicts(lines("kv: 1"), Transcript((), "the server did not start"))["kv"] is different
 
 
-def test_report_exit_code_is_0_if_servers_match_1_if_they_differ_and_2_if_nothing_ran() -> None:
+def test_exit_code_distinguishes_matching_results_from_different_results_and_missing_results() -> None:
     """The test also checks that the HTML report escapes client output."""
 
     def report(official: Transcript, ours: Transcript) -> Report:
@@ -134,6 +134,6 @@ def test_unknown_key_in_client_toml_is_rejected(tmp_path: Path) -> None:
         DirectoryClient(tmp_path)
 
 
-def test_server_command_with_an_unclosed_quote_is_reported_as_not_run():
+def test_reading_the_server_version_fails_if_the_server_command_has_an_unclosed_quote():
     with pytest.raises(NotRun, match="No closing quotation"):
         read_version('etcd --name "a')

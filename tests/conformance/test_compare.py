@@ -60,12 +60,12 @@ def test_comparison_reports_responses_that_differ_only_in_their_protobuf_encodin
     assert differing_fields(outcome(response), outcome(other)) == ["encoding"]
 
 
-def test_unknown_field_is_a_difference() -> None:
+def test_responses_are_reported_as_different_if_one_has_an_unknown_protobuf_field() -> None:
     response = rpc_pb2.RangeResponse(header=HEADER)
     assert "encoding" in differing_fields(outcome(response), outcome(response.SerializeToString() + b"\x78\x01"))
 
 
-def test_missing_or_extra_message_is_a_difference() -> None:
+def test_comparison_reports_a_missing_or_extra_message_as_a_difference() -> None:
     response = rpc_pb2.RangeResponse(header=HEADER)
     assert differing_fields(outcome(response), outcome()) == ["messages"]
     assert differing_fields(outcome(), outcome(response)) == ["messages"]
@@ -102,7 +102,7 @@ def test_ids_and_revisions_that_differ_from_the_recording_are_translated_before_
     assert request == rpc_pb2.RangeRequest(revision=104, max_mod_revision=-1)
 
 
-def test_comparison_accepts_a_lease_id_that_the_server_chose_differently_from_etcd() -> None:
+def test_comparison_allows_a_generated_lease_id_to_differ_from_the_id_that_etcd_generated() -> None:
     """The lease ID appears in lock keys and in ID fields."""
     numbers = IdMapping(variables={"L": Variable(recorded=0x1234567890, actual=0x9876543210)})
     here = lock_pb2.LockResponse(key=b"name/1234567890")
@@ -144,7 +144,7 @@ def test_order_is_ignored_only_for_fields_that_are_listed_as_unordered() -> None
     assert len(differing_fields(outcome(left), outcome(right), rpc_pb2.LeaseLeasesResponse)) == 2
 
 
-def test_watch_responses_are_sorted_by_watch_id() -> None:
+def test_comparison_can_ignore_the_order_of_responses_with_different_watch_ids() -> None:
     one, two = (rpc_pb2.WatchResponse(header=HEADER, watch_id=number) for number in (1, 2))
     found = compare(outcome(one, two), outcome(two, one), rpc_pb2.WatchResponse, IdMapping(), True)
     assert found.same

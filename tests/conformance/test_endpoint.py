@@ -53,7 +53,7 @@ def is_auth_enabled(server: EtcdProcess) -> bool:
 
 
 @pytest.mark.parametrize("one_in", [10, pytest.param(1, marks=pytest.mark.all)])
-def test_cases_pass_on_existing_server_and_leave_it_unchanged(
+def test_conformance_cases_pass_on_an_existing_server_without_leaving_changes_behind(
     one_in: int, server: EtcdProcess, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Revisions and IDs are shifted here. test_pyetcd.py runs all cases on new members."""

@@ -124,7 +124,7 @@ def test_cluster_with_auth_is_tested_as_root_and_left_unchanged(
 
 
 @pytest.mark.all
-def test_run_requires_root_credentials_when_auth_is_enabled(
+def test_conformance_run_requires_root_credentials_when_auth_is_enabled(
     alone: ExternalCluster, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     root = alone.enable_auth()
@@ -162,7 +162,7 @@ def test_run_on_a_nonempty_server_keeps_existing_users_and_roles(
     assert alone.read_state() == before
 
 
-def test_conformance_suite_rejects_a_cluster_with_an_alarm_and_keeps_the_alarm(
+def test_conformance_run_refuses_to_start_and_changes_nothing_if_the_cluster_has_an_alarm(
     alone: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     id = alone.id_of("a")
@@ -185,7 +185,9 @@ def target(alone: ExternalCluster) -> RemoteTarget:
     return target
 
 
-def test_keys_written_by_other_clients_are_not_deleted(alone: ExternalCluster, target: RemoteTarget) -> None:
+def test_conformance_cleanup_keeps_the_keys_that_other_clients_wrote(
+    alone: ExternalCluster, target: RemoteTarget
+) -> None:
     """The keys are kept both during a case and between two cases."""
     session = target.session(CASE)
     session.before_step(parse_step('KV.Put key: "a"'), "a")
@@ -241,7 +243,7 @@ def test_requests_that_could_damage_an_existing_cluster_are_not_sent(target: Rem
                 session.before_step(parse_step(line), "a")
 
 
-def test_killed_conformance_run_has_printed_a_working_command_to_disable_auth(alone: ExternalCluster) -> None:
+def test_printed_undo_command_disables_auth_after_a_conformance_run_is_killed(alone: ExternalCluster) -> None:
     """The run prints this command before it enables authentication."""
     arguments = [*command_under_test(), "conformance", "run", "--endpoint", alone.url, *only("auth")]
     with subprocess.Popen(arguments, stderr=subprocess.PIPE, text=True) as running:
@@ -276,7 +278,7 @@ def with_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExternalClust
         yield cluster
 
 
-def test_cases_that_enable_auth_are_skipped_with_the_client_certificate_of_the_root_user(
+def test_runner_skips_cases_that_enable_auth_if_the_client_certificate_belongs_to_the_root_user(
     with_tls: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """These cases could lock out other clients.

@@ -54,7 +54,7 @@ def test_strict_mode_reports_a_violation_when_a_former_leader_renews_a_revoked_l
 
 @pytest.mark.parametrize("action", [Action.READ, Action.ATTACH, Action.REVOKE])
 @pytest.mark.parametrize(("start", "expected"), [(6.8, ["lease_ttl"]), (7.0, [])])
-def test_key_deletion_is_a_violation_only_before_the_lease_ttl_has_elapsed(
+def test_checker_reports_the_loss_of_a_leased_key_only_if_the_ttl_has_not_elapsed(
     action: Action, start: float, expected: list[str]
 ) -> None:
     assert violated(call(Action.RENEW, 3.0, True), call(action, start, False)) == expected
@@ -107,7 +107,7 @@ def test_checker_tolerates_a_stale_lease_renewal_for_longer_if_the_election_time
     assert [len(violations(LeaseHistory(calls, election_seconds=seconds))) for seconds in (1, 3)] == [1, 0]
 
 
-def test_successful_renewal_after_an_expiry_is_a_violation() -> None:
+def test_checker_reports_a_violation_if_an_expired_lease_is_renewed() -> None:
     assert violated(call(Action.READ, 5.0, False), call(Action.RENEW, 6.0, True)) == ["lease_revoked"]
 
 
@@ -134,7 +134,7 @@ def test_checker_allows_only_a_recently_paused_member_to_renew_a_revoked_lease(
         pytest.param(Action.TIME_TO_LIVE, 1.0, 2, 3, [], id="time to live during a leader change"),
     ],
 )
-def test_checker_rejects_not_found_for_a_live_lease_unless_the_leader_may_have_changed(
+def test_lease_not_found_error_for_a_live_lease_is_a_violation_unless_the_leader_may_have_changed(
     action: Action, start: float, term: int, later_term: int, expected: list[str]
 ) -> None:
     later = call(Action.READ, start + 1, True, term=later_term)
@@ -172,7 +172,7 @@ def test_checker_reports_a_long_overdue_lease_expiry_only_if_the_cluster_was_sta
         pytest.param([call(Action.REVOKE, 1.9, None)], 2.0, "x", [], id="release without a response"),
     ],
 )
-def test_acquiring_a_lock_is_a_violation_only_while_another_client_holds_the_lock(
+def test_checker_reports_a_violation_if_two_clients_hold_the_same_lock_at_the_same_time(
     first_holder: list[LeaseCall], start: float, lock: str, expected: list[str]
 ) -> None:
     second = (call(Action.GRANT, start - 0.2, True, lease=2), call(Action.LOCK, start, True, lease=2, lock=lock))

@@ -72,7 +72,7 @@ def test_report_shows_how_a_difference_affects_kubernetes_and_how_to_reproduce_i
 
 
 @pytest.mark.all
-def test_runner_skips_cases_that_need_etcd_flags_if_the_server_does_not_accept_them(
+def test_runner_skips_cases_that_need_etcd_flags_if_the_server_command_has_placeholders(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     """The runner can still restart such a server."""

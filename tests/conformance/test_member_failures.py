@@ -9,7 +9,7 @@ from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.differential.member_failures import distribute_steps
 
 
-def test_random_member_kills_never_hit_a_member_with_open_streams() -> None:
+def test_random_fault_schedule_never_kills_a_member_that_has_open_streams() -> None:
     """The schedule also restarts each killed member.
 
     This covers all single-node cases. Most of them allow at least one kill.

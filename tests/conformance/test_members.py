@@ -42,7 +42,9 @@ def test_requests_that_a_member_can_answer_without_the_leader_are_classified_as_
 
 
 @pytest.mark.all  # test_pyetcd.py runs random requests on a single node.
-def test_random_requests_match_etcd_on_three_members(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_three_member_cluster_gives_the_same_responses_as_etcd_to_random_requests(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     code = duel_against_etcd("--seed", "1", "--steps", "500", "--shrink", "10", "--save", str(tmp_path))
     assert code == 0, "\n".join([capsys.readouterr().err, *(each.read_text() for each in tmp_path.iterdir())])
 

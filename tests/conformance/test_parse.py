@@ -87,7 +87,7 @@ def test_invalid_line_is_reported_with_file_and_line_number(line: str, sentence:
         read("# title\n" + line)
 
 
-def test_all_cases_parse_and_have_recorded_responses() -> None:
+def test_every_conformance_case_can_be_parsed_and_has_recorded_responses() -> None:
     cases = load_all()
     assert sum(1 for case in cases for step in case.steps if step.outcome is not None) >= 600
     assert [case.name for case in cases if not case.recorded] == []

@@ -25,7 +25,9 @@ def test_pyetcd_passes_every_recorded_case(capsys: pytest.CaptureFixture[str]) -
 
 
 @pytest.mark.parametrize("seed", [100, *(pytest.param(seed, marks=pytest.mark.all) for seed in (101, 102))])
-def test_random_requests_match_etcd(seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_pyetcd_and_etcd_give_the_same_responses_to_random_requests(
+    seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     official = f"{require_tool('etcd')} --log-level=error --unsafe-no-fsync"
     arguments = ["--seed", str(seed), "--seeds", "1", "--steps", "1500", "--save", str(tmp_path)]
     code = main(["duel", "--reference", official, "--endpoint", pyetcd_command(), *arguments])

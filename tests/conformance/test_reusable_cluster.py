@@ -8,7 +8,7 @@ from pyetcd.conformance.targets.reusable_cluster import SharedClusterSession
 from tests.upstream_tools import require_tool
 
 
-def test_member_catches_up_with_the_cleanup_before_it_serves_a_local_read_of_the_next_case(monkeypatch):
+def test_runner_waits_for_a_reused_member_to_catch_up_before_sending_a_local_read(monkeypatch):
     session = SharedClusterSession(str(require_tool("etcd")), 3, release=Mock())
     try:
         catch_up = Mock(wraps=session._catch_up)

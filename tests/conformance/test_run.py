@@ -24,7 +24,7 @@ def official() -> Iterator[EtcdProcess]:
 
 
 @pytest.mark.all
-def test_etcd_matches_its_recorded_responses(capsys: pytest.CaptureFixture[str]) -> None:
+def test_upstream_etcd_passes_all_conformance_cases(capsys: pytest.CaptureFixture[str]) -> None:
     """Every case runs on a new member."""
     assert main(["run", "--server", f"{require_tool('etcd')} --log-level=error --unsafe-no-fsync"]) == 0, (
         capsys.readouterr().err
@@ -87,7 +87,7 @@ def bare_deletes(body: bytes) -> bytes:
         ("KV.Txn", lambda body: body + b"\x78\x01", "traps/07*", "encoding"),
     ],
 )
-def test_injected_difference_is_detected(
+def test_conformance_run_detects_a_response_that_a_proxy_has_modified(
     official: EtcdProcess, tmp_path: Path, method: str, change: Callable[[bytes], bytes], case: str, path: str
 ) -> None:
     found = tmp_path / "result.json"
@@ -108,7 +108,9 @@ def test_one_letter_difference_in_error_message_is_detected(official: EtcdProces
     assert [item["where"][0]["path"] for item in case["differences"]] == ["status"]
 
 
-def test_html_and_junit_reports_show_the_difference(official: EtcdProcess, tmp_path: Path) -> None:
+def test_html_and_junit_reports_show_a_failure_if_a_response_differs_from_etcd(
+    official: EtcdProcess, tmp_path: Path
+) -> None:
     page, xml = tmp_path / "page.html", tmp_path / "units.xml"
     with tampering_proxy(official.endpoint, {"KV.Range": more_count}) as url:
         assert main(["run", "--endpoint", url, "--only", "traps/0*", "--html", str(page), "--junit", str(xml)]) == 1
@@ -160,7 +162,7 @@ def test_error_message_suggests_http_when_an_https_url_points_to_a_server_withou
     assert error_line(capsys).endswith(". The server does not use TLS, so use an http:// URL")
 
 
-def test_nonempty_store_is_rejected_and_left_unchanged(
+def test_conformance_commands_reject_a_nonempty_server_without_changing_its_data(
     official: EtcdProcess, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with grpc.insecure_channel(official.endpoint) as channel:

@@ -11,7 +11,7 @@ from pyetcd.conformance.case_format.text_format import CLUSTER_ID, MEMBER_ID, Te
 from pyetcd.pb import rpc_pb2
 
 
-def test_variables_are_expanded() -> None:
+def test_variables_in_a_conformance_case_are_replaced_with_their_values() -> None:
     assert expand('lease: $l key: "a/${l:x}" name: "$l"', {"l": 255}) == 'lease: 255 key: "a/ff" name: "$l"'
 
 

@@ -49,7 +49,7 @@ def watch_response(revision: int, *keys: bytes, created: bool = False) -> bytes:
     return rpc_pb2.WatchResponse(header={"revision": revision}, created=created, events=events).SerializeToString()
 
 
-def test_stress_client_ignores_watch_progress_that_precedes_the_created_response() -> None:
+def test_stress_client_ignores_progress_notifications_until_its_watch_is_created() -> None:
     """Upstream etcd delays the events of a new watch, but not the progress notifications of its stream."""
     watched = WatchHistory("everything", LOAD.prefix, LOAD.range_end, 5, prev_kv=False)
     responses = [
@@ -69,7 +69,7 @@ def test_stress_client_ignores_watch_progress_that_precedes_the_created_response
     assert check_watch(watched, log, 7) == {}
 
 
-def test_events_sent_after_their_progress_notification_are_reported_as_late_not_lost(
+def test_checker_reports_an_event_as_late_rather_than_lost_if_a_progress_notification_overtakes_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("pyetcd.conformance.stress.workload.LATE_EVENT_SECONDS", float("inf"))

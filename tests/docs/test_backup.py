@@ -78,7 +78,7 @@ def test_commands_in_the_backup_guide_recover_deleted_keys(
 
 
 @pytest.mark.all  # tests/backup/partial_recovery covers the same commands.
-def test_dry_run_writes_nothing_and_a_real_run_recovers_the_deleted_keys(tmp_path: Path) -> None:
+def test_partial_recovery_restores_deleted_keys_except_in_a_dry_run(tmp_path: Path) -> None:
     with EtcdProcess(str(require_tool("etcd"))) as etcd:
         client = Client(etcd.endpoint)
         client.put(b"/shop/apples", b"7")

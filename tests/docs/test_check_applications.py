@@ -24,12 +24,12 @@ def shell(script: str, directory: Path) -> tuple[int, str]:
     return done.returncode, done.stdout + done.stderr
 
 
-def test_migration_plan_links_to_the_check_applications_guide() -> None:
+def test_migration_plan_contains_a_link_to_the_guide_on_checking_applications() -> None:
     assert f"docs/{PAGE}" in Plan([], "").text() and (DOCS / PAGE).exists()
 
 
 @pytest.mark.all
-def test_commands_in_the_guide_record_and_replay_an_etcdctl_request(
+def test_documented_commands_can_record_and_replay_an_etcdctl_request(
     tmp_path: Path,
 ) -> None:
     """The request appears in the usage report, and the replay gets the same response."""

@@ -58,7 +58,7 @@ def test_systemd_unit_command_starts_a_server(tmp_path: Path) -> None:
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
 @pytest.mark.parametrize("page", [PAGE, "guides/backup/point-in-time-recovery.md"])
-def test_systemd_accepts_the_unit(page: str, tmp_path: Path) -> None:
+def test_systemd_accepts_the_unit_file(page: str, tmp_path: Path) -> None:
     file = tmp_path / "pyetcd.service"
     file.write_text(re.sub(r"ExecStart=\S+", f'ExecStart="{sys.executable}"', unit(page)))
     done = subprocess.run(["systemd-analyze", "verify", file], capture_output=True, text=True, timeout=TIMEOUT)

@@ -20,7 +20,9 @@ WRITERS = {
 
 
 @pytest.mark.parametrize("program", WRITERS)
-def test_regenerating_a_page_replaces_only_the_marked_section(program: str, tmp_path: Path) -> None:
+def test_regenerating_a_docs_page_replaces_only_the_text_between_the_marker_comments(
+    program: str, tmp_path: Path
+) -> None:
     page = tmp_path / "page.md"
     shutil.copy(DOCS / WRITERS[program], page)
     before = page.read_text()

@@ -13,7 +13,7 @@ from tests.docs.shell import commands, run_on_free_ports
 
 
 @pytest.mark.all
-def test_kubectl_stores_an_object_through_an_api_server_on_pyetcd(tmp_path: Path) -> None:
+def test_kubectl_can_store_an_object_if_the_kubernetes_api_server_uses_pyetcd(tmp_path: Path) -> None:
     programs = from_conda("kube-apiserver").parent
     port = free_port()
     setup = f"export HOME=$PWD PATH=$PATH:{shlex.quote(str(programs))} port={port}\n"

@@ -48,7 +48,7 @@ def test_one_time_copy_from_the_migration_guide_produces_a_server_that_accepts_w
 
 
 @pytest.mark.all
-def test_mirror_accepts_writes_when_it_is_promoted_after_the_source_cluster_is_lost(tmp_path: Path) -> None:
+def test_promoted_standby_accepts_writes_after_the_source_cluster_is_lost(tmp_path: Path) -> None:
     require_tool("etcd")
     start, preview, promote = blocks("guides/disaster-recovery.md", "sh", "Promote a standby")
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
@@ -58,7 +58,7 @@ def test_mirror_accepts_writes_when_it_is_promoted_after_the_source_cluster_is_l
     assert "The mirror has revision 1." in output and output.endswith("OK\n1\n")
 
 
-def test_commands_in_the_guide_complete_a_migration_even_after_a_rollback(
+def test_migration_guide_commands_can_complete_a_migration_even_after_a_rollback(
     tmp_path: Path,
 ) -> None:
     """The migrated cluster accepts writes after the second cutover."""

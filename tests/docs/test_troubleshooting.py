@@ -46,7 +46,7 @@ def test_every_message_quoted_in_the_troubleshooting_guide_exists_in_the_source_
     assert [message for message in messages if not is_in_source(message)] == []
 
 
-def test_helper_that_finds_error_messages_in_the_source_rejects_reordered_words() -> None:
+def test_source_code_search_does_not_match_an_error_message_with_reordered_words() -> None:
     """The other tests use this helper to check the messages that the troubleshooting guide quotes."""
     assert is_in_source("etcdserver: no leader")
     assert not is_in_source("etcdserver: leader no")

@@ -122,7 +122,7 @@ def test_writes_and_reads_of_current_values_still_succeed_if_an_sst_file_is_corr
     call(channel, KV + "Put", rpc.PutRequest(key=b"new", value=b"v"))
 
 
-def test_only_a_physical_compaction_returns_an_error_if_an_sst_file_is_corrupt(
+def test_compaction_reports_a_corrupt_sst_file_only_if_the_physical_option_is_set(
     channel: grpc.Channel,
 ) -> None:
     call(channel, KV + "Compact", rpc.CompactionRequest(revision=KEYS - 1))

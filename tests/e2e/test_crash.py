@@ -171,7 +171,7 @@ def test_torn_wal_tail_is_repaired(written: Server) -> None:
     written.stop()
 
 
-def test_corrupt_wal_record_prevents_startup_and_the_error_gives_its_location_and_a_solution(written: Server) -> None:
+def test_startup_error_for_a_corrupt_wal_record_gives_the_offset_and_suggests_a_restore(written: Server) -> None:
     path = segment(written)
     data = bytearray(path.read_bytes())
     data[data.index(b"k/b", end_of_records(bytes(data)) // 2)] ^= 0x55  # avoids padding, which no checksum covers
@@ -217,7 +217,7 @@ def test_second_server_does_not_modify_a_wal_directory_that_is_in_use(tmp_path: 
     first.stop()
 
 
-def test_clean_restart_replays_nothing_and_advances_term_by_one(tmp_path: Path) -> None:
+def test_clean_restart_advances_the_raft_term_by_one_and_the_raft_index_by_two(tmp_path: Path) -> None:
     server = Server(command_under_test(), tmp_path)
     for term in (2, 3, 4):
         server.start()

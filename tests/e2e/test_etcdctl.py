@@ -52,7 +52,7 @@ def test_put_and_get_match_etcd_in_every_format(pair: Pair) -> None:
     pair.same("get", "foo", "--prefix", "-w", "table", status=4)
 
 
-def test_get_options_match_etcd(pair: Pair) -> None:
+def test_etcdctl_get_prints_the_same_output_for_pyetcd_and_etcd_with_various_options(pair: Pair) -> None:
     for key in ("opt/a", "opt/b", "opt/c", "opt/d"):
         pair.same("put", key, key.upper())
     pair.same("put", "opt/a", "again")
@@ -225,7 +225,7 @@ def test_an_expired_lease_deletes_its_keys_in_one_revision(pair: Pair) -> None:
     pair.same("get", "short/", "--prefix", "-w", "json")
 
 
-def test_lock_matches_etcd(pair: Pair) -> None:
+def test_etcdctl_lock_behaves_the_same_with_pyetcd_and_etcd(pair: Pair) -> None:
     pair.same("lock", "mylock", "echo", "held")
     assert "mylock/LEASE" in pair.same("lock", "mylock", "printenv", "ETCD_LOCK_KEY")
 
@@ -242,7 +242,7 @@ def test_lock_matches_etcd(pair: Pair) -> None:
     assert expected[0] == expected[1] == ["contended/LEASE\n"]
 
 
-def test_elect_matches_etcd(pair: Pair) -> None:
+def test_etcdctl_elect_behaves_the_same_with_pyetcd_and_etcd(pair: Pair) -> None:
     def campaign(side: Side) -> tuple[list[str], list[str], int]:
         with Background(side, "elect", "myelection", "proposal one") as leader:
             won = leader.wait_for(2)

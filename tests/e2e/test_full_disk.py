@@ -36,7 +36,7 @@ def health(server: Server, path: str) -> int:
         return refused.code
 
 
-def test_full_disk_fails_new_writes_and_keeps_acknowledged_writes(tmp_path: Path) -> None:
+def test_server_rejects_new_writes_and_keeps_acknowledged_writes_if_the_disk_is_full(tmp_path: Path) -> None:
     server = Server(command_under_test(), tmp_path)
     server.start()
     resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (LIMIT, LIMIT))

@@ -39,7 +39,7 @@ def ask(server: Server, *requests: bytes) -> list[bytes]:
 
 
 @pytest.mark.parametrize("count", [1, 3])
-def test_write_gets_response_after_half_close(server: Server, count: int) -> None:
+def test_server_responds_to_a_put_even_if_the_client_half_closes_the_connection(server: Server, count: int) -> None:
     """Upstream etcd also responds, but usually with a cancellation error."""
     answers = ask(server, *[request(*PUT)] * count)
     assert len(answers) == count and all(answer.startswith(b"200 OK") and b'"revision"' in answer for answer in answers)

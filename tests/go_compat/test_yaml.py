@@ -40,7 +40,7 @@ def test_yaml_scalar_stays_a_string_if_golang_would_not_parse_it_as_a_number(wor
 
 
 @pytest.mark.parametrize("value", ["\U0001f600", "a/b", "\t", "\x7f", "12:30", "yes", "", 1e5, -0.5, 1 << 63])
-def test_json_document_parsed_as_yaml_yields_the_value_that_was_encoded(value: Any) -> None:
+def test_yaml_parser_correctly_decodes_json_documents(value: Any) -> None:
     assert parse_yaml(json.dumps({"a": value}, indent="\t").replace("/", "\\/").encode()) == {"a": value}
 
 

@@ -25,12 +25,12 @@ from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
         ("unixs:///run/etcd.example:0", Endpoint("unix:/run/etcd.example:0", True, "etcd.example")),
     ],
 )
-def test_an_endpoint_is_read_as_etcdctl_reads_it(text, endpoint):
+def test_endpoint_is_parsed_in_the_same_way_as_in_etcdctl(text, endpoint):
     assert parse_endpoints(text) == [endpoint]
 
 
 @pytest.mark.parametrize("text", ["a:1,b:2", "a:1, b:2", " a:1 ,\tb:2,", ["a:1", " b:2"], ("a:1", "b:2")])
-def test_whitespace_around_commas_is_ignored(text):
+def test_whitespace_around_commas_in_an_endpoint_list_is_ignored(text):
     assert [each.target for each in parse_endpoints(text)] == ["a:1", "b:2"]
 
 

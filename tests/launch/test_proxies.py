@@ -29,7 +29,7 @@ def test_localhost_is_added_to_the_proxy_exceptions_when_a_proxy_is_set(
     assert exceptions(environment) == added
 
 
-def test_started_process_has_localhost_in_its_proxy_exceptions(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_child_process_has_localhost_in_its_no_proxy_environment_variable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("http_proxy", "http://proxy.example")
     monkeypatch.delenv("no_proxy", raising=False)
     monkeypatch.delenv("NO_PROXY", raising=False)

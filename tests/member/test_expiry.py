@@ -87,7 +87,7 @@ def test_lease_expires_if_no_renewal_arrived_while_the_server_process_was_paused
     assert watched.revoked == [ID] and watched.answers == [0]
 
 
-def test_renewal_shortly_after_expiry_returns_ttl_zero() -> None:
+def test_lease_renewal_returns_a_ttl_of_zero_if_the_lease_has_just_expired() -> None:
     watched = Watched()
     watched.loop.advance(TTL + 0.25)
     watched.renew()

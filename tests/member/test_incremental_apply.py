@@ -108,7 +108,7 @@ def test_renewals_reads_and_proposals_continue_while_a_large_entry_is_being_appl
     busy.hub.check()
 
 
-def test_watch_progress_is_withheld_until_all_events_of_a_large_entry_are_sent() -> None:
+def test_watch_gets_no_progress_response_until_all_events_of_a_large_delete_are_sent() -> None:
     busy = Busy()
     watching, watch = busy.watch()
     busy.create(watching, b"k", range_end=b"l")
@@ -139,7 +139,7 @@ def test_large_entry_is_applied_even_if_its_request_times_out() -> None:
     assert busy.count() == 0 and len(results) == 1
 
 
-def test_stop_waits_until_a_large_entry_is_applied() -> None:
+def test_member_finishes_applying_a_large_raft_entry_before_stopping() -> None:
     busy = Busy()
     results = busy.begin("delete_range", LONG["delete_range"])
     stopped: list[int] = []
@@ -217,7 +217,7 @@ def test_member_finishes_a_large_delete_before_it_applies_a_write_from_a_migrati
     assert (result[0].body, busy.count(), busy.member.store.revision) == (b"", 1, revision)
 
 
-def test_readers_never_see_part_of_a_large_revision_that_a_migration_is_copying() -> None:
+def test_readers_never_see_a_partly_applied_revision_during_a_migration() -> None:
     """The member applies the revision over several event loop iterations."""
     busy = Busy()
     revision = busy.member.store.revision + 1

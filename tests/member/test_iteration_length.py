@@ -86,7 +86,7 @@ def turns(served: WatchMember) -> list[float]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("name", REQUESTS)
-def test_large_request_never_blocks_the_event_loop_for_an_eighth_of_its_apply_time(
+def test_applying_a_large_request_is_spread_over_many_short_event_loop_iterations(
     served: WatchMember, name: str
 ) -> None:
     field, request = REQUESTS[name]

@@ -97,7 +97,7 @@ def test_former_leader_does_not_forward_revocations_of_expired_leases_to_the_new
     assert has_lease(new) and put[0].revision == new.member.store.revision
 
 
-def test_a_leader_change_fails_unanswered_reads_on_every_member() -> None:
+def test_pending_reads_fail_on_every_member_when_the_leader_changes() -> None:
     cluster = SteppedCluster()
     cluster.lost = {raft_pb2.MsgHeartbeatResp}
     errors: list[Any] = []
@@ -164,7 +164,7 @@ def test_a_paused_leader_does_not_renew_a_lease_that_its_successor_revoked(ticks
 
 
 @pytest.mark.parametrize("is_fast", [False, True], ids=["election-timeout", "fast-failover"])
-def test_new_leader_honors_the_full_ttl_of_a_renewal_by_the_isolated_former_leader(is_fast: bool) -> None:
+def test_lease_lasts_its_full_ttl_even_if_it_was_renewed_by_an_isolated_former_leader(is_fast: bool) -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 3)
     cluster.isolated = {1}
@@ -180,7 +180,7 @@ def test_new_leader_honors_the_full_ttl_of_a_renewal_by_the_isolated_former_lead
     assert cluster.time >= renewed_at + 3
 
 
-def test_new_leader_extends_leases_by_two_election_timeouts_after_an_early_election() -> None:
+def test_new_leader_extends_leases_by_two_election_timeouts_after_a_fast_failover() -> None:
     """The election starts before the election timeout because the old leader refuses connections."""
     cluster = SteppedCluster()
     cluster.grant(LEASE, 3)

@@ -60,7 +60,7 @@ def play(store: Store, transactions: list[list[tuple[bytes, bytes | None, int]]]
 
 
 @given(history)
-def test_replaying_source_events_produces_a_store_identical_to_the_source(
+def test_replaying_the_events_of_a_store_produces_an_identical_store(
     transactions: list[list[tuple[bytes, bytes | None, int]]],
 ) -> None:
     """The stored key versions, the revision and the hash are compared."""
@@ -78,7 +78,7 @@ def test_replaying_source_events_produces_a_store_identical_to_the_source(
     here.check()
 
 
-def test_missed_transaction_is_detected_at_the_next_write_to_the_same_key() -> None:
+def test_replication_detects_a_missed_transaction_at_the_next_write_to_an_affected_key() -> None:
     there, here = Store(MemoryBackend()), Store(MemoryBackend())
     told = play(there, [[(b"a", b"1", 0)], [(b"a", b"2", 0), (b"b", b"1", 0)], [(b"c", b"1", 0)], [(b"b", b"2", 0)]])
     found = [replay_revision(here, revision, events)[1] for revision, events in told if revision != 3]
@@ -87,7 +87,7 @@ def test_missed_transaction_is_detected_at_the_next_write_to_the_same_key() -> N
         replay_revision(here, 3, told[1][1])
 
 
-def test_lag_in_seconds_is_the_time_since_the_mirror_was_last_known_to_be_in_sync(
+def test_replication_lag_in_seconds_is_the_time_since_the_replica_was_last_known_to_be_in_sync(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     now = [100.0]
@@ -184,7 +184,7 @@ def test_operations_are_split_into_transactions_that_fit_the_count_and_size_limi
     assert [len(part) for part in split_operations(large)] == [1, 1, 1]
 
 
-def test_plan_command_reports_each_endpoint_once_if_the_source_is_unreachable(tmp_path: Path) -> None:
+def test_plan_command_reports_each_endpoint_once_if_the_source_cluster_is_unreachable(tmp_path: Path) -> None:
     """An unreachable member is not asked for leases, because those requests would block for minutes."""
     source = ClusterClient(["127.0.0.1:9", "127.0.0.1:10"])
     plan = make_plan(source, tmp_path, 0, "auth")

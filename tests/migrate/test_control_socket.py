@@ -38,7 +38,7 @@ def test_stop_returns_only_after_the_migration_process_has_exited(tmp_path: Path
         assert process.poll() == 0
 
 
-def test_migrate_stop_waits_for_process_exit_even_if_descriptor_numbers_exceed_1023(tmp_path):
+def test_stop_command_waits_for_process_exit_even_with_file_descriptors_above_1023(tmp_path):
     with ExitStack() as cleanup:
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 2048), limits[1]))
@@ -62,7 +62,7 @@ class Refused(grpc.RpcError):  # type: ignore[misc]
         return "etcdserver: permission denied"
 
 
-def test_error_from_the_source_cluster_is_returned_to_the_command_as_a_plain_message() -> None:
+def test_control_socket_returns_a_source_cluster_error_as_a_plain_message() -> None:
 
     def refuse(_: object) -> dict[str, Any]:
         raise Refused

@@ -96,7 +96,9 @@ def test_cutover_checks_preconditions_and_is_reverted_on_failure(
     assert mirror.status()["state"] == "following"
 
 
-def test_migration_can_be_completed_after_a_crash_that_follows_the_cutover(source: Server, mirror: Mirror) -> None:
+def test_migration_can_be_completed_even_if_its_process_crashes_after_the_cutover(
+    source: Server, mirror: Mirror
+) -> None:
     """The cutover raises a CORRUPT alarm to make the source read-only.
 
     Reverse replication resumes after a kill. After completion, the directory starts as an ordinary member.
@@ -150,7 +152,9 @@ def test_compactions_after_the_cutover_are_replicated_to_the_old_cluster(source:
 
 
 @pytest.mark.all
-def test_direct_write_to_the_old_cluster_after_cutover_is_detected_and_undone(source: Server, mirror: Mirror) -> None:
+def test_client_writes_to_the_old_cluster_are_detected_and_undone_after_the_cutover(
+    source: Server, mirror: Mirror
+) -> None:
     """After such a write the values are repaired, but the revision numbers stay different."""
     assert run_subcommand("verify", mirror.data_dir)["passed"]
     run_subcommand("cutover", mirror.data_dir, "--fence", "nospace")

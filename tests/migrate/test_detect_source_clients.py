@@ -41,12 +41,12 @@ def reading(own: int, others: int, **open_streams: int) -> dict[str, Counters]:
     return {"a": Counters("a", Counter(open_streams), Counter(), Counter({CLIENT_VERSION: own, "3.5": others}))}
 
 
-def test_short_streams_and_migration_traffic_are_not_reported_as_clients_of_the_source() -> None:
+def test_client_detection_ignores_short_lived_streams_and_requests_from_the_migration_itself() -> None:
     found = count_requests([reading(1, 7, Watch=1), reading(90, 7, Watch=1, LeaseKeepAlive=1)], own_watches=1)
     assert (found["direct_requests"], found["direct_streams"], found["client_versions"]) == ({}, {}, {"3.5": 7})
 
 
-def test_count_of_source_clients_includes_new_requests_and_long_lived_streams() -> None:
+def test_detection_of_source_cluster_clients_counts_new_requests_and_long_lived_streams() -> None:
     found = count_requests([reading(1, 7, Watch=3), reading(2, 9, Watch=3)], own_watches=1)
     assert (found["direct_requests"], found["direct_streams"]) == ({"3.5": 2}, {"Watch": 2})
 
@@ -86,7 +86,7 @@ def test_cutover_warnings_list_the_leased_keys_and_explain_the_effect_of_blockin
     assert "1 open lease renewal stream" in text and "leader/1f" in text and effect in text
 
 
-def test_cutover_does_not_warn_about_renewed_leases_if_the_mirror_forwards_requests() -> None:
+def test_cutover_does_not_warn_about_renewed_leases_if_requests_are_forwarded_to_the_source_cluster() -> None:
     usage = SourceUsage(observed_members=1, renewed_leases=[LOCK])
     assert usage.cutover_warnings("none", auth_enabled=False, forwards=True) == []
     assert usage.cutover_warnings("auth", auth_enabled=False, forwards=False)
@@ -110,7 +110,9 @@ def lock_holder(endpoint: str, name: str) -> Iterator[None]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("source", ["etcd", "etcd-3.5"], indirect=True)
-def test_cutover_dry_run_warns_about_lock_holders_still_connected_to_the_source(source: Server, tmp_path: Path) -> None:
+def test_cutover_dry_run_warns_if_lock_holders_are_still_connected_to_the_source_cluster(
+    source: Server, tmp_path: Path
+) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror", "--forward-writes")
     mirror.start()
     try:

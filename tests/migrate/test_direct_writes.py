@@ -42,14 +42,14 @@ def saved(mirror: Mirror) -> list[tuple[bytes, bytes]]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("value", [b"replicated", None], ids=["put", "delete"])
-def test_direct_write_is_saved_if_the_next_replicated_change_is_to_the_same_key(old, mirror, value):
+def test_value_written_by_a_client_of_the_old_cluster_is_saved_if_replication_changes_the_same_key(old, mirror, value):
     old.put(b"key", b"direct")
     replicate(mirror, b"key", value)
     assert saved(mirror) == [(b"key", b"direct")]
 
 
 @pytest.mark.all
-def test_each_direct_write_is_saved_once_before_and_after_the_revision_numbers_diverge(old, mirror):
+def test_writes_by_clients_of_the_old_cluster_are_saved_exactly_once_even_if_revisions_diverge(old, mirror):
     old.put(b"key", b"first direct")
     replicate(mirror, b"other", b"1")
     assert until(lambda: {kv.key: kv.value for kv in old.get_all().kvs}[b"key"] == b"original")
@@ -63,7 +63,9 @@ def test_each_direct_write_is_saved_once_before_and_after_the_revision_numbers_d
 
 @pytest.mark.all
 @pytest.mark.parametrize("direct_writes", [0, 1])
-def test_transaction_that_replication_must_split_is_not_counted_as_direct_writes(old, mirror, direct_writes):
+def test_reverse_replication_does_not_count_its_own_split_transaction_as_writes_by_other_clients(
+    old, mirror, direct_writes
+):
     if direct_writes:
         old.put(b"key", b"direct")
     Client(mirror.endpoint).txn({b"a": bytes(600_000), b"b": bytes(600_000)}, [])
@@ -72,7 +74,7 @@ def test_transaction_that_replication_must_split_is_not_counted_as_direct_writes
     assert (status["lockstep"], status.get("foreign_writes", 0)) == (False, direct_writes)
 
 
-def test_warning_gives_the_revision_of_an_overwritten_value_that_cannot_be_saved(tmp_path):
+def test_failure_to_save_an_overwritten_value_logs_a_warning_with_the_key_and_revision(tmp_path):
     old_cluster, troubles = Mock(), Mock()
     old_cluster.range.return_value = rpc.RangeResponse(kvs=[{"key": b"key", "value": b"direct", "mod_revision": 5}])
     ReplacedKeys(old_cluster, tmp_path / "missing directory", troubles).save_after_overwrite(b"key", 7)

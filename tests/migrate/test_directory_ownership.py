@@ -58,7 +58,7 @@ def start_words(source: Server, data_dir: Path, *more: object) -> Sequence[objec
     return ("migrate", "start", f"--from={source.endpoint}", f"--data-dir={data_dir}", *more)
 
 
-def test_other_commands_refuse_to_use_the_data_directory_of_a_running_migration(
+def test_commands_refuse_a_data_directory_that_a_running_migration_has_locked(
     source: Server, tmp_path: Path, servers: list[Server]
 ) -> None:
     """The control socket keeps responding, and a kill leaves nothing that needs manual cleanup."""
@@ -132,7 +132,7 @@ def test_migration_rejects_a_data_directory_that_was_imported_from_etcd(source: 
     assert fingerprint(data_dir) == before
 
 
-def test_mirror_with_an_emptied_member_directory_copies_the_source_again(
+def test_migration_copies_all_data_again_if_its_member_directory_was_emptied(
     source: Server, tmp_path: Path, servers: list[Server]
 ) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror")

@@ -103,7 +103,9 @@ def test_export_cannot_resume_with_a_different_prefix(tmp_path: Path) -> None:
 
 
 @pytest.mark.all
-def test_export_of_a_prefix_leaves_other_keys_and_leases_of_the_target_alone(source: Server, tmp_path: Path) -> None:
+def test_exporting_a_prefix_does_not_change_other_keys_or_leases_in_the_target_cluster(
+    source: Server, tmp_path: Path
+) -> None:
     state = tmp_path / "state"
     with Server(UPSTREAM_ETCD, tmp_path / "target") as target:
         here, there = Client(source.endpoint), Client(target.endpoint)

@@ -31,7 +31,9 @@ def same(source: Server, mirror: Mirror) -> None:
 
 
 @pytest.mark.all
-def test_mirror_matches_source_after_two_crashes(source: Server, mirror: Mirror) -> None:
+def test_replicated_data_matches_the_source_cluster_after_the_migration_process_crashes_twice(
+    source: Server, mirror: Mirror
+) -> None:
     """Writes continue while the mirror is killed. Watchers of the source and the mirror get the same events."""
     client = Client(source.endpoint)
     for n in range(300):
@@ -60,7 +62,9 @@ def test_mirror_matches_source_after_two_crashes(source: Server, mirror: Mirror)
     assert len({event[0] for event in here.events}) >= last - start
 
 
-def test_mirror_rejects_writes_and_cannot_be_started_as_a_normal_server(source: Server, mirror: Mirror) -> None:
+def test_migration_replica_rejects_writes_and_cannot_be_started_as_a_normal_server(
+    source: Server, mirror: Mirror
+) -> None:
     client = Client(source.endpoint)
     client.put(b"a", b"1")
     mirror.start()
@@ -110,7 +114,9 @@ def test_leases_and_compactions_are_replicated(source: Server, mirror: Mirror) -
 
 
 @pytest.mark.all
-def test_mirror_copies_the_source_again_if_missed_revisions_were_compacted(source: Server, mirror: Mirror) -> None:
+def test_migration_copies_all_data_again_if_the_source_cluster_compacted_unreplicated_revisions(
+    source: Server, mirror: Mirror
+) -> None:
     """The new copy includes the missed deletions and has the revision of the source."""
     client = Client(source.endpoint)
     for n in range(50):

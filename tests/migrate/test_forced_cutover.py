@@ -19,7 +19,7 @@ from tests.servers import Server, command_under_test
 from tests.upstream_tools import require_tool
 
 
-def test_forced_cutover_reports_how_many_source_revisions_are_known_to_be_missing_from_the_mirror(
+def test_forced_cutover_reports_the_minimum_number_of_lost_revisions(
     tmp_path: Path,
 ) -> None:
     journal = StateFile(tmp_path)
@@ -37,7 +37,7 @@ def test_forced_cutover_requires_a_finished_initial_copy_and_no_earlier_cutover(
     assert not state_condition(state, has_copy=False).met
 
 
-def test_last_sync_time_advances_only_when_the_mirror_reaches_a_polled_source_revision() -> None:
+def test_last_sync_time_advances_only_when_the_replica_catches_up_to_a_source_cluster_revision() -> None:
     member: Any = SimpleNamespace(revision=5)
     health = HealthMonitor(member, member, member)
     for now, (source_revision, member.revision, synced_at) in enumerate(
@@ -52,7 +52,7 @@ def force(mirror: Mirror, *flags: str, check: bool = True) -> dict[str, Any]:
 
 
 @pytest.mark.all
-def test_forced_cutover_is_allowed_only_if_the_source_is_unreachable(source: Server, mirror: Mirror) -> None:
+def test_forced_cutover_is_allowed_only_if_the_source_cluster_is_unreachable(source: Server, mirror: Mirror) -> None:
     old = Client(source.endpoint)
     lease = old.grant(600)
     revision = old.put(b"lock", b"held", lease)
@@ -74,7 +74,7 @@ def test_forced_cutover_is_allowed_only_if_the_source_is_unreachable(source: Ser
 
 
 @pytest.mark.all
-def test_forced_cutover_succeeds_on_a_mirror_that_restarted_while_its_source_was_down(
+def test_forced_cutover_succeeds_if_the_migration_restarted_while_the_source_cluster_was_down(
     source: Server, mirror: Mirror
 ) -> None:
     source.kill()
@@ -85,7 +85,7 @@ def test_forced_cutover_succeeds_on_a_mirror_that_restarted_while_its_source_was
 
 
 @pytest.mark.all
-def test_forced_cutover_of_a_killed_mirror_leaves_a_data_directory_that_a_normal_server_can_use(
+def test_forced_cutover_produces_a_usable_data_directory_even_if_the_migration_process_was_killed(
     source: Server, mirror: Mirror
 ) -> None:
     revision = Client(source.endpoint).put(b"k", b"v")

@@ -81,7 +81,7 @@ def test_forwarded_writes_all_succeed_and_none_are_lost_during_a_cutover(
 
 
 @pytest.mark.all
-def test_read_from_the_mirror_returns_every_write_that_the_source_has_acknowledged(
+def test_read_from_the_migration_target_sees_every_write_acknowledged_by_the_source_cluster(
     source: Server, mirror: Mirror
 ) -> None:
     """This also holds for reads at a revision, even though the mirror lags behind the source."""
@@ -182,9 +182,7 @@ def some_have_ended(answer: rpc.RangeResponse) -> bool:
     return answer.count < answer.header.revision - 1
 
 
-def test_first_write_to_a_starting_mirror_succeeds_if_write_forwarding_is_enabled(
-    source: Server, tmp_path: Path
-) -> None:
+def test_write_during_migration_startup_succeeds_if_write_forwarding_is_enabled(source: Server, tmp_path: Path) -> None:
     """The mirror opens its ports shortly before the migration knows where to send writes."""
     mirror = Mirror([source.endpoint], tmp_path / "mirror", "--forward-writes")
     try:

@@ -11,7 +11,7 @@ PROMISES = {
     "and the cluster IDs are equal.": (
         "test_each_event_causes_the_expected_transition_in_each_migration_state "
         "test_wrong_cluster_is_rejected_at_startup_in_every_migration_state "
-        "test_export_checks_identity_of_source_and_target"
+        "test_export_verifies_the_identity_of_the_source_and_target_clusters"
     ),
     "The source and the new member never accept writes at the same time. Two migrations of one cluster never both "
     "become the primary.": (
@@ -28,7 +28,7 @@ PROMISES = {
     ),
     "An interrupted cutover or rollback is always undone or finished.": (
         "test_each_event_causes_the_expected_transition_in_each_migration_state "
-        "test_graceful_stop_during_cutover_unblocks_the_source_and_reports_that_the_cutover_was_undone"
+        "test_cutover_in_progress_is_undone_if_the_migration_process_stops_gracefully"
     ),
     "A migration never blocks writes for a cutover or rollback that is known to fail.": (
         "test_nospace_alarm_blocks_cutover_and_rollback"
@@ -39,14 +39,14 @@ PROMISES = {
     ),
     "Only one process uses a data directory, and a migration rejects a directory that contains other data.": (
         "test_each_event_causes_the_expected_transition_in_each_migration_state "
-        "test_other_commands_refuse_to_use_the_data_directory_of_a_running_migration "
+        "test_commands_refuse_a_data_directory_that_a_running_migration_has_locked "
         "test_migration_rejects_a_data_directory_that_was_imported_from_etcd"
     ),
     "An export requires `--overwrite` to replace the keys of a target that is not a copy of the source.": (
         "test_export_to_an_unrelated_cluster_requires_the_overwrite_option"
     ),
     "A mirror cannot start as an ordinary member while another cluster is the primary.": (
-        "test_mirror_rejects_writes_and_cannot_be_started_as_a_normal_server"
+        "test_migration_replica_rejects_writes_and_cannot_be_started_as_a_normal_server"
     ),
     "The old cluster is never modified after `stop --complete` has finished.": (
         "test_each_event_causes_the_expected_transition_in_each_migration_state"

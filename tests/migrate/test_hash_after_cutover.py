@@ -25,14 +25,14 @@ def run_cutover(monkeypatch, tmp_path, capsys):
     return run
 
 
-def test_different_hashes_after_the_cutover_log_an_error_and_print_a_warning(run_cutover):
+def test_migration_logs_an_error_and_warns_if_the_cluster_hashes_differ_after_the_cutover(run_cutover):
     printed, log = run_cutover(equal=False)
     assert "different hashes at revision 7" in printed
     assert "stop --complete" not in printed
     log.error.assert_called_once()
 
 
-def test_equal_hashes_after_the_cutover_print_no_warning(run_cutover):
+def test_no_warning_is_printed_if_both_clusters_have_the_same_hash_after_the_cutover(run_cutover):
     printed, log = run_cutover(equal=True)
     assert "Warnings" not in printed
     assert "stop --complete" in printed

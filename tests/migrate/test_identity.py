@@ -193,9 +193,7 @@ def test_endpoint_list_with_two_clusters_is_rejected(source: Server, bystander: 
 
 
 @pytest.mark.all
-def test_cluster_restored_from_a_backup_of_the_source_is_rejected_as_a_different_cluster(
-    source: Server, tmp_path: Path
-) -> None:
+def test_migration_does_not_mistake_a_restored_backup_for_the_source_cluster(source: Server, tmp_path: Path) -> None:
     """The backup has the source's ID and old keys, but its history has diverged since."""
     source.stop()
     backup = upstream_server(tmp_path / "backup")
@@ -254,7 +252,7 @@ def test_overwrite_flag_lets_a_migration_resume_with_a_different_source_cluster(
 
 
 @pytest.mark.all
-def test_mirror_cannot_confirm_source_identity_after_all_keys_are_rewritten_and_compacted(
+def test_migration_cannot_identify_the_source_cluster_after_all_keys_are_rewritten_and_compacted(
     source: Server, tmp_path: Path
 ) -> None:
     """The source first compacts everything that the mirror knows except for one old key among many newer keys."""
@@ -335,7 +333,7 @@ def target(tmp_path: Path) -> Iterator[Server]:
 
 
 @pytest.mark.all
-def test_export_checks_identity_of_source_and_target(
+def test_export_verifies_the_identity_of_the_source_and_target_clusters(
     source: Server, target: Server, bystander: Server, tmp_path: Path
 ) -> None:
     """This covers a new export, a resumed export and a mixed endpoint list. Only ``--overwrite`` replaces data."""

@@ -97,7 +97,7 @@ def status(data_dir: Path) -> dict[str, Any]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("how", ["SIGTERM", "SIGINT", "SIGHUP", "stop"])
-def test_graceful_stop_during_cutover_unblocks_the_source_and_reports_that_the_cutover_was_undone(
+def test_cutover_in_progress_is_undone_if_the_migration_process_stops_gracefully(
     mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor, how: str
 ) -> None:
     said = cut_over(mirror, gate, beside)
@@ -114,7 +114,7 @@ def test_graceful_stop_during_cutover_unblocks_the_source_and_reports_that_the_c
     assert status(mirror.data_dir)["state"] == "following"
 
 
-def test_failure_to_unblock_the_source_is_reported_at_exit_and_by_later_commands(
+def test_failure_to_unblock_source_cluster_writes_is_reported_at_exit_and_by_later_commands(
     mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor
 ) -> None:
     gate.key.unlink()
@@ -137,7 +137,7 @@ def test_failure_to_unblock_the_source_is_reported_at_exit_and_by_later_commands
     assert status(mirror.data_dir)["stderr"] == ""
 
 
-def test_next_migrate_command_makes_the_source_writable_after_a_crash_during_cutover(
+def test_next_migrate_command_makes_the_source_cluster_writable_again_after_a_crash_during_cutover(
     mirror: Mirror,
     source: Server,
     gate: Gate,
@@ -218,7 +218,7 @@ def may_write(source: Server, name: str) -> bool:
     return True
 
 
-def test_migrate_status_unblocks_the_source_after_an_interrupted_cutover_by_an_old_version(
+def test_status_command_undoes_an_interrupted_cutover_even_if_the_state_file_has_an_older_format(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The state file of the interrupted cutover has an older format."""
@@ -235,9 +235,7 @@ def test_migrate_status_unblocks_the_source_after_an_interrupted_cutover_by_an_o
 
 
 @pytest.mark.all
-def test_migrate_stop_works_while_the_mirror_restarts_to_load_a_new_copy_of_the_source(
-    source: Server, tmp_path: Path
-) -> None:
+def test_stop_command_works_while_the_migration_is_restarting_after_a_rollback(source: Server, tmp_path: Path) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()
     try:
@@ -265,6 +263,6 @@ def test_migrate_stop_terminates_the_migration_process_during_the_initial_copy(t
         stop_process(mirror.data_dir)
 
 
-def test_status_without_a_migration_does_not_warn_about_a_blocked_source(tmp_path: Path) -> None:
+def test_status_command_prints_only_an_error_message_if_no_migration_exists(tmp_path: Path) -> None:
     done = subprocess.run([*command_under_test(), "migrate", "status", f"--data-dir={tmp_path}"], capture_output=True)
     assert done.stderr.decode() == f"Error: no migration found in {tmp_path}\n"

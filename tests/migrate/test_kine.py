@@ -136,9 +136,7 @@ def test_cutover_from_kine_succeeds_after_the_migration_process_was_killed_and_r
         mirror.kill()
 
 
-def test_clients_can_write_through_the_mirror_before_and_after_the_cutover_from_kine(
-    kine: Kine, tmp_path: Path
-) -> None:
+def test_migration_target_accepts_writes_before_and_after_the_cutover_from_kine(kine: Kine, tmp_path: Path) -> None:
     mirror = Mirror([kine.endpoint], tmp_path / "mirror", "--forward-writes")
     try:
         mirror.start()

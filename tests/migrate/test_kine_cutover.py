@@ -31,7 +31,7 @@ def test_cutover_that_times_out_is_undone_and_reports_the_cause(stall, advice):
     replication.undo_cutover.assert_called_once_with()
 
 
-def test_member_that_fails_to_accept_writes_after_the_cutover_is_recorded_is_retried():
+def test_cutover_retries_if_enabling_writes_on_the_new_member_fails():
     accepts_writes = Event()
 
     def fail_once(remaining):

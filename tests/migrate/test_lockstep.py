@@ -94,7 +94,7 @@ def history_of(transactions: list[list[tuple[bytes, bool]]]) -> tuple[History, d
 
 
 @given(st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40), st.randoms(use_true_random=False))
-def test_pipelined_transactions_reproduce_the_history_even_if_they_arrive_out_of_order(
+def test_pipelined_transactions_keep_their_original_revisions_even_if_they_arrive_out_of_order(
     transactions: list[list[tuple[bytes, bool]]], order: random.Random
 ) -> None:
     history, held = history_of(transactions)
@@ -137,7 +137,7 @@ def test_deletes_are_pipelined_even_if_each_delete_must_check_the_cluster_identi
     assert len(next_window(deletes, MAX_IN_FLIGHT, [Recognised().txn_guard()])) == 4
 
 
-def test_no_transaction_is_resent_if_the_target_receives_them_in_order() -> None:
+def test_transactions_are_sent_only_once_if_the_target_cluster_receives_them_in_order() -> None:
     history, _ = history_of([[(KEYS[n % 4], False)] for n in range(200)])
 
     class InOrder(random.Random):

@@ -97,7 +97,7 @@ def test_member_uses_and_advertises_the_next_free_pair_of_ports_if_the_default_p
     assert config.initial_cluster == "new=http://127.0.0.1:5380"
 
 
-def test_migration_avoids_the_ports_of_a_source_on_localhost_even_if_they_are_free(taken: set[int]) -> None:
+def test_migration_does_not_choose_the_same_ports_as_a_source_cluster_on_localhost(taken: set[int]) -> None:
     assert choose(source="localhost:2379").ports == {"client": 4379, "peer": 4380}
 
 

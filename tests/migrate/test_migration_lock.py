@@ -92,7 +92,7 @@ def test_stale_migration_lock_can_be_removed_with_suggested_command(
 
 @pytest.mark.all
 @pytest.mark.parametrize("unfence", [True, False])
-def test_completed_migration_keeps_its_lock_in_the_old_cluster_unless_writes_are_unblocked(
+def test_completion_removes_the_migration_lock_from_the_old_cluster_only_if_writes_are_unblocked(
     source: Server, rivals: tuple[Mirror, Mirror], unfence: bool
 ) -> None:
     """The migration lock allows only one migration of a cluster to cut over."""

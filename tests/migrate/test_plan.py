@@ -135,7 +135,7 @@ def plan_and_migrate(situation: Situation, fence: str) -> tuple[dict[str, Any], 
 
 @pytest.mark.all
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_migration_succeeds_if_and_only_if_the_plan_command_reports_it_as_possible(
+def test_plan_command_correctly_predicts_whether_the_migration_succeeds(
     situation: Callable[[str, list[str]], Situation], seed: int
 ) -> None:
     """Each seed draws a source. Set PLAN_SEEDS to try more seeds."""
@@ -152,7 +152,7 @@ def test_migration_succeeds_if_and_only_if_the_plan_command_reports_it_as_possib
     ("program", "circumstances"),
     [("etcd", ["behind_proxy", "login"]), ("etcd-3.4", ["login"]), ("etcd-3.5", ["range_copy", "login"])],
 )
-def test_migration_succeeds_if_the_cutover_uses_auth_to_block_writes_to_the_source(
+def test_migration_succeeds_if_the_cutover_uses_auth_to_block_writes_to_the_source_cluster(
     situation: Callable[[str, list[str]], Situation], program: str, circumstances: list[str]
 ) -> None:
     plan, error = plan_and_migrate(situation(program, circumstances), "auth")

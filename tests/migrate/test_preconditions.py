@@ -98,7 +98,7 @@ def test_nospace_alarm_blocks_cutover_and_rollback(source: Server, mirror: Mirro
         ({"dbSize": 9, "dbSizeQuota": 0}, []),
     ],
 )
-def test_alarms_and_a_missing_leader_in_a_member_status_are_reported_as_problems(
+def test_member_status_check_reports_active_alarms_and_a_missing_leader(
     status: dict[str, Any], says: list[str]
 ) -> None:
     found = find_problems(rpc.StatusResponse(**status))
@@ -106,7 +106,7 @@ def test_alarms_and_a_missing_leader_in_a_member_status_are_reported_as_problems
     assert all(text.startswith(start) for text, start in zip(found, says, strict=True))
 
 
-def test_commands_wait_for_a_mirror_that_is_still_starting(source: Server, tmp_path: Path) -> None:
+def test_migration_commands_wait_until_the_target_server_has_started(source: Server, tmp_path: Path) -> None:
     """The status reports replication before the member serves, and a script may continue immediately."""
     server = Mirror([source.endpoint], tmp_path / "mirror")
     with ThreadPoolExecutor() as beside:
@@ -141,7 +141,7 @@ def test_failed_preconditions_are_checked_again_only_if_every_failure_is_tempora
     )
 
 
-def test_migration_lock_held_by_another_process_is_a_temporary_obstacle_to_cutover() -> None:
+def test_cutover_treats_a_conflict_over_the_migration_lock_as_temporary() -> None:
     """The source deletes the previous process's lock before the deletion reaches the mirror."""
     health = SimpleNamespace(mirror_problems=[], source_problems=[], lock_conflict="another migration holds the lock")
     follower = SimpleNamespace(lag=SimpleNamespace(revisions=0, seconds=0.0))

@@ -42,7 +42,7 @@ RAW = re.compile(r"[{\[]|1700000000|6b6579")
         (STOPPED_EXPORT, "4"),
     ],
 )
-def test_status_output_contains_no_raw_dicts_lists_timestamps_or_hex_keys(
+def test_status_output_contains_no_unformatted_values_such_as_dicts_or_raw_timestamps(
     status: dict[str, Any], text: str, terminal: bool
 ) -> None:
     printed = reports.format_status(status, terminal=terminal)
@@ -57,7 +57,7 @@ def test_status_prefers_the_readable_name_of_a_stalled_task_to_its_internal_name
     assert f"{shown}, since" in reports.format_status(status, terminal=True)
 
 
-def test_piped_status_output_prints_each_scalar_field_on_its_own_line_with_its_name() -> None:
+def test_migration_status_prints_one_field_per_line_if_the_output_is_not_a_terminal() -> None:
     assert {"state: reversing", "leases: 1200"} <= set(reports.format_status(RUNNING, terminal=False).splitlines())
 
 
@@ -84,6 +84,6 @@ def test_last_line_of_a_dry_run_says_whether_the_cutover_can_proceed(
 
 
 @pytest.mark.parametrize("equal", [True, False, None])
-def test_status_reports_hashes_that_differed_after_the_cutover(equal):
+def test_migration_status_reports_a_hash_mismatch_between_the_clusters_after_the_cutover(equal):
     status = RUNNING | {"cutover": RUNNING["cutover"] | {"hash_after": {"equal": equal}}}
     assert ("DIFFERENT" in reports.format_status(status, terminal=True)) == (equal is False)

@@ -52,7 +52,7 @@ def test_rollback_that_times_out_reports_why_reverse_replication_is_stalled() ->
         sides.roll_back(max_pause=0.0)
 
 
-def test_new_member_accepts_writes_again_if_a_rollback_is_interrupted_during_the_pause() -> None:
+def test_new_member_resumes_accepting_writes_if_a_rollback_is_aborted_while_writes_are_paused() -> None:
     def abort_during_pause() -> None:
         if "close" in sides.did:
             raise MigrateError("the migration process is shutting down")

@@ -63,9 +63,7 @@ def test_password_on_command_line_is_redacted_everywhere(source: Server, tmp_pat
 
 
 @pytest.mark.all
-def test_error_omits_the_arguments_of_a_failed_user_command_that_blocks_source_writes(
-    source: Server, tmp_path: Path
-) -> None:
+def test_cutover_error_hides_the_arguments_of_a_failed_shell_command(source: Server, tmp_path: Path) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror", f"--user=root:{SECRET}", "--enable-pprof")
     mirror.start()
     try:
@@ -90,7 +88,7 @@ class Told:
 
 
 @pytest.mark.all
-def test_mirror_keeps_the_source_password_when_it_restarts_to_load_a_new_copy_of_the_data(
+def test_migration_process_remembers_the_source_cluster_password_after_restarting_itself(
     source: Server, tmp_path: Path
 ) -> None:
     """The process restarts itself, and no user is present to enter the password again."""
@@ -124,6 +122,6 @@ def test_error_suggests_the_password_environment_variable_if_there_is_no_termina
     assert refused["exit_status"] == 1 and "ETCDCTL_PASSWORD" in refused["stderr"]
 
 
-def test_status_of_a_stopped_migration_hides_the_arguments_of_the_fence_and_unfence_commands() -> None:
+def test_migration_status_hides_passwords_in_the_shell_commands_that_block_and_unblock_writes() -> None:
     fence = {"kind": "command", "command": f"a --password {SECRET}", "undo": f"b --password {SECRET}"}
     assert SECRET not in str(without_passwords({"state": "reversing", "fence": fence}))

@@ -113,7 +113,7 @@ def test_migration_recovers_from_a_full_disk_before_and_after_the_cutover(
 
 
 @pytest.mark.all
-def test_recopying_the_source_waits_for_free_disk_space(
+def test_migration_waits_for_free_disk_space_if_it_must_copy_the_source_cluster_again(
     source: Server, network: Proxy, mirror: Mirror, disk: SmallDisk
 ) -> None:
     """The source compacts revisions that the mirror lacks while the mirror's disk is full."""
@@ -132,7 +132,9 @@ def test_recopying_the_source_waits_for_free_disk_space(
 
 @pytest.mark.all
 @pytest.mark.parametrize("disk", [600], indirect=True)
-def test_mirror_restarts_after_wal_write_fails_on_full_disk(source: Server, mirror: Mirror, disk: SmallDisk) -> None:
+def test_replication_recovers_from_a_failed_wal_write_after_disk_space_is_freed(
+    source: Server, mirror: Mirror, disk: SmallDisk
+) -> None:
     client = Client(source.endpoint)
     disk.fill()
     for n in range(80):  # more than one WAL segment

@@ -103,9 +103,7 @@ def test_interactive_start_gives_up_and_leaves_no_directory_if_the_source_never_
 
 
 @pytest.mark.all
-def test_one_time_copy_has_the_data_of_the_source_and_does_not_change_the_source(
-    source: Server, tmp_path: Path
-) -> None:
+def test_one_time_copy_transfers_all_data_without_changing_the_source_cluster(source: Server, tmp_path: Path) -> None:
     old = Client(source.endpoint)
     old.put(b"plain", b"1")
     revision = old.put(b"leased", b"2", old.grant(600))
@@ -118,7 +116,7 @@ def test_one_time_copy_has_the_data_of_the_source_and_does_not_change_the_source
 
 
 @pytest.mark.all
-def test_one_time_copy_can_reuse_the_directory_of_a_stopped_mirror(source: Server, mirror: Mirror) -> None:
+def test_one_time_copy_can_reuse_the_data_directory_of_a_killed_live_migration(source: Server, mirror: Mirror) -> None:
     """Clients keep writing to the source during the copy."""
     mirror.kill()
     writer = Writer("w", source.endpoint)
@@ -129,7 +127,7 @@ def test_one_time_copy_can_reuse_the_directory_of_a_stopped_mirror(source: Serve
 
 
 @pytest.mark.all
-def test_resumed_one_time_copy_starts_over_if_the_source_has_compacted(source: Server, mirror: Mirror) -> None:
+def test_resumed_one_time_copy_starts_over_if_the_source_cluster_was_compacted(source: Server, mirror: Mirror) -> None:
     mirror.kill()
     old = Client(source.endpoint)
     revision = [old.put(b"k", b"%d" % n) for n in range(5)][-1]

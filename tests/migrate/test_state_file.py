@@ -78,7 +78,7 @@ def test_state_change_takes_effect_if_the_disk_fails_only_after_the_state_file_i
     assert journal.state is StateFile(tmp_path).state is State.REVERSING
 
 
-def test_unexpected_error_while_reading_the_source_revision_is_passed_to_the_caller() -> None:
+def test_caller_receives_the_error_if_reading_the_source_cluster_revision_fails_unexpectedly() -> None:
     def fail() -> int:
         raise ValueError("nobody foresaw this")
 

@@ -26,7 +26,9 @@ def members(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[Ser
 
 
 @pytest.mark.all  # requires an earlier etcd version
-def test_mirror_loses_nothing_while_source_members_restart(members: list[Server], tmp_path: Path) -> None:
+def test_migration_loses_no_data_while_members_of_the_source_cluster_restart(
+    members: list[Server], tmp_path: Path
+) -> None:
     endpoints = [member.endpoint for member in members]
     mirror = Mirror(endpoints, tmp_path / "mirror")
     writers = [Writer(f"w{n}", *endpoints[n:], *endpoints[:n], seed=n, pause=0.01) for n in range(3)]

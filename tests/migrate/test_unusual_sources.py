@@ -35,7 +35,7 @@ def status(endpoint: str) -> rpc.StatusResponse:
         return source.status()
 
 
-def test_read_only_commands_do_not_append_to_the_raft_log_of_the_source(source: Server, tmp_path: Path) -> None:
+def test_read_only_commands_add_no_raft_entries_to_the_source_cluster(source: Server, tmp_path: Path) -> None:
     """After an auth change, verification appends one entry."""
     Client(source.endpoint).put(b"a", b"1")
     assert until(lambda: status(source.endpoint).storageVersion)  # The server has written its own first entries.
@@ -58,7 +58,7 @@ def ports() -> list[str]:
     return [f"--listen-client-urls={client}", f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}"]
 
 
-def test_nospace_alarm_of_the_source_is_not_copied_to_the_mirror(source: Server, tmp_path: Path) -> None:
+def test_migration_does_not_copy_the_nospace_alarm_of_the_source_cluster(source: Server, tmp_path: Path) -> None:
     client, member = Client(source.endpoint), status(source.endpoint).header.member_id
     request = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=member, alarm=rpc.NOSPACE)
     client.put(b"a", b"1")
@@ -119,7 +119,7 @@ def test_one_time_copy_and_forced_cutover_succeed_when_the_source_has_no_quorum(
             server.kill()
 
 
-def test_commands_skip_a_learner_that_is_the_first_source_endpoint(source: Server, tmp_path: Path) -> None:
+def test_top_and_migrate_commands_skip_the_first_endpoint_if_it_is_a_learner(source: Server, tmp_path: Path) -> None:
     learner = Server((str(require_tool("etcd")),), tmp_path / "learner")
     peers = [f"http://127.0.0.1:{each.peer_port}" for each in (source, learner)]
     member = f"{status(source.endpoint).header.member_id:x}"
@@ -140,7 +140,7 @@ def test_commands_skip_a_learner_that_is_the_first_source_endpoint(source: Serve
 
 
 @pytest.mark.parametrize("key", ["service/leader", "_hidden"])
-def test_migration_is_refused_if_the_source_has_v2_keys_unless_their_loss_is_accepted(tmp_path: Path, key: str) -> None:
+def test_migrating_a_cluster_with_v2_keys_requires_the_accept_v2_loss_flag(tmp_path: Path, key: str) -> None:
     source = upstream_server(tmp_path / "source", "--enable-v2", program=(str(require_tool("etcd-3.5")),))
     source.flags += (f"--advertise-client-urls=http://{source.endpoint}",)
     new = "--new=new=" + ",".join(f"http://127.0.0.1:{next(free_ports)}" for _ in range(2))

@@ -77,7 +77,9 @@ def test_users_and_passwords_are_replicated(source: Server, tmp_path: Path) -> N
         mirror.kill()
 
 
-def test_plan_command_requires_root_credentials_if_the_source_has_auth_enabled(source: Server, tmp_path: Path) -> None:
+def test_plan_command_requires_root_credentials_if_the_source_cluster_has_auth_enabled(
+    source: Server, tmp_path: Path
+) -> None:
     """The command does not create the data directory."""
     blind = run_subcommand("plan", tmp_path / "mirror", f"--from={source.endpoint}", check=False)
     assert blind["exit_status"] == 1 and not blind["possible"]

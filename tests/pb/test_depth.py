@@ -24,7 +24,7 @@ def nested(levels: int) -> bytes:
 
 
 @pytest.mark.parametrize("levels", [1, 49, 60, 128, 1000, MAX_DEPTH - 1])
-def test_nesting_up_to_the_etcd_limit_is_parsed(levels: int) -> None:
+def test_nested_transaction_is_parsed_if_its_depth_is_within_the_etcd_limit(levels: int) -> None:
     assert depth(nested(levels)) == levels + 1
     message = parse_txn(rpc.TxnRequest, nested(levels))
     for _ in range(levels):
@@ -33,7 +33,7 @@ def test_nesting_up_to_the_etcd_limit_is_parsed(levels: int) -> None:
 
 
 @pytest.mark.parametrize("levels", [MAX_DEPTH + 1, 30_000, 200_000])
-def test_nesting_beyond_the_limit_is_rejected(levels: int) -> None:
+def test_transaction_is_rejected_if_it_exceeds_the_nesting_limit(levels: int) -> None:
     with pytest.raises(DecodeError):
         parse_txn(rpc.TxnRequest, nested(levels))
 

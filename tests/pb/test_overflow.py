@@ -14,7 +14,7 @@ VALUES = [b"", b"v" * 10_000, TOO_LARGE * 1000]
 
 
 @pytest.mark.parametrize("value", VALUES, ids=["no value", "text", "a value that resembles an overflow"])
-def test_varint_overflow_is_detected_next_to_the_put_value_and_inside_a_transaction(value: bytes) -> None:
+def test_varint_overflow_is_detected_in_a_put_request_and_in_a_transaction(value: bytes) -> None:
     put = rpc.PutRequest(key=b"k", value=value).SerializeToString()
     for lease, found in ((LARGEST, False), (TOO_LARGE, True)):
         body = b"\x18" + lease + put + b"\x18" + lease

@@ -64,7 +64,7 @@ def test_polling_the_auth_status_detects_changes_without_adding_raft_entries(ser
 
 
 @pytest.mark.parametrize("server", PROGRAMS[:2], indirect=True)
-def test_polling_auth_status_of_an_idle_cluster_adds_no_raft_entry_even_without_metrics(
+def test_polling_auth_status_adds_no_raft_entry_to_an_idle_cluster_that_has_no_metrics_endpoint(
     server: Server,
 ) -> None:
     """The client port of the server does not serve /metrics."""
@@ -112,7 +112,7 @@ def test_auth_queries_to_an_etcd_3_5_member_do_not_crash_its_etcd_3_4_peers(tmp_
             member.kill()
 
 
-def test_changed_password_file_is_used_at_the_next_login(server: Server, tmp_path: Path) -> None:
+def test_next_login_uses_the_new_password_after_the_password_file_is_updated(server: Server, tmp_path: Path) -> None:
     server.start()
     enable_auth(server.endpoint)
     file = tmp_path / "password"

@@ -129,7 +129,7 @@ def test_request_error_explains_why_the_connection_failed_if_the_cluster_has_nev
 
 
 @pytest.mark.all
-def test_connection_error_reports_no_valid_response_if_the_server_stays_silent() -> None:
+def test_connecting_to_a_silent_server_fails_with_an_error_about_the_missing_response() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         assert "sends no valid response" in failure(f"127.0.0.1:{silent.getsockname()[1]}")
 

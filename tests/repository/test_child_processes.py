@@ -17,7 +17,7 @@ def test_python_child_processes_do_not_import_from_the_current_directory():
     assert not unsafe, "these files start Python without -P. Pass -P, or use python_module()."
 
 
-def test_source_scan_reports_a_python_command_only_if_it_lacks_the_dash_p_option():
+def test_source_code_check_reports_python_commands_that_lack_the_safe_path_option():
     assert UNSAFE_COMMAND.search('[sys.executable, "-m", "venv"]')
     assert UNSAFE_COMMAND.search('["{python}", "-uc", "pass"]')
     assert not UNSAFE_COMMAND.search('["{python}", "-P", "-m", "venv"]')

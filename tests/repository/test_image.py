@@ -193,7 +193,7 @@ def test_every_installed_subcommand_works_when_run_from_a_source_checkout(instal
     assert tested == set(SUB_COMMANDS)
 
 
-def test_server_uses_environment_variables_instead_of_the_default_flags_of_the_image(installed, tmp_path):
+def test_environment_variables_override_the_default_server_flags_in_the_container_image(installed, tmp_path):
     """A Docker Compose file typically configures the server this way."""
 
     class Container(EtcdProcess):

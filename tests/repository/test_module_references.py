@@ -29,6 +29,6 @@ def test_every_module_named_in_a_command_exists():
     assert [f"{path}: {name}" for path, name in sorted(named) if name not in existing] == []
 
 
-def test_module_name_of_a_child_process_is_written_in_full():
+def test_module_names_for_child_processes_are_not_built_with_f_strings():
     """The test above cannot check a name that an f-string builds."""
     assert [name for path, name in modules() if COMPUTED_MODULE_NAME.search(path.read_text())] == []

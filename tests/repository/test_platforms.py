@@ -12,7 +12,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.mark.all  # This test repeats the type check for another platform.
-def test_server_uses_no_function_that_macos_lacks(tmp_path: Path) -> None:
+def test_server_uses_only_functions_that_are_available_on_macos(tmp_path: Path) -> None:
     """mypy knows the standard library of each platform and understands hasattr."""
     pytest.importorskip("mypy")
     command = [sys.executable, "-m", "mypy", "--platform=darwin", f"--cache-dir={tmp_path}", "pyetcd"]

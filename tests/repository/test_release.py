@@ -142,7 +142,7 @@ def test_nothing_is_published_before_all_tests_have_passed() -> None:
     assert [name for name, job in jobs.items() if job.get("permissions", {}).get("contents") == "write"] == ["publish"]
 
 
-def test_every_python_that_is_tested_gets_a_compiled_wheel() -> None:
+def test_every_tested_python_version_gets_a_compiled_wheel() -> None:
     from tests.clusters.python_versions import PYTHONS
 
     built = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["cibuildwheel"]["build"]

@@ -19,7 +19,7 @@ from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped_cluster import TICK, SteppedCluster
 
 
-def test_isolated_follower_fails_a_write_with_deadline_exceeded_if_no_leader_was_known() -> None:
+def test_write_fails_with_deadline_exceeded_if_an_isolated_follower_has_already_lost_its_leader() -> None:
     """A write that arrived while the follower still knew a leader fails with the etcd timeout error."""
     cluster = SteppedCluster()
     follower = cluster.third
@@ -95,7 +95,7 @@ def stop_leader(cluster: SteppedCluster, monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 @pytest.mark.parametrize("writer", [2, 3])
-def test_stopping_leader_passes_the_writes_of_its_followers_to_the_new_leader(
+def test_writes_forwarded_by_followers_succeed_while_the_leader_shuts_down(
     writer: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The old leader holds the writes during the transfer, and must not disconnect before it has sent them."""

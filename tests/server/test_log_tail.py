@@ -42,7 +42,7 @@ def test_raft_log_is_kept_longer_for_a_member_whose_snapshot_took_longer_to_tran
     assert tail.next_truncation(2000, 5000.0, lambda: {2: 3}) == 1990
 
 
-def test_leader_keeps_entries_for_a_dead_follower_until_30_seconds_after_sending_a_snapshot() -> None:
+def test_leader_keeps_log_entries_for_30_seconds_after_a_snapshot_transfer_if_the_follower_is_down() -> None:
     tail = RaftLogRetention(10, is_connected=lambda _: False)
     tail.snapshot_started(2, 0.0)
     tail.snapshot_sent(2, True, 1.0)

@@ -5,7 +5,7 @@ import pytest
 from pyetcd.server.corruption.peer_hashes import PeerHash, peer_hash
 
 
-def test_omitted_fields_are_zero():
+def test_fields_missing_from_a_peer_hash_response_default_to_zero():
     assert peer_hash({"header": {"revision": 7}, "hash": 5}) == PeerHash(hash=5, compact_revision=0, revision=7)
 
 

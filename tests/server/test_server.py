@@ -58,7 +58,7 @@ def test_stopping_the_server_frees_its_listen_address_at_every_lifecycle_stage(
     run(live)
 
 
-def test_starting_the_server_raises_an_exception_if_it_is_stopped_before_it_is_ready() -> None:
+def test_start_raises_an_exception_if_the_server_is_stopped_during_startup() -> None:
     async def live(reactor: LoopReactor) -> None:
         server = new_server(reactor, "memory", "m")
         starting = server.start()
@@ -69,7 +69,7 @@ def test_starting_the_server_raises_an_exception_if_it_is_stopped_before_it_is_r
     run(live)
 
 
-def test_failed_construction_leaves_no_open_files(tmp_path: Path) -> None:
+def test_server_leaves_no_files_open_if_its_constructor_fails(tmp_path: Path) -> None:
     """The data directory is in use. The second server releases its address, and the first keeps running."""
 
     async def live(reactor: LoopReactor) -> None:

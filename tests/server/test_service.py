@@ -71,7 +71,7 @@ def test_waiting_for_startup_fails_if_the_service_is_stopped_before_it_has_a_quo
     assert_unlocked(tmp_path)
 
 
-def test_waiting_for_startup_fails_with_the_reason_if_the_configuration_is_invalid(tmp_path):
+def test_waiting_for_startup_fails_with_an_explanation_if_the_configuration_is_invalid(tmp_path):
     async def scene(reactor):
         service = EtcdService(flags(tmp_path, "--heartbeat-interval=1000"), reactor)
         with pytest.raises(FatalExit):

@@ -96,7 +96,7 @@ def places(size: int) -> list[int]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("reader", READERS)
-def test_flipped_byte_is_detected_or_does_not_affect_the_result(
+def test_reading_an_sst_file_with_a_corrupt_byte_either_fails_or_returns_the_correct_data(
     good: Path, answers: dict[str, Any], tmp_path: Path, reader: str
 ) -> None:
     blocks = table_of(good).stat().st_size - 3000

@@ -108,7 +108,7 @@ def test_directory_lock_stays_held_across_an_exec_call_and_is_released_when_the_
     os.close(lock_directory(str(tmp_path)))
 
 
-def test_lock_owner_is_found_even_if_the_first_read_of_the_kernel_lock_list_misses_it(tmp_path, monkeypatch):
+def test_directory_lock_holder_is_found_even_if_the_kernel_lock_list_is_briefly_incomplete(tmp_path, monkeypatch):
     """The kernel lock list is /proc/locks."""
     held = lock_directory(str(tmp_path))
     incomplete, read = [[]], directory_module._listed_locks

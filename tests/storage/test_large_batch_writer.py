@@ -82,7 +82,7 @@ def test_crash_before_the_commit_discards_all_staged_writes(
     last.abandon()
 
 
-def test_commit_writes_all_rows_even_if_writing_some_rows_in_advance_failed(
+def test_commit_writes_all_rows_of_a_large_batch_even_if_staging_them_on_disk_failed(
     backend: RocksBackend, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def full(rows: object) -> bool:

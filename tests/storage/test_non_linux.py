@@ -57,9 +57,7 @@ def test_wal_falls_back_to_pwrite_and_fdatasync_if_pwritev_is_unsupported(
     assert [entry.index for entry in log.read().entries] == [1, 2]
 
 
-def test_synced_write_does_not_try_the_fallback_after_an_io_error(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_synced_write_fails_without_retrying_after_an_io_error(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """The write raises the error instead."""
     monkeypatch.setattr(os, "pwritev", refusing(errno.EIO))
     calls = Calls(monkeypatch)

@@ -78,7 +78,7 @@ def test_wal_recovers_when_the_last_write_is_truncated_at_any_byte(tmp_path: Pat
     assert seen == {3, 4, 5}
 
 
-def test_wal_recovers_when_the_last_write_is_zeroed_from_any_offset_to_its_end(tmp_path: Path) -> None:
+def test_wal_recovers_if_any_suffix_of_the_last_write_is_replaced_with_zeros(tmp_path: Path) -> None:
     log, start, end = written(tmp_path / "wal")
     data = Path(log.contents.segments[0].path).read_bytes()
     assert {survives(variants(tmp_path, data[:cut] + bytes(len(data) - cut))) for cut in range(start, end)} == {3, 4, 5}

@@ -130,9 +130,7 @@ class Follower:
 
 
 @pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 150), marks=pytest.mark.all)], ids=str)
-def test_recovery_after_random_follower_operations_returns_the_same_log_as_an_in_memory_copy(
-    tmp_path: Path, seeds: range
-) -> None:
+def test_follower_recovers_the_expected_raft_log_after_random_storage_operations(tmp_path: Path, seeds: range) -> None:
     for seed in seeds:
         print("seed", seed)
         follower = Follower(tmp_path / str(seed), Random(seed))
@@ -183,7 +181,7 @@ def test_overwritten_entries_are_not_replayed_even_if_their_replacements_are_alr
     assert (log.read(4).entries, log.read(4).last_index) == ([], 4)
 
 
-def test_recovery_discards_entries_that_follow_a_snapshot_but_have_an_older_term(tmp_path: Path) -> None:
+def test_recovery_discards_uncommitted_old_term_entries_that_were_imported_after_a_snapshot(tmp_path: Path) -> None:
     """An earlier pyetcd version imported such entries from etcd."""
     create_wal(str(tmp_path / "wal"), METADATA, segment_size=4096, index=9)
     log = SteppedLog(tmp_path / "wal", applied=8)

@@ -29,7 +29,7 @@ def test_jobs_run_in_order_on_a_thread_and_callbacks_run_on_the_loop() -> None:
     assert heard[:50] == [None] * 50 and str(heard[50]) == "broken"
 
 
-def test_stepped_worker_runs_no_job_until_it_is_stepped_or_closed() -> None:
+def test_stepped_worker_runs_jobs_only_when_step_or_close_is_called() -> None:
     worker = SteppedWorker()
     trace: list[object] = []
     worker.submit(lambda: trace.append("first"), trace.append)

@@ -57,7 +57,7 @@ def test_leader_change_fault_transfers_leadership() -> None:
             before.faults.change_leader()
 
 
-def test_injecting_leader_loss_on_the_leader_makes_the_other_members_elect_a_new_leader() -> None:
+def test_cluster_elects_a_new_leader_after_a_leader_loss_is_injected() -> None:
     """The no_leader() fault isolates the member, which then rejects requests that require a leader."""
     with EtcdCluster(3) as cluster, Raw(cluster.leader.endpoint) as lonely:
         cut_off = cluster.leader

@@ -105,7 +105,7 @@ def test_client_port_of_the_test_server_rejects_cross_site_requests_by_default(e
     assert refused.value.code == 421
 
 
-def test_cors_and_host_whitelist_flags_allow_other_sites() -> None:
+def test_server_accepts_cross_origin_requests_with_wildcard_cors_and_host_whitelist_flags() -> None:
     etcd = ControlProcess("--cors=*", "--host-whitelist=*")
     try:
         assert allowed_origin(etcd, Host="other.example") == "*"

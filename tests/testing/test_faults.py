@@ -43,7 +43,7 @@ def test_advancing_the_clock_expires_only_leases_whose_ttl_has_elapsed(etcd: Etc
     assert [lease.ID for lease in left.leases] == [5000]
 
 
-def test_leader_loss_fault_fails_requests_until_it_ends(etcd: Etcd, raw: Raw) -> None:
+def test_requests_fail_only_while_the_no_leader_fault_is_active(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a", HAS_LEADER)
     with etcd.faults.no_leader():
         assert error_message(raw.put("a", metadata=HAS_LEADER)) == "etcdserver: no leader"

@@ -44,7 +44,7 @@ def test_json_file_of_initial_keys_may_contain_escapes_and_any_indentation(
     assert contents(tmp_path, json.dumps(written, indent=indent).replace("/", "\\/")) == stored
 
 
-def test_json_numbers_are_stored_as_written(tmp_path: Path) -> None:
+def test_json_numbers_in_a_seed_file_keep_their_original_formatting(tmp_path: Path) -> None:
     assert contents(tmp_path, '{"/a": 1e3, "/b": [1.10]}') == {"/a": "1e3", "/b": "[1.10]"}
 
 
@@ -65,6 +65,6 @@ def test_yaml_binary_values_are_decoded(tmp_path: Path) -> None:
         ("a: [!!binary aGk=]\n", "binary data"),
     ],
 )
-def test_invalid_file_is_rejected_with_the_reason(tmp_path: Path, text: str, complaint: str) -> None:
+def test_invalid_seed_file_is_rejected_with_an_explanation(tmp_path: Path, text: str, complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
         contents(tmp_path, text)

@@ -204,7 +204,7 @@ def test_passwords_and_tokens_are_not_written(tmp_path: Path) -> None:
     assert rpc.AuthUserAddRequest.FromString(second.request) == rpc.AuthUserAddRequest(name="bob", hashedPassword="*")
 
 
-def test_recording_that_reaches_its_size_limit_drops_requests_but_keeps_key_changes(
+def test_recording_drops_requests_but_keeps_watch_events_after_reaching_its_size_limit(
     tmp_path: Path,
 ) -> None:
     writer, values = started(tmp_path, max_bytes=50_000), random.Random(1)

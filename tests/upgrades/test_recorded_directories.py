@@ -32,7 +32,7 @@ def unpacked(name: str, server: Server) -> Server:
 
 
 @pytest.mark.parametrize("version", [RECORDED_COMMITS[0], *BETWEEN, RECORDED_COMMITS[-1]])
-def test_server_started_on_a_data_directory_from_an_earlier_version_keeps_the_data_and_accepts_writes(
+def test_server_keeps_its_data_and_accepts_writes_after_an_upgrade_from_an_earlier_version(
     version: str, told: Any, tmp_path: Path
 ) -> None:
     with unpacked(version, Server(command_under_test(), tmp_path)) as server:

@@ -20,7 +20,7 @@ JOURNALS = sorted((RECORDED / "journals").glob("*/*.json"))
 
 
 @pytest.mark.parametrize("recorded", JOURNALS, ids=lambda path: f"{path.parent.name}-{path.stem}")
-def test_migration_state_file_from_an_earlier_version_is_read_and_keeps_all_its_fields(
+def test_migration_state_file_from_an_earlier_version_can_be_updated_without_losing_fields(
     recorded: Path, tmp_path: Path
 ) -> None:
     (tmp_path / "migrate").mkdir()

@@ -27,7 +27,7 @@ def fails_later(_store: Store, _revision: int) -> Iterator[None]:
     raise LookupError
 
 
-def test_peer_connection_is_closed_if_hashkv_raises_an_exception_after_it_has_started(
+def test_peer_connection_is_closed_if_an_exception_interrupts_a_hashkv_request(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The failure happens in a later event loop iteration, outside the handler of the connection."""

@@ -9,7 +9,7 @@ from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped import World
 
 
-def test_a_member_of_another_cluster_is_rejected_and_logged_once_with_both_ids() -> None:
+def test_requests_from_another_cluster_are_rejected_and_logged_once_with_both_cluster_ids() -> None:
     log, responses = RecordingLog(), list[Response]()
     peer = PeerHandlers(World().member, "3.7.1", strict=True, log=log)
     sent = MemberIdentity(0xB, 0xC0FFEE, "3.7.1", ()).request_headers()

@@ -101,7 +101,7 @@ def test_slow_request_body_does_not_time_out_while_bytes_keep_arriving() -> None
         assert not connection.closed
 
 
-def test_header_folded_thousands_of_times_is_rejected_with_431() -> None:
+def test_header_with_thousands_of_continuation_lines_is_rejected_with_status_431() -> None:
     """Each continuation line copies the header, so the cost would be quadratic."""
     connection = Talk()
     connection.channel.dataReceived(b"GET / HTTP/1.1\r\nX: y\r\n" + b" z\r\n" * 5000)

@@ -273,7 +273,7 @@ def test_range_stream_fails_if_the_auth_revision_changes_before_it_finishes(worl
 # -- lease expiry -----------------------------------------------------------------------------------------------
 
 
-def test_with_auth_enabled_the_server_revokes_an_expired_lease_as_the_root_user(world: AuthWorld) -> None:
+def test_server_acts_as_root_to_revoke_an_expired_lease_if_auth_is_enabled(world: AuthWorld) -> None:
     world.must("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=3, TTL=2))
     world.must("KV/Put", rpc.PutRequest(key=b"z", lease=3))
     world.expiry.start()

@@ -137,7 +137,7 @@ MAY_NOT = [(user, row) for user in USERS for row in TABLE if user not in SUFFICE
 
 
 @pytest.mark.parametrize(("user", "row"), MAY, ids=label)
-def test_rpc_is_allowed_for_a_user_with_permission(user: str, row: tuple[str, Any, str]) -> None:
+def test_rpc_is_allowed_for_a_user_with_the_required_permission(user: str, row: tuple[str, Any, str]) -> None:
     assert not refused(make_world().call(row[0], row[1], user=user))
 
 

@@ -154,7 +154,7 @@ def test_response_to_a_member_update_does_not_include_a_later_concurrent_update(
     assert [call.sent[0].members[0].peerURLs[0] for call in calls] == ["one", "two"]
 
 
-def test_requests_complete_when_member_add_and_puts_share_an_event_loop_iteration() -> None:
+def test_puts_and_a_member_add_request_succeed_if_they_arrive_in_the_same_event_loop_iteration() -> None:
     cluster = Cluster()
     call = RecordedCall(rpc.MemberAddResponse)
     results = cluster.world.put(b"a")

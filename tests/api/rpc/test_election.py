@@ -140,7 +140,7 @@ def test_election_observer_is_disconnected_if_its_unread_events_are_compacted() 
     assert observer.status == OK
 
 
-def test_failed_linearizable_read_ends_both_the_observe_rpc_and_the_leader_rpc() -> None:
+def test_election_observe_and_leader_rpcs_end_if_a_linearizable_read_fails() -> None:
     """Observe ends with status OK, whereas Leader returns the error."""
     standing = ConcurrencyMember()
     standing.member.linearizable = lambda action, call: action(NoLeader())  # type: ignore[method-assign,assignment]

@@ -80,7 +80,7 @@ def test_request_waits_until_the_member_has_applied_the_entry_that_created_its_a
     assert not getattr(call.sent[0], "canceled", False)
 
 
-def test_stream_messages_are_buffered_until_the_member_applies_the_entry_that_creates_the_token(behind: Behind) -> None:
+def test_stream_messages_are_buffered_until_the_member_learns_of_a_newly_issued_auth_token(behind: Behind) -> None:
     """The messages stay in order, and the buffer is limited for each client."""
     patient, greedy = (behind.start(*CALLS[2], headers=next_token(behind)) for _ in range(2))
     for key in (b"second", b"third"):

@@ -43,7 +43,7 @@ def test_unauthorized_promotion_is_counted_as_a_failure_with_the_auth_error_as_t
     assert world.member.rejections.promotions == {REFUSED_CALLERS[error]: 2}
 
 
-def test_promoting_an_unknown_member_increments_the_failure_counter_with_the_reason_id_not_found() -> None:
+def test_promoting_an_unknown_member_increments_the_counter_of_failed_promotions() -> None:
     world = AuthWorld()
     world.enable()
     ask_both(world, 7)

@@ -53,7 +53,7 @@ def test_grant_without_an_id_generates_a_positive_lease_id() -> None:
     assert 9 in served.member.lessor
 
 
-def test_revoke_deletes_the_keys_at_one_revision() -> None:
+def test_revoking_a_lease_deletes_all_attached_keys_in_a_single_revision() -> None:
     served = WatchMember()
     session, call = served.watch()
     served.grant(5, 60)
@@ -113,7 +113,7 @@ def test_keep_alive_response_encoding_matches_protobuf() -> None:
     assert call.raw == [reply.SerializeToString() for reply in call.sent]
 
 
-def test_stream_ends_with_status_ok_when_the_client_stops_sending() -> None:
+def test_keep_alive_stream_ends_with_status_ok_when_the_client_stops_sending() -> None:
     served = WatchMember()
     session, call = served.keep_alive()
     renew(session, 1)

@@ -122,7 +122,7 @@ def test_lease_does_not_expire_while_its_renewal_is_queued_behind_a_renewal_of_a
     assert ttls(call) == [0, 2] and LEASE in cluster.first.member.lessor
 
 
-def test_former_leader_does_not_report_a_lease_granted_by_the_new_leader_as_missing() -> None:
+def test_former_leader_can_renew_and_query_a_lease_that_the_new_leader_granted() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE + 1, 60)
     cluster.isolated = {1}

@@ -51,7 +51,7 @@ def test_canceled_waiter_is_removed_from_the_queue() -> None:
     assert third.status == OK
 
 
-def test_waiter_canceled_before_its_key_is_written_is_removed_from_the_queue() -> None:
+def test_lock_request_leaves_the_queue_even_if_canceled_before_its_key_is_written() -> None:
     """Whether the caller has to wait is unknown until its transaction is on disk."""
     standing = ConcurrencyMember()
     standing.lock(1)
@@ -85,7 +85,7 @@ def test_waiter_with_a_revoked_lease_fails_when_it_reaches_the_front_of_the_queu
     assert second.status == refused("mutex: session is expired")
 
 
-def test_lock_errors_have_code_unknown_and_the_etcd_message() -> None:
+def test_lock_errors_have_the_same_grpc_status_and_message_as_in_etcd() -> None:
     standing = ConcurrencyMember(max_txn_ops=2)
     assert standing.lock(404).status == refused("etcdserver: requested lease not found")
     assert standing.unlock(b"").status == refused("etcdserver: key is not provided")

@@ -75,7 +75,7 @@ def test_quota_check_assumes_that_a_new_lease_needs_64_bytes() -> None:
     assert 7 not in served.member.lessor and served.alarms == [(MEMBER_ID, 1)]
 
 
-def test_reads_deletes_and_compaction_succeed_when_quota_is_exceeded() -> None:
+def test_exceeding_the_quota_does_not_block_reads_or_deletes_or_compaction() -> None:
     """Transactions without a put also do not count against the quota."""
     served = Tight(COST + 1)
     served.put()

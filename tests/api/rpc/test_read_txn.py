@@ -7,7 +7,7 @@ from pyetcd.state.apply.result import ApplyResult
 from tests.api.rpc.auth_setup import AuthWorld
 
 
-def test_large_read_only_txn_lets_writes_run_but_reads_from_a_single_revision() -> None:
+def test_large_read_only_transaction_sees_a_single_revision_despite_concurrent_writes() -> None:
     world = AuthWorld()
     for number in range(3000):
         world.must("KV/Put", rpc.PutRequest(key=b"k%04d" % number, value=b"old"))

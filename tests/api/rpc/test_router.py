@@ -50,7 +50,7 @@ def test_interceptors_run_in_priority_order_regardless_of_registration_order(ord
 
 @pytest.mark.parametrize("more", [(), ((b"hasleader", b"true"),), ((b"client-api-version", b"3.7"),)])
 @pytest.mark.parametrize("path", [UNARY, ECHO], ids=["unary", "stream"])
-def test_interceptor_added_later_also_applies_to_requests_with_a_cached_route(path: bytes, more: Any) -> None:
+def test_new_interceptor_applies_to_a_request_even_if_the_route_is_already_cached(path: bytes, more: Any) -> None:
     """Each connection caches the routing result for its headers.
 
     Requests with an API version are counted separately.

@@ -140,7 +140,7 @@ def test_client_disconnect_releases_the_database_snapshot(backend: RocksBackend,
     assert len(call.sent) == sent
 
 
-def test_disk_failure_fails_the_snapshot_stream_with_unavailable() -> None:
+def test_snapshot_stream_ends_with_status_unavailable_if_the_disk_fails() -> None:
     def rows(bucket: str) -> Iterator[tuple[bytes, bytes]]:
         yield b"key", b"value"
         if bucket == Bucket.KEY:

@@ -19,7 +19,7 @@ def message(session: Any, **union: Any) -> None:
 PROGRESS = {"progress_request": rpc.WatchProgressRequest()}
 
 
-def test_watch_stream_confirms_the_creation_and_then_sends_events() -> None:
+def test_watch_stream_sends_the_creation_response_before_any_events() -> None:
     served = WatchMember()
     session, call = served.watch()
     served.create(session, b"k")
@@ -30,7 +30,7 @@ def test_watch_stream_confirms_the_creation_and_then_sends_events() -> None:
     assert event.events[0].kv.key == b"k"
 
 
-def test_watch_with_a_past_start_revision_receives_the_history_after_it_is_confirmed() -> None:
+def test_watch_from_a_past_revision_receives_the_creation_response_before_the_past_events() -> None:
     """The server sends the past events in the next event loop iteration."""
     served = WatchMember()
     for _ in range(3):
@@ -57,7 +57,7 @@ def test_server_waits_100_ms_between_history_scans_for_lagging_watchers() -> Non
     assert [(r.watch_id, bool(r.events)) for r in call.take()] == [(1, True)]
 
 
-def test_watch_stream_with_a_full_buffer_sends_again_within_10_ms_of_a_client_read() -> None:
+def test_backlogged_watch_stream_resumes_within_10_ms_after_its_send_buffer_drains() -> None:
     served = WatchMember()
     session, call = served.watch()
     served.create(session, b"k")

@@ -30,7 +30,7 @@ def test_deployment_is_shown_with_field_names_and_without_managed_fields():
     ]
 
 
-def test_field_of_a_newer_kubernetes_version_is_shown_by_number_and_reported():
+def test_unknown_field_in_a_kubernetes_object_is_reported_by_its_protobuf_field_number():
     value = as_protobuf("apps/v1", "Deployment", METADATA, (2, message((900, "new"), (901, ""))))
     assert "  field 900: new" in format_value(b"key", value)
     assert decode_object(value).unknown == ["spec.field 900"]

@@ -114,7 +114,7 @@ def test_recovery_skips_workload_owned_pods_and_finished_jobs():
     assert [name for name, each in objects.items() if skip_reason(each, {})] == ["web-1-a", "j"]
 
 
-def test_recovery_preserves_whether_the_status_of_a_kubernetes_object_is_up_to_date():
+def test_recovery_adjusts_observed_generation_to_the_new_generation_of_a_kubernetes_object():
     """A status is up to date if its ``observedGeneration`` equals the generation of the object."""
     status = {"observedGeneration": 7, "conditions": [{"observedGeneration": 6}]}
     assert with_generation(status, 7, 1) == {"observedGeneration": 1, "conditions": [{"observedGeneration": 0}]}

@@ -98,7 +98,7 @@ def test_bucket_lock_cannot_be_acquired_while_its_holder_keeps_renewing_it(
         BucketLock(objects, "second", lambda _: first.renew_if_due()).acquire()
 
 
-def test_backup_process_that_lost_the_archive_lock_cannot_unlock_it_for_the_new_owner(
+def test_former_holder_of_the_archive_lock_cannot_release_the_lock_of_the_new_holder(
     objects: BucketClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The first process loses the lock because that process does not renew the lock in time."""
@@ -110,7 +110,7 @@ def test_backup_process_that_lost_the_archive_lock_cannot_unlock_it_for_the_new_
     second.renew_if_due()
 
 
-def test_backup_process_acquires_a_free_archive_lock_or_its_own_lock_without_waiting(
+def test_archive_lock_is_acquired_without_waiting_if_free_or_already_held_by_the_same_owner(
     objects: BucketClient,
 ) -> None:
     waits = list[str]()

@@ -49,7 +49,7 @@ def test_any_modification_of_encrypted_file_is_detected(monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize(("name", "archive"), [("other", "archive"), ("file", "other")])
-def test_decryption_fails_if_the_file_was_encrypted_for_another_name_or_archive(name: str, archive: str) -> None:
+def test_decryption_fails_with_the_wrong_file_name_or_archive_id(name: str, archive: str) -> None:
     with pytest.raises(CorruptArchive):
         decrypted(b"".join(CIPHER.encrypt("file", BytesIO(b"x"))), name, Cipher(KEY, archive))
 
@@ -111,7 +111,7 @@ def test_snapshot_that_is_opened_twice_is_decrypted_only_once(
     assert not first.parent.exists()
 
 
-def test_any_range_of_an_encrypted_file_can_be_decrypted_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_any_byte_range_can_be_decrypted_without_decrypting_the_whole_file(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ciphers, "CHUNK_BYTES", 4)
     for plain in (b"0123456789", b"01234567"):
         data = b"".join(CIPHER.encrypt("file", BytesIO(plain)))

@@ -147,7 +147,7 @@ def test_recording_identifies_the_user_by_token_in_preference_to_the_certificate
     assert isinstance(malformed, Undecoded) and b"SECRET" not in (tmp_path / "calls.bin").read_bytes()
 
 
-def test_request_that_is_rejected_before_it_is_fully_sent_is_marked_as_not_decodable(
+def test_request_is_recorded_as_undecodable_if_the_server_rejects_it_before_the_body_arrives(
     tmp_path: Path,
 ) -> None:
     """The request must not be recorded as an empty request."""
@@ -216,7 +216,9 @@ def test_gateway_request_over_http2_is_decoded(tmp_path: Path) -> None:
         ([(FROM_CLIENT, b"GET /v3/watch HTTP/1.1\r\n\r\n"), (FROM_MEMBER, b"HTTP/1.1 101 OK\r\n\r\n")], "WebSocket"),
     ],
 )
-def test_undecodable_connection_is_recorded_with_a_reason(tmp_path: Path, traffic: Traffic, reason: str) -> None:
+def test_recording_explains_why_a_connection_could_not_be_decoded(
+    tmp_path: Path, traffic: Traffic, reason: str
+) -> None:
     """The decoder still decodes the other connections."""
     first, *_, last = decode(tmp_path, traffic, [post("/v3/kv/put", PUT_JSON), respond(PUT_RESULT)])
     assert reason in first.reason and last.request == REQUEST

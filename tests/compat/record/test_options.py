@@ -54,7 +54,9 @@ def test_invalid_option_prints_a_one_line_error_and_creates_no_files(
 @pytest.mark.parametrize(
     "option", ["--duration=0", "--duration=soon", "--duration=-1s", "--max-size=0", "--max-size=x"]
 )
-def test_invalid_limit_is_a_usage_error(option: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_record_command_reports_an_invalid_limit_option_as_a_usage_error(
+    option: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     with pytest.raises(SystemExit, match="2"):
         main(["record", "new", *ROUTE.split(), option])
     assert ": expected " in capsys.readouterr().err

@@ -141,7 +141,7 @@ def test_proxy_preserves_the_identity_of_configured_tls_clients(tmp_path: Path) 
 
 
 @pytest.mark.parametrize(("flag", "reason"), [("--duration=1s", "time limit"), ("--max-size=300k", "size limit")])
-def test_recording_ends_at_its_limit_while_the_proxy_keeps_forwarding_requests(
+def test_proxy_stops_recording_but_keeps_forwarding_when_the_size_or_time_limit_is_reached(
     etcd: EtcdProcess, tmp_path: Path, flag: str, reason: str
 ) -> None:
     with RecordingProxy(tmp_path, [etcd.url], [flag]) as proxy:

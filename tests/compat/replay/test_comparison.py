@@ -93,7 +93,7 @@ def test_watch_event_is_not_reported_missing_until_the_replay_reaches_its_revisi
     assert fields(comparison.verdict(END)) == ["events (missing)"]
 
 
-def test_replay_reports_an_extra_event_only_if_the_recorded_watch_got_that_far() -> None:
+def test_replay_reports_an_extra_event_only_if_the_recorded_watch_reached_the_revision_of_the_event() -> None:
     assert watcher([A], [A, B]).verdict(END._replace(confirmed=11)) == ENDED_EARLY
     assert fields(watcher([A], [A, B]).verdict(END._replace(confirmed=12))) == ["events (unexpected)"]
 
@@ -102,7 +102,7 @@ def test_replay_reports_an_extra_event_only_if_the_recorded_watch_got_that_far()
     ("start", "recorded", "actual", "expected"),
     [(5, 8, 8, []), (9, 12, 0, OVERTAKEN), (5, 0, 8, OVERTAKEN), (5, 8, 0, None), (9, 0, 8, None), (5, 8, 9, None)],
 )
-def test_watch_cancellation_on_just_one_server_is_a_difference_unless_a_compaction_explains_it(
+def test_replay_reports_a_watch_canceled_on_only_one_server_unless_compaction_is_the_cause(
     start, recorded, actual, expected
 ) -> None:
     comparison = watcher([], [], ReplayState(10, compacted=8), start_revision=start)
@@ -124,7 +124,7 @@ def test_replay_sets_a_start_revision_if_a_watch_would_miss_its_first_recorded_e
     assert watcher([A], []).request.start_revision == 0
 
 
-def test_replay_does_not_report_a_different_value_after_a_replayed_write_was_rejected() -> None:
+def test_replay_treats_a_value_mismatch_as_inconclusive_if_an_earlier_write_was_rejected() -> None:
     """The comparison is inconclusive because the server under test never stored the recorded value."""
     state = ReplayState(10, has_lost_values=True)
     assert watcher([put(b"a", 11, b"large")], [A], state).verdict(END) == VALUES_LOST
@@ -139,7 +139,7 @@ def rebuilt(events, existing: list[bytes]) -> list[tuple[bytes, ...]]:
     ]
 
 
-def test_replay_merges_recorded_deletions_into_ranges_that_contain_no_other_key() -> None:
+def test_replay_combines_single_key_deletes_into_range_deletes_that_affect_no_other_keys() -> None:
     existing = [b"%04d" % number for number in range(1000)]
     events = [delete(key, 11) for key in existing if key != b"0300"]
     assert rebuilt(events, existing) == [(b"0000", b"0299\0"), (b"0301", b"0999\0")]

@@ -101,7 +101,7 @@ def test_replay_skips_a_denied_request_if_the_owner_of_its_token_is_unknown() ->
     assert planned.reasons == {("skipped", ordering.UNKNOWN_USER.reason): 1}
 
 
-def test_lease_renewal_is_replayed_at_the_revision_at_which_the_client_sent_it() -> None:
+def test_lease_renewal_is_replayed_at_the_revision_that_was_current_when_the_renewal_was_sent() -> None:
     request, renewed = rpc.LeaseKeepAliveRequest(ID=7), rpc.LeaseKeepAliveResponse(header={"revision": 10}, ID=7, TTL=5)
     stream = [
         StreamOpened(0, 1, Origin(RPCS["Lease.LeaseKeepAlive"].path)),
@@ -135,7 +135,7 @@ def test_read_of_a_future_revision_is_replayed_before_that_revision_exists() -> 
     assert Planned([failure("KV.Range", 5, 6, FUTURE, {"revision": 12})], puts(1, 2, 3)).revisions == [11]
 
 
-def test_replay_does_not_judge_a_failed_txn_that_may_have_raced_with_another_write() -> None:
+def test_replay_reports_a_failed_transaction_as_undecided_if_another_write_was_concurrent() -> None:
     error = failure("KV.Txn", 2, 3, NO_LEASE, SWAP)
     assert Planned([error], puts(1, 3.5)).reasons == {("undecided", ordering.RACED_WITH_WRITE.reason): 1}
     later_write = call("KV.Put", 3.2, 3.4, 12)
@@ -174,7 +174,7 @@ def test_replay_attributes_a_deletion_only_to_a_request_that_could_have_caused_i
     assert step.position[:2] == (11, phase)
 
 
-def test_replay_marks_a_request_as_uncertain_if_auth_settings_may_have_changed() -> None:
+def test_replay_marks_the_result_of_a_request_as_uncertain_if_permissions_may_have_changed() -> None:
     """The permissions are unknown during an auth change and after an auth change that was not recorded."""
     change, during = call("Auth.RoleAdd", 1, 3, 10), call("KV.Range", 2, 4, 10)
     between, after = call("KV.Range", 4, 4.5, 10), call("KV.Range", 7, 8, 10)
@@ -210,6 +210,6 @@ def test_replay_ignores_a_progress_notification_unless_it_is_newer_than_the_watc
     assert isinstance(asked, Progress) and end.confirmed == confirmed
 
 
-def test_watch_requests_without_a_response_are_skipped_and_counted() -> None:
+def test_replay_counts_watch_requests_as_skipped_if_they_have_no_recorded_response() -> None:
     planned = Planned(watch((1, CREATE), (2, rpc.WatchRequest(progress_request={}))), [])
     assert planned.reasons == {("skipped", ordering.NO_OUTCOME.reason): 2}

@@ -94,7 +94,7 @@ def test_replay_on_a_correct_server_compares_every_request_and_finds_no_differen
 
 @pytest.mark.all
 @pytest.mark.parametrize("name", ["etcd-3.4", "etcd-3.5", "etcd-3.6"])
-def test_replay_on_an_older_etcd_reports_only_the_missing_range_stream_rpc(shop: Path, name: str) -> None:
+def test_replay_on_an_older_etcd_differs_only_because_the_rangestream_rpc_is_unsupported(shop: Path, name: str) -> None:
     status, report = replay(shop, f"--server={source_program(name)}")
     assert (status, report["complete"], differing_fields(report)) == (1, True, {"KV.RangeStream status"})
     assert "the recorded server reported 3.7.1" in report["notes"][0]
@@ -132,7 +132,7 @@ def test_every_report_format_names_an_oversized_request_without_showing_its_valu
 
 
 @pytest.mark.all
-def test_replay_reports_a_difference_and_stops_if_the_server_has_a_lower_txn_limit(
+def test_replay_stops_and_reports_a_difference_if_max_txn_ops_is_too_low_for_a_recorded_txn(
     shop: Path,
 ) -> None:
     status, report = replay(shop, f"--server={require_tool('etcd')} --max-txn-ops=2")
@@ -276,7 +276,7 @@ def test_replay_applies_the_permissions_of_a_user_who_authenticated_with_a_certi
 
 
 @pytest.mark.all
-def test_recording_without_requests_makes_the_replay_incomplete(tmp_path: Path) -> None:
+def test_replay_reports_an_error_if_the_recording_is_empty(tmp_path: Path) -> None:
     with Server(UPSTREAM_ETCD, tmp_path / "source") as source, RecordingProxy(tmp_path, [source.endpoint]) as proxy:
         assert proxy.stop() == 0
     status, report = replay(proxy.directory)

@@ -443,7 +443,7 @@ def test_follower_retries_proposals_that_were_never_sent_to_the_leader() -> None
     assert not follower.lost
 
 
-def test_voter_with_the_lowest_reachable_id_wins_the_election_after_the_leader_exits() -> None:
+def test_reachable_voter_with_the_lowest_id_wins_the_election_after_the_leader_exits() -> None:
     cluster = Cluster(5)
     cluster.elect(5)
     cluster.cut_off = {1, 5}
@@ -536,7 +536,7 @@ def test_remaining_members_elect_a_leader_after_the_leader_is_removed() -> None:
     assert cluster.members[2].answered == ["a"]
 
 
-def test_only_remaining_voter_becomes_leader_after_it_learns_that_the_leader_was_removed():
+def test_last_remaining_voter_becomes_leader_after_learning_that_the_old_leader_was_removed():
     cluster = Cluster(2)
     leader, last = cluster.elect(1), cluster.members[2]
     leader.engine.propose_conf_change(encode_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 1, b"{}", 7)))

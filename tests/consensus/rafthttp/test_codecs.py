@@ -99,7 +99,7 @@ def test_malformed_chunk_header_is_rejected(wrong: bytes) -> None:
         Unchunker().feed(wrong)
 
 
-def test_the_last_chunk_ends_the_stream() -> None:
+def test_chunked_http_stream_ends_at_a_zero_length_chunk() -> None:
     unchunker = Unchunker()
     assert unchunker.feed(chunk(b"abc") + b"0\r\n\r\n") == b"abc"
     assert unchunker.ended

@@ -27,7 +27,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
     cluster.server.stop()
 
 
-def test_pyetcd_learner_connects_to_etcd_receives_all_entries_and_is_promoted(cluster: Cluster) -> None:
+def test_pyetcd_learner_receives_all_entries_from_an_etcd_cluster_and_is_promoted(cluster: Cluster) -> None:
     async def main() -> None:
         async with following(cluster) as follower:
             await cluster.put_all((f"key{number:04}", "x") for number in range(20))

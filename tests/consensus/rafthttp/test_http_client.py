@@ -104,7 +104,7 @@ def test_response_without_content_length_is_complete_when_the_connection_closes(
 
 
 @pytest.mark.parametrize("received", [b"", OK[:10], OK[:-1]])
-def test_connection_that_ends_before_the_response_is_complete_fails_the_request(peer: Peer, received: bytes) -> None:
+def test_request_fails_if_the_connection_closes_before_the_response_is_complete(peer: Peer, received: bytes) -> None:
     peer.ask()
     if received:
         peer.protocol.dataReceived(received)
@@ -125,7 +125,7 @@ def test_malformed_response_fails_the_request_and_closes_the_connection(peer: Pe
     assert peer.transport.disconnected
 
 
-def test_header_with_a_line_break_fails_the_request_without_revealing_its_value_in_the_error(peer: Peer) -> None:
+def test_request_with_a_line_break_in_a_header_fails_without_revealing_the_header_value(peer: Peer) -> None:
     peer.ask({"Authorization": "secret\r\nX: y"})
     (error,) = peer.results
     assert isinstance(error, ConnectionError) and "secret" not in str(error) and not peer.transport.value()

@@ -139,7 +139,9 @@ def test_interrupted_snapshot_leaves_no_file(tmp_path: Path) -> None:
     assert (arrival.transfers.failures, arrival.transfers.in_flight) == (1, 0)
 
 
-def test_full_disk_fails_the_snapshot_with_status_500(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_incoming_snapshot_is_rejected_with_http_500_if_the_disk_is_full(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     written: list[bytes] = []
 
     def write(descriptor: int, data: bytes, offset: int) -> int:

@@ -82,7 +82,7 @@ def test_out_of_order_appends_are_passed_to_raft_if_the_missing_append_does_not_
     assert len(log.timers) == 1
 
 
-def test_out_of_order_appends_beyond_the_buffer_limit_are_delivered_immediately(
+def test_out_of_order_append_message_is_delivered_immediately_if_the_reorder_buffer_is_full(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(out_of_order_appends, "MAX_HELD_BYTES", 2 * len(append(5)))

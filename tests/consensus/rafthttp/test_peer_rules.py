@@ -42,7 +42,7 @@ def test_posted_message_is_refused_if_malformed_misdirected_or_from_a_removed_me
         ((), raft_pb2.MsgApp, "POST"),
     ],
 )
-def test_peer_message_uses_an_open_stream_that_supports_its_type_or_falls_back_to_http_post(
+def test_peer_message_is_sent_by_http_post_only_if_no_suitable_stream_is_open(
     open_streams: tuple[str, ...], kind: int, expected: str
 ) -> None:
     """An append prefers the msgapp stream to the general message stream."""

@@ -46,7 +46,7 @@ def test_cancellation_logs_no_unhandled_error() -> None:
     assert [result.type for result in results] == [CancelledError]
 
 
-def test_gather_raises_the_exception_of_a_failed_task_with_its_original_type() -> None:
+def test_gather_preserves_the_exception_type_when_a_task_fails() -> None:
     failing = Deferred()
     _, results = asked(failing)
     failing.errback(KeyError("unforeseen"))

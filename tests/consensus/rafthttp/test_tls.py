@@ -87,7 +87,7 @@ def test_stalled_tls_handshake_times_out(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_dialing_https_without_certificates_raises_connection_error() -> None:
+def test_https_connection_to_a_peer_fails_if_peer_tls_is_not_configured() -> None:
     with pytest.raises(ConnectionError, match="peer TLS is not configured"):
         asyncio.run(dial(1.0, None, "https://127.0.0.1:1"))
 

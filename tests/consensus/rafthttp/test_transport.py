@@ -86,7 +86,7 @@ def test_many_queued_heartbeat_responses_do_not_cause_other_messages_to_be_dropp
     run(main())
 
 
-def test_messages_queued_for_a_known_nonmember_are_delivered_after_it_becomes_a_member(run: Run) -> None:
+def test_queued_messages_are_still_delivered_after_their_recipient_joins_the_cluster(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             urls = two.transport.identity.peer_urls
@@ -171,7 +171,7 @@ def test_peer_process_exit_is_reported_once(run: Run) -> None:
     run(main())
 
 
-def test_transport_tells_raft_that_a_message_was_never_sent_only_if_connecting_failed(run: Run) -> None:
+def test_transport_reports_a_message_as_unsent_only_if_the_connection_attempt_failed(run: Run) -> None:
     """After a refused connection, the peer cannot have the message. After a bad response, the peer may."""
 
     async def main() -> None:

@@ -37,7 +37,7 @@ def test_new_member_argument_is_parsed_into_a_name_and_client_and_peer_urls() ->
         "p=http://h:x,http://h:2",
     ],
 )
-def test_invalid_member_address_is_rejected_with_an_example(text: str) -> None:
+def test_error_for_an_invalid_member_address_shows_an_example_of_a_valid_address(text: str) -> None:
     with pytest.raises(MigrateError, match=r"expected NAME=CLIENT_URL,PEER_URL, for example"):
         parse_address(text)
 

@@ -50,7 +50,7 @@ def test_replacement_and_rollback_resume_after_random_kills(kinds: str, tmp_path
             load.settle(replacing.old)
 
 
-def test_no_member_is_added_if_the_program_is_missing_or_its_command_is_invalid(tmp_path: Path) -> None:
+def test_replacement_adds_no_member_if_the_value_of_the_program_option_is_invalid(tmp_path: Path) -> None:
     with Cluster("ooo", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         said = replacing.run("start", *replacing.flags, f"--program={tmp_path / 'mistyped'}", status=1)
         assert "cannot find the executable" in said

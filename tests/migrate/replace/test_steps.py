@@ -41,7 +41,7 @@ def test_rollback_from_any_step_restores_original_members(turns: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_alternating_between_replacement_and_rollback_ends_with_the_members_last_requested(
+def test_cluster_has_the_expected_members_after_alternating_between_replacement_and_rollback(
     seed: int,
 ) -> None:
     """A member that was dropped from the plan during a reversal would never be replaced."""
@@ -139,7 +139,7 @@ def _over(size: int = 3) -> FakeCluster:
     return fake
 
 
-def test_finalizing_a_replacement_restarts_all_members_with_the_leader_restarted_last() -> None:
+def test_finalizing_a_replacement_restarts_the_followers_first_and_the_leader_last() -> None:
     fake = _over()
     leader = fake.view.leader
     fake.exchanges = mark_for_completion(fake.view, fake.exchanges)

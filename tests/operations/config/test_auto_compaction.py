@@ -37,7 +37,7 @@ def test_compactor_with_one_hour_retention_compacts_hourly() -> None:
     assert run(PeriodicCompactor(ns(HOUR), 0.0, 100), 6 * MINUTE, 35) == {10: 100, 20: 109, 30: 119}
 
 
-def test_one_day_retention_waits_a_day_and_then_compacts_hourly() -> None:
+def test_auto_compaction_with_one_day_retention_starts_after_a_day_and_then_runs_hourly() -> None:
     found = run(PeriodicCompactor(ns(24 * HOUR), 0.0, 100), 6 * MINUTE, 265)
     assert found == {240: 100, 250: 109, 260: 119}
 

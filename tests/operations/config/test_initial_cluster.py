@@ -39,7 +39,7 @@ def test_member_ids_and_cluster_id_of_a_three_node_cluster_match_etcd() -> None:
     assert together == 0xEF37AD9DC622A7C4
 
 
-def test_member_id_does_not_depend_on_url_order_or_name() -> None:
+def test_member_id_does_not_depend_on_the_member_name_or_the_order_of_peer_urls() -> None:
     urls = ["http://b:1", "http://a:2"]
     assert member_id(urls, "t") == member_id(reversed(urls), "t")
     one, _ = bootstrap_ids(parse_initial_cluster("x=http://b:1,x=http://a:2"), "t")

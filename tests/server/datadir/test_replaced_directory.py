@@ -87,7 +87,7 @@ def link(directory: Path) -> None:
         (link, "was moved or covered by a mount"),
     ],
 )
-def test_stopping_server_does_not_modify_a_data_directory_that_a_new_server_now_uses(
+def test_old_server_does_not_modify_the_data_directory_of_a_new_server_while_shutting_down(
     tmp_path: Path, change: Callable[[Path], None], told: str
 ) -> None:
     """The new data directory replaced the old data directory at the same path."""

@@ -65,7 +65,7 @@ def test_joining_member_gets_its_member_id_and_cluster_id_from_the_running_clust
         ({"/downgrade/enabled": True}, [], INCOMPATIBLE),
     ],
 )
-def test_join_fails_with_the_reason_if_the_running_cluster_does_not_match_the_member_configuration(
+def test_joining_fails_with_an_explanation_if_the_member_configuration_does_not_match_the_cluster(
     join: Join, responses: dict[str, Any], flags: list[str], error: str
 ) -> None:
     with pytest.raises(ConfigError, match=error):

@@ -116,7 +116,7 @@ def test_lookup_retries_all_failing_name_servers_and_then_reports_an_error(serve
 
 
 @pytest.mark.parametrize("first", [knows, has_no_record])
-def test_no_such_host_response_ends_the_lookup_without_querying_other_name_servers(first: Answer, serve: Serve) -> None:
+def test_dns_lookup_stops_at_the_first_name_server_that_reports_an_unknown_host(first: Answer, serve: Serve) -> None:
     _, second = serve(first, knows)
     with pytest.raises(srv_records.NotFound, match=r"lookup other\. on 127.0.0.1:\d+: no such host"):
         srv_records.lookup("other.")
@@ -196,7 +196,7 @@ def test_ndots_determines_the_order_of_search_names() -> None:
     assert list(resolvers.names("x" * 253)) == ["x" * 253 + "."]
 
 
-def test_resolv_conf_is_parsed_with_limits_and_defaults(tmp_path: Path) -> None:
+def test_resolv_conf_parser_clamps_out_of_range_values_and_uses_defaults_for_invalid_values(tmp_path: Path) -> None:
     file = tmp_path / "resolv.conf"
     file.write_text(
         "# nameserver 1.1.1.1\nnameserver a.name\nnameserver 127.0.0.1\nnameserver ::1\nnameserver 127.0.0.3\n"

@@ -54,7 +54,7 @@ def test_only_writes_are_queued_while_the_server_is_throttled() -> None:
     assert world.passed[4:] == [b"3", b"4"]
 
 
-def test_queued_writes_fail_when_the_mirror_starts_rejecting_writes() -> None:
+def test_queued_writes_fail_when_the_server_switches_from_throttling_to_rejecting_writes() -> None:
     world = World()
     world.fence.set_policy(WritePolicy.SLOW)
     call = world.call(PUT, b"1")

@@ -153,7 +153,7 @@ def test_sigterm_stops_the_server_cleanly_during_a_tls_handshake(tmp_path: Path)
     ends_in_order(server)
 
 
-def test_mirror_exits_cleanly_on_sigterm_and_on_the_stop_command(tmp_path: Path) -> None:
+def test_migration_process_exits_cleanly_on_sigterm_and_on_the_stop_command(tmp_path: Path) -> None:
     """A mirror is a member with additional replication threads."""
     require_tool("etcd")
     source = upstream_server(tmp_path / "source")

@@ -41,7 +41,7 @@ def test_idle_connections_cannot_use_up_the_file_descriptors_that_storage_needs(
     assert b'"level":"error"' not in server.log.read_bytes()
 
 
-def test_world_readable_data_directory_logs_a_warning(tmp_path: Path) -> None:
+def test_server_logs_a_warning_if_the_data_directory_is_world_readable(tmp_path: Path) -> None:
     """CVE-2020-15113: the permissions of an existing directory are reported but not changed."""
     server = Server(command_under_test(), tmp_path)
     server.data_dir.mkdir()

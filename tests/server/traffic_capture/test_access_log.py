@@ -77,7 +77,7 @@ def test_startup_fails_if_the_access_log_cannot_be_opened(tmp_path: Path) -> Non
         pass
 
 
-def test_lines_are_dropped_with_a_warning_while_the_data_disk_is_almost_full(
+def test_access_log_drops_lines_with_a_warning_while_the_data_disk_is_almost_full(
     path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(free_space_check, "RESERVED_BYTES", 1 << 62)

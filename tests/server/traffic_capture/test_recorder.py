@@ -222,7 +222,7 @@ def test_recording_ends_at_its_time_or_size_limit_without_interrupting_open_stre
 
 
 @pytest.mark.parametrize("problem", ["No space left on device", "too slow", "almost full"])
-def test_disk_problem_ends_the_recording_and_does_not_fail_client_requests(
+def test_client_requests_still_succeed_after_a_full_or_slow_disk_stops_the_recording(
     directory: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, problem: str
 ) -> None:
     write, resumed = writer._File.write, threading.Event()

@@ -53,7 +53,7 @@ def test_lease_that_is_granted_and_revoked_between_two_polls_is_not_reported(les
     assert feed.poll() == ({}, [])
 
 
-def test_leases_that_a_snapshot_adds_or_removes_are_reported():
+def test_recorder_reports_added_and_removed_leases_after_a_snapshot_is_installed():
     backend = MemoryBackend()
     lessor, leader = Lessor(backend), Lessor(backend)
     lessor.grant(1, 10, 0.0)

@@ -32,7 +32,9 @@ values = st.binary(max_size=200) | st.sampled_from([16_000, 16_400, 20_000]).map
 
 
 @given(ids, callers, values, st.integers(0, 1 << 62), st.booleans())
-def test_put_entry_keeps_its_fields_and_user_when_decoded_by_the_fast_path(request_id, caller, value, lease, prev_kv):
+def test_fast_decoder_returns_the_original_put_request_and_user_from_a_raft_entry(
+    request_id, caller, value, lease, prev_kv
+):
     request = rpc.PutRequest(key=b"k", value=value, lease=lease, prev_kv=prev_kv)
     data = entry_codec.encode("put", request.SerializeToString(), request_id, caller)
     field, put, found = entry_codec.decode_to_apply(data)
@@ -41,7 +43,7 @@ def test_put_entry_keeps_its_fields_and_user_when_decoded_by_the_fast_path(reque
 
 
 @given(ids, callers, values)
-def test_transaction_entry_keeps_its_fields_and_user_when_decoded_by_the_fast_path(request_id, caller, value):
+def test_fast_decoder_returns_the_original_transaction_and_user_from_a_raft_entry(request_id, caller, value):
     request = kubernetes_update(value)
     data = entry_codec.encode("txn", request.SerializeToString(), request_id, caller)
     field, txn, found = entry_codec.decode_to_apply(data)

@@ -215,7 +215,7 @@ def test_ecdsa_signature_of_the_wrong_size_is_rejected(method: str) -> None:
 # -- expiration -------------------------------------------------------------------------------------------------
 
 
-def test_token_is_valid_from_nbf_until_exp_whether_cached_or_not() -> None:
+def test_cached_and_uncached_jwts_are_valid_only_between_their_nbf_and_exp_times() -> None:
     token = foreign("HS256", {**CLAIMS, "nbf": int(NOW) - 10})
     wall = Wall()
     seen = tokens("HS256", wall=wall)

@@ -16,7 +16,7 @@ BY_GO = {  # from bcrypt.GenerateFromPassword(password, 4) in golang.org/x/crypt
 
 
 @pytest.mark.parametrize("password", BY_GO)
-def test_hashes_written_by_etcd_match_only_their_own_password(password: bytes) -> None:
+def test_password_hash_from_etcd_matches_only_the_correct_password(password: bytes) -> None:
     for other, record in BY_GO.items():
         assert verify_password(password, record) is (other == password)
 

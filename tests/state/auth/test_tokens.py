@@ -49,7 +49,7 @@ def test_random_letters_in_simple_tokens_are_uniformly_distributed() -> None:
     assert max(letters.values()) - min(letters.values()) <= max(letters.values()) // 10
 
 
-def test_each_use_resets_the_token_ttl(tokens: SimpleTokens, time: Time) -> None:
+def test_using_a_token_resets_its_ttl(tokens: SimpleTokens, time: Time) -> None:
     token = tokens.assign("u", 1, tokens.prefix(), 1).encode()
     for _ in range(5):
         time.now += 9
@@ -68,7 +68,7 @@ def test_expired_tokens_do_not_accumulate(tokens: SimpleTokens, time: Time) -> N
 
 
 @given(st.lists(st.tuples(st.sampled_from(["assign", "find", "wait", "forget"]), st.integers(0, 3)), max_size=40))
-def test_simple_token_stays_valid_until_it_is_unused_for_its_ttl_or_is_revoked(steps: list[tuple[str, int]]) -> None:
+def test_simple_token_stays_valid_until_its_idle_timeout_or_revocation(steps: list[tuple[str, int]]) -> None:
     """Random operations are checked against a dictionary of expiry times."""
     time = Time()
     tokens = SimpleTokens(10, time, random.Random(2).randbytes)

@@ -127,7 +127,7 @@ def test_learner_can_be_removed_but_the_last_voter_cannot(strict: bool) -> None:
 
 
 @pytest.mark.parametrize("seconds", [0.1, 4.9])
-def test_removal_is_rejected_until_peers_have_been_connected_for_five_seconds(seconds: float) -> None:
+def test_member_removal_is_rejected_until_peers_have_been_connected_for_five_seconds(seconds: float) -> None:
     """Only a member that is down can be removed without a check of the other members."""
     three = cluster(*(MemberInfo(id, (f"http://{id}:1",), name=str(id)) for id in (1, 2, 3)))
     links = {1: math.inf, 2: seconds, 3: 0.0}
@@ -137,7 +137,7 @@ def test_removal_is_rejected_until_peers_have_been_connected_for_five_seconds(se
     check_removal(three, 2, {1: math.inf, 2: 5.1, 3: 5.1}.__getitem__, strict=True)
 
 
-def test_removal_that_leaves_too_few_started_members_is_rejected_only_with_strict_reconfig_check() -> None:
+def test_member_removal_requires_enough_started_members_only_with_strict_reconfig_check() -> None:
     membership = cluster(VOTER, MemberInfo(4, ("http://w:1",)))
     check_removal(membership, 1, alone, strict=False)
     with pytest.raises(NotEnoughStarted):

@@ -28,7 +28,7 @@ def workload(draw: random.Random, store: Store, model: Model) -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_reads_at_every_revision_match_the_model(seed: int) -> None:
+def test_store_returns_the_same_data_as_a_reference_model_at_every_revision(seed: int) -> None:
     draw = random.Random(seed)
     with small_slices(STORE_SIZES):
         store, model = Store(MemoryBackend()), Model()

@@ -47,7 +47,7 @@ def test_encoding_an_update_increments_the_version_and_preserves_the_create_revi
 
 
 @given(key=keys, create=numbers, mod=numbers, version=numbers, value=values, lease=leases)
-def test_stripping_the_value_from_a_record_also_strips_the_lease_id_unless_told_to_keep_it(
+def test_stripping_the_value_from_a_record_keeps_the_lease_id_only_on_request(
     key: bytes, create: int, mod: int, version: int, value: bytes, lease: int
 ) -> None:
     framed = key_value_codec.frame(encode_kv(key, create, mod, version, value, lease))

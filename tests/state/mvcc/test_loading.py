@@ -55,7 +55,9 @@ def state(store: Store) -> tuple[object, ...]:
 
 @settings(deadline=None)
 @given(st.integers(0, 60), st.lists(requests, max_size=15), st.integers(1, 7))
-def test_loaded_store_equals_the_original_store(fresh: int, then: list[tuple[bytes, bool, bytes]], batch: int) -> None:
+def test_store_has_the_same_state_after_it_is_reloaded_from_its_backend(
+    fresh: int, then: list[tuple[bytes, bool, bytes]], batch: int
+) -> None:
     store = Store(MemoryBackend())
     for n in range(fresh):
         store.put(b"key%d" % (n * 37 % 101), b"value")

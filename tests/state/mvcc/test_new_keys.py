@@ -27,7 +27,7 @@ def put(store: Store, rows: list[PutRow], *, together: bool) -> list[tuple[objec
 
 
 @given(st.lists(st.tuples(PUTS, st.sampled_from(NAMES)), min_size=1, max_size=4))
-def test_batched_puts_equal_individual_puts(transactions: list[tuple[list[PutRow], bytes]]) -> None:
+def test_batched_puts_give_the_same_result_as_individual_puts(transactions: list[tuple[list[PutRow], bytes]]) -> None:
     one, other = Store(MemoryBackend()), Store(MemoryBackend())
     for rows, deleted in transactions:
         assert put(one, rows, together=False) == put(other, rows, together=True)

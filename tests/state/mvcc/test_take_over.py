@@ -49,7 +49,7 @@ def leader():
     return store_with_history(rounds=3)
 
 
-def test_compaction_succeeds_after_installing_a_snapshot_interrupted_the_previous_one(follower, leader):
+def test_compaction_succeeds_if_the_previous_compaction_was_interrupted_by_a_snapshot_installation(follower, leader):
     assert not follower.compact(100).step()
     compact(leader, 100)
     install_snapshot(follower, leader)

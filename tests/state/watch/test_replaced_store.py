@@ -14,7 +14,7 @@ DELETION = 2 + len(KEYS)
 
 
 @pytest.mark.parametrize("slices", range(1, 9))
-def test_no_event_is_lost_or_repeated_if_a_snapshot_is_installed_during_delivery_of_a_large_revision(
+def test_watchers_get_each_event_once_if_a_snapshot_is_installed_during_event_delivery(
     slices: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(incremental_delivery, "SLICE_WORK", 0)

@@ -16,7 +16,7 @@ def receive_snapshot(world: World, puts: int, compaction: int = 0) -> None:
     world.sync()
 
 
-def test_installing_a_snapshot_delivers_each_missed_event_once_and_respects_start_revisions() -> None:
+def test_watchers_receive_each_missed_event_once_after_a_snapshot_is_installed() -> None:
     world = World(puts=1)
     world.stream.create(b"k")
     world.stream.create(b"k", start_revision=7)

@@ -247,7 +247,7 @@ def test_batch_of_events_for_many_watchers_is_sent_in_one_stream_write() -> None
 
 
 @pytest.mark.parametrize("start", [0, 2], ids=["live", "replayed"])
-def test_responses_are_fragmented_only_for_watchers_that_request_it(start: int) -> None:
+def test_responses_are_fragmented_only_for_watchers_that_request_fragmentation(start: int) -> None:
     world = World(fragment_limit=100)
     for key in (b"a", b"b", b"c"):
         world.put(key, b"v" * 50)

@@ -280,7 +280,7 @@ def test_inconsistent_freelist_is_rejected(tmp_path: Path, free: list[int], word
 
 @settings(suppress_health_check=NOT_CHECKED, max_examples=examples(200))
 @given(st.lists(st.tuples(st.integers(0, 10**9), st.binary(min_size=1, max_size=8)), min_size=1, max_size=4))
-def test_randomly_corrupted_file_is_either_rejected_or_read_with_sorted_keys(
+def test_reader_reports_corruption_or_returns_sorted_keys_for_a_randomly_corrupted_file(
     tmp_path: Path, changes: list[tuple[int, bytes]]
 ) -> None:
     """The reader must terminate and raise no other exception. Values have no checksum, so they may be corrupt."""

@@ -29,7 +29,7 @@ def test_page_count_estimate_for_rows_of_equal_size_is_within_one_percent(size: 
 
 
 @given(st.lists(st.integers(min_value=0, max_value=1000), min_size=1, max_size=600))
-def test_page_estimate_for_mixed_small_rows_is_within_twenty_percent(sizes: list[int]) -> None:
+def test_estimated_bbolt_page_count_is_accurate_to_20_percent_for_small_rows_of_varying_size(sizes: list[int]) -> None:
     real = pages_of(sizes)
     assert abs(account_of(sizes) - real) <= 2 + real // 5
 
@@ -39,7 +39,7 @@ def test_precomputed_size_estimates_for_small_rows_equal_the_computed_estimates(
     assert LEAF_BYTES[size] == leaf_bytes(size)
 
 
-def test_deleting_rows_lowers_the_size_in_use_but_only_shrinking_lowers_the_file_size() -> None:
+def test_deleting_rows_lowers_the_estimated_size_in_use_but_not_the_estimated_file_size() -> None:
     account = SizeEstimate()
     fresh = account.in_use
     account.bytes += leaf_bytes(1_000_000) + leaf_bytes(300)

@@ -70,7 +70,7 @@ def test_every_branch_node_has_at_least_two_children(rows: list[Row]) -> None:
 
 
 @given(rows_of_any_size)
-def test_leaf_is_filled_before_the_next_leaf_starts(rows: list[Row]) -> None:
+def test_tree_builder_fills_each_leaf_page_before_starting_the_next_page(rows: list[Row]) -> None:
     leaves = [node for node in TreeBuilder(rows, FIRST) if isinstance(node, LeafNode)]
     for left, right in pairwise(leaves):
         first = ELEMENT_BYTES + len(right.rows[0][0]) + len(right.rows[0][1])

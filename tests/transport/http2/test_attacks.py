@@ -304,7 +304,7 @@ class Unseen(dict[int, Any]):
         raise AssertionError("the server iterated over all streams")
 
 
-def test_initial_window_size_setting_that_overflows_the_window_of_any_stream_is_a_flow_control_error() -> None:
+def test_flow_control_error_occurs_if_a_new_initial_window_size_overflows_a_stream_window() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(WAIT)), raw.open(3, headers(WAIT)), f.window_frame(1, 1 << 30))
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 1 << 30}))
@@ -373,7 +373,7 @@ def test_server_acknowledges_every_ping_if_the_ping_rate_is_not_limited() -> Non
     assert answers == [b"12345678"] * 5000
 
 
-def test_message_in_one_byte_frames_uses_memory_proportional_to_its_size() -> None:
+def test_memory_usage_is_proportional_to_message_size_even_if_each_frame_carries_a_single_byte() -> None:
     """CVE-2026-84304: millions of tiny frames fit in the windows, and must not be stored as separate objects."""
     raw = Raw()
     body = bytes(50_000)

@@ -75,7 +75,7 @@ def test_small_response_is_not_blocked_by_a_large_response_on_another_stream() -
     assert ("data", message(b"small")) in raw.answers(3)
 
 
-def test_data_frames_are_as_large_as_the_max_frame_size_of_the_peer_allows_and_no_larger() -> None:
+def test_large_response_is_split_into_data_frames_of_the_maximum_size_that_the_peer_allows() -> None:
     raw = Raw()
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 1 << 20}), f.window_frame(0, 1 << 20))
     raw.feed(raw.call(1, fields=headers(WAIT)), raw.call(3, fields=headers(WAIT)))
@@ -103,7 +103,7 @@ def test_drain_callback_runs_when_pending_data_falls_below_the_low_water_mark() 
     assert drained == [0]
 
 
-def test_call_fails_if_its_callback_for_an_emptied_send_buffer_raises_an_exception() -> None:
+def test_rpc_fails_if_its_drain_callback_raises_an_exception() -> None:
     errors: list[Exception] = []
     raw = Raw(on_error=errors.append)
     raw.feed(raw.open(1, headers(ECHO)))

@@ -72,7 +72,7 @@ def test_ping_ack_waits_only_briefly_for_the_response_to_a_call_in_progress() ->
     assert raw.connection.state.wake_at == 7200.0
 
 
-def test_ping_ack_that_waits_for_a_response_is_sent_when_the_call_is_canceled() -> None:
+def test_deferred_ping_ack_is_sent_when_the_pending_rpc_is_canceled() -> None:
     raw = waiting_with_a_ping()
     assert raw.feed(f.reset_frame(1, f.ErrorCode.CANCEL)) == [PONG]
 
@@ -150,7 +150,7 @@ def test_graceful_stop_waits_five_seconds_for_the_ping_ack() -> None:
 
 @pytest.mark.parametrize("increment", [0, 33, 1 << 20, f.MAX_WINDOW])
 @pytest.mark.parametrize("answered", [False, True])
-def test_window_update_and_ping_have_the_same_effect_in_one_read_as_in_two_reads(
+def test_window_update_and_ping_frames_have_the_same_effect_whether_received_together_or_separately(
     increment: int, answered: bool
 ) -> None:
     """After each response, Go's client sends a WINDOW_UPDATE and a PING in one write, which uses a fast path."""

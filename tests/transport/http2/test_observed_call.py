@@ -91,7 +91,7 @@ def test_observer_is_notified_exactly_once_for_every_way_that_a_json_gateway_cal
     assert watched.ends == [(2.0, *end)]
 
 
-def test_call_observer_records_the_details_of_a_read_only_if_the_read_is_slow() -> None:
+def test_number_of_keys_in_a_response_is_recorded_only_for_slow_requests() -> None:
     watched = Watched()
     call = watched.waiting()
     watched.observer.record_key_count(call, "r", 3, 0.2)

@@ -215,7 +215,7 @@ def test_stop_does_not_wait_for_idle_keep_alive_connections(server: Server) -> N
         assert server.line() == "stopped"
 
 
-def test_stop_fails_running_calls_after_the_grace_period(server: Server, channel: grpc.Channel) -> None:
+def test_calls_in_progress_fail_when_the_shutdown_grace_period_ends(server: Server, channel: grpc.Channel) -> None:
     waiting = channel.unary_unary(WAIT.decode()).future(b"", timeout=30)
     assert channel.unary_unary(UNARY.decode())(b"x", timeout=60) == b"x"
     server.tell("stop 0.3")

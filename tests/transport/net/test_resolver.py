@@ -43,7 +43,7 @@ def names(monkeypatch: pytest.MonkeyPatch) -> SilentServer:
 
 
 @KINDS
-def test_unanswered_lookups_do_not_delay_other_connections(kind: Kind, names: SilentServer) -> None:
+def test_unanswered_dns_lookups_do_not_delay_other_connections(kind: Kind, names: SilentServer) -> None:
     """Each name is looked up once, however many connections wait. The first address that responds is used."""
 
     async def scene(reactor: LoopReactor) -> None:

@@ -71,7 +71,9 @@ def connection(monkeypatch: pytest.MonkeyPatch) -> Iterator[Connection]:
     return Connection(Reader())  # type: ignore[return-value]
 
 
-def test_transport_delivers_a_large_read_in_chunks_over_several_event_loop_iterations(connection: Connection) -> None:
+def test_transport_spreads_the_delivery_of_large_incoming_data_over_several_event_loop_iterations(
+    connection: Connection,
+) -> None:
     connection.transport.data_received(SENT)
     read = [len(connection.reader.got)]
     while connection.turns:

@@ -14,7 +14,7 @@ from tests.upstream_tools import ROOT
 
 
 @pytest.mark.all
-def test_applicable_reactor_tests_of_twisted_pass() -> None:
+def test_reactor_passes_the_applicable_tests_from_the_twisted_test_suite() -> None:
     if not shutil.which(IN_NAMESPACE[0]) or subprocess.run([*IN_NAMESPACE, "true"], capture_output=True).returncode:
         pytest.skip("this system does not let the test create a network namespace")
     command = [sys.executable, "-m", "tests.transport.net.twisted_suite"]

@@ -147,7 +147,7 @@ def test_tls_context_is_cached_until_its_files_change(tmp_path: Path) -> None:
     assert contexts.current() is not second
 
 
-def test_every_mapped_cipher_suite_can_be_enabled_in_openssl() -> None:
+def test_every_supported_cipher_suite_can_be_enabled_in_openssl() -> None:
     names = openssl_names(OPENSSL_NAMES)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.set_ciphers(":".join(names) + ":@SECLEVEL=1")

@@ -101,7 +101,7 @@ def test_revoked_certificate_is_rejected_on_a_grpc_only_port(tmp_path: Path) -> 
         assert not let_in(server, authority.file, alice)
 
 
-def test_allowed_hostname_is_enforced_and_logged_as_in_etcd(tmp_path: Path) -> None:
+def test_client_certificate_without_an_allowed_hostname_is_rejected_and_logged_as_in_etcd(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca")
     good = authority.issue("good", "a", dns=["x.example", "*.good.example"])
     bad = authority.issue("bad", "one.good.example", dns=["x.example"])
