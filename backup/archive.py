@@ -65,8 +65,9 @@ class Archive:
     def _read_idle_marker(self) -> tuple[IdleMarker | None, bool]:
         """Read ``latest.json``, and return ``(marker, has_manifest)``.
 
-        ``marker`` records until when the source cluster is known to have been idle. It is None if the file is missing
-        or corrupt. ``has_manifest`` is true if the file comes from a pyetcd version that also writes ``manifest.json``.
+        ``marker`` holds the latest time at which the source cluster was known to be idle. ``marker`` is None if the
+        file is missing or corrupt. ``has_manifest`` is true if the file comes from a pyetcd version that also writes
+        ``manifest.json``.
         """
         try:
             fields = decode_json(

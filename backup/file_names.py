@@ -40,8 +40,8 @@ class BaseSnapshot(NamedTuple):
 
     A base snapshot is a full copy of the cluster's data, in the format of the Maintenance API.
 
-    ``auth_state`` encodes the source's authentication state in one number. The number is twice the auth revision, plus
-    one if authentication was enabled. ``auth_state`` is 0 if the source did not report its authentication state.
+    ``auth_state`` encodes the cluster's authentication state in one number. The number is twice the auth revision, plus
+    one if authentication was enabled. ``auth_state`` is 0 if the cluster did not report its authentication state.
     """
 
     timeline: int
@@ -122,7 +122,10 @@ def classify_names(names: Iterable[str]) -> tuple[list[BaseSnapshot], list[Chang
 
 
 def _drop_merged(changes: list[ChangeFile]) -> list[ChangeFile]:
-    """Return the change files sorted by revision and time, omitting each file whose changes are all in another file."""
+    """Return the change files sorted by revision and time, without redundant files.
+
+    A file is redundant if another file contains all of its changes.
+    """
     kept: list[ChangeFile] = []
     for each in sorted(changes, key=lambda c: (c.timeline, c.first, c.since, -c.last, -c.until)):
         if not (kept and _contains(kept[-1], each)):

@@ -1,4 +1,7 @@
-"""List the archived changes to selected keys, including deleted keys and revisions that the source has compacted."""
+"""Lists the history of selected keys from a backup archive.
+
+The history includes deleted keys. It also includes revisions that are already compacted in the backed-up cluster.
+"""
 
 from __future__ import annotations
 
@@ -41,9 +44,10 @@ class HistoryQuery(NamedTuple):
 
 
 class HistoryReader:
-    """Reads the changes that a query selects. The methods raise CorruptArchive, ArchiveFileMissing or OSError.
+    """Reads the changes that match a HistoryQuery from a backup archive.
 
-    Files outside the query's time range are not read. If a file has an index, only its matching blocks are read.
+    Files outside the query's time range are not read. If a file has an index, only the matching blocks are read. The
+    methods can raise CorruptArchive, ArchiveFileMissing or OSError.
     """
 
     def __init__(self, archive: Archive, read_rows: RowReader) -> None:

@@ -70,7 +70,7 @@ class KeyIndex:
         return fields["name"], fields["size"], fields["last_revisions"], fields["ends"]
 
     def describes(self, name: str, size: int) -> bool:
-        """Return whether the index belongs to the file with this name and size."""
+        """Return whether this key index was built for the file with the given name and size."""
         return self._fields[:2] == (name, size)
 
     def keys(self) -> list[bytes]:
@@ -79,7 +79,7 @@ class KeyIndex:
         return [_unescape(key) for key in keys] if b"\1" in joined else keys
 
     def find(self, selector: KeySelector) -> list[int]:
-        """Return the positions in this index of the changes to the keys that ``selector`` selects."""
+        """Find the changes whose keys match ``selector``, and return their positions in this index."""
         joined = zlib.decompress(self._keys)
         wanted = SEPARATOR + _escape(selector.key) + (b"" if selector.is_prefix else SEPARATOR)
         found, position, offset = [], 0, 0

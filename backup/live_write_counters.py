@@ -64,9 +64,9 @@ def total(parts: Iterable[WriteStats]) -> WriteStats:
 
 
 class WriteCounter:
-    """Counts writes by key prefix from a watch on a background thread.
+    """Watches a cluster on a background thread, and counts the writes under each key prefix.
 
-    While the watch is not connected, ``problem`` gives the reason.
+    While the watch is disconnected, the attribute ``problem`` gives the reason.
     """
 
     def __init__(self, source: ClusterClient) -> None:
@@ -89,7 +89,7 @@ class WriteCounter:
             raise ClusterError(self.problem)
 
     def take_counts(self) -> tuple[float, dict[str, WriteStats]]:
-        """Return the seconds since the previous call and the counts for that interval."""
+        """Return the seconds elapsed and the write statistics collected since the previous call."""
         with self._lock:
             now = time.monotonic()
             seconds, self._since = now - self._since, now

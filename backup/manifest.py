@@ -1,4 +1,4 @@
-"""The manifest, which records what an archive must contain, so that readers notice the loss of a file."""
+"""The manifest, which lists what a backup archive must contain so that missing files can be detected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Derive an archive's restorable ranges and restore plans from the names of its files."""
+"""Use an archive's file names to find the restorable revisions and the files needed to restore them."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ class Catalog:
     def _extents(self) -> list[RevisionSpan]:
         """The ranges of revisions that the snapshots and change files cover.
 
-        The list includes the ranges of files that the manifest lists but that have been lost.
+        A lost file is included if the archive's manifest still lists the file.
         """
         bases = [RevisionSpan(each.timeline, each.oldest, each.revision) for each in self.bases + self.losses.snapshots]
         return [*bases, *self.stored_revisions, *self.losses.revisions]
@@ -223,8 +223,8 @@ class Catalog:
     def plans(self, revision: int, timeline: int, timestamp: int = 0) -> Iterator[RestorePlan]:
         """Yield every RestorePlan that can restore ``revision``, in order of preference.
 
-        The first plans apply change files to a snapshot at or before ``revision``. The remaining plans read
-        ``revision`` directly from a later snapshot that has not compacted it.
+        The preferred plans start from a snapshot at or before ``revision``, and then apply change files. The other
+        plans use a later snapshot whose history still includes ``revision``.
 
         The arguments are the same as for ``plan_restore``, but ``timeline`` is required.
         """

@@ -157,7 +157,10 @@ def _timeline_at(archive: Archive, timestamp: int) -> _Timeline:
 
 
 def _was_polling(archive: Archive, timeline: _Timeline, timestamp: int) -> bool:
-    """Return whether the backup was polling the source when the backup machine's clock showed ``timestamp``."""
+    """Return whether the backup process was polling the source cluster at ``timestamp``.
+
+    ``timestamp`` is a time on the backup machine's clock.
+    """
     return not any(
         before < timestamp < after and after - before > MAX_ARRIVAL_DELAY_MILLISECONDS
         for block in _blocks_around(archive, timeline.files, timestamp)
@@ -224,10 +227,11 @@ def read_arrivals(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
 
 
 def is_late(block: ArchiveBlock) -> bool:
-    """Return whether a block holds a change that reached the backup too late to tell when the change was written.
+    """Return whether an archive block contains a change whose write time is not known precisely.
 
-    The backup knows only that the change was written after the preceding poll of the source cluster and before the
-    change arrived. The change is late if that interval is longer than MAX_ARRIVAL_DELAY_MILLISECONDS.
+    The backup knows only an interval in which each change was written. The interval starts at the preceding poll of the
+    source cluster and ends when the change arrives. A change is late if the interval is longer than
+    MAX_ARRIVAL_DELAY_MILLISECONDS.
     """
     marks, known, newest = read_marks([block]), block.first - 1, 0
     for timestamp, revision in read_arrivals([block]):

@@ -1,6 +1,7 @@
-"""Format keys and values for display: text unchanged, JSON indented, and Kubernetes objects as YAML.
+"""Format keys and values for display.
 
-Unprintable characters are escaped, so the output cannot control a terminal.
+Plain text is shown unchanged, JSON is indented, and Kubernetes objects are shown as YAML. Unprintable characters are
+escaped, so the output cannot control a terminal.
 """
 
 from __future__ import annotations
@@ -70,7 +71,7 @@ def _escape_character(character: str) -> str:
 
 
 def _printable_strings(value: bytes) -> list[str]:
-    """Return the printable strings in an object whose schema is unknown."""
+    """Extract the readable text from a binary value, as the Unix ``strings`` command does."""
     return [word.decode() for word in re.findall(rb"[ -~]{4,}", value)]
 
 

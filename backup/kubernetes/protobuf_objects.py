@@ -145,7 +145,10 @@ WireFields = list[tuple[int, Any]]
 
 
 def _wire_fields(data: bytes) -> WireFields:
-    """Return the number and the value of each field of a message. A value is an integer or bytes."""
+    """Parse a protobuf message without a schema, and return its ``(field number, value)`` pairs.
+
+    Each value is an integer or bytes.
+    """
     fields: Any = UnknownFieldSet(Empty.FromString(data))
     return [(each.field_number, each.data) for each in fields]
 

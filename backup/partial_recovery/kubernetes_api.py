@@ -27,7 +27,10 @@ class APIRequestRejected(Exception):
 
 
 class ObjectID(NamedTuple):
-    """Identifies an object. ``namespace`` is ignored for a kind that is not namespaced."""
+    """Identifies a Kubernetes object.
+
+    ``namespace`` is ignored for cluster-scoped objects.
+    """
 
     api_version: str
     kind: str

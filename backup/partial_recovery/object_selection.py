@@ -154,9 +154,9 @@ class ObjectSelector:
                     yield each
 
     def _with_dependents(self, selected: list[ArchivedObject]) -> list[ArchivedObject]:
-        """Extend ``selected`` with the objects that the selected objects own, directly or indirectly.
+        """Extend ``selected`` with all direct and indirect dependents of the selected Kubernetes objects.
 
-        Kubernetes deletes owned objects together with their owner, so the owned objects must be recovered too.
+        Kubernetes deletes dependents together with their owner, so the dependents must be recovered too.
         """
         namespaces = {each.id.namespace.encode() for each in selected}
         owned: dict[str, list[ArchivedObject]] = {}
@@ -178,9 +178,9 @@ class ObjectSelector:
 
     @cached_property
     def _definition_paths(self) -> dict[tuple[str, str], bytes]:
-        """The etcd key of each CustomResourceDefinition, by the ``(group, kind)`` that it defines.
+        """A mapping from a custom resource's ``(group, kind)`` to the etcd key of its CustomResourceDefinition.
 
-        The API server's key prefix is removed from each key.
+        The etcd keys do not include the API server's key prefix.
         """
         paths = (path for path in self._values if path.startswith(DEFINITIONS))
         specs = ((path, each.fields["spec"]) for path in paths if (each := self._decode(path, is_required=False)))
@@ -201,9 +201,9 @@ class ObjectSelector:
 
 
 def _parse(value: bytes) -> ArchivedObject:
-    """Decode a stored object.
+    """Decode a Kubernetes object from its value in etcd.
 
-    Raises ValueError if the value is not a Kubernetes object, or if the schemas lack one of its top-level fields.
+    Raises ValueError if the value is not a Kubernetes object, or if pyetcd has no schema for a top-level field.
     """
     try:
         fields, unknown = decode_object(value) if value.startswith(MAGIC) else (json.loads(value), [])

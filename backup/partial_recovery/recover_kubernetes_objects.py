@@ -43,7 +43,7 @@ Result = tuple[Action, str]
 
 
 class ObjectRecovery:
-    """Recovers a set of objects.
+    """Re-creates Kubernetes objects from a backup archive through the Kubernetes API server.
 
     An existing object is changed only if ``overwrite`` is true. No object is ever deleted.
     """
@@ -303,7 +303,10 @@ def _owner_id(archived: ArchivedObject, reference: Object) -> ObjectID:
 
 
 def _has_custom_status(archived: ArchivedObject) -> bool:
-    """Return whether an object is a custom resource with a status. Kubernetes computes the status of built-in kinds."""
+    """Return whether an archived Kubernetes object is a custom resource with a nonempty ``status`` field.
+
+    Only custom resources need their status restored, because Kubernetes recomputes the status of built-in objects.
+    """
     return archived.is_custom and bool(archived.fields.get("status"))
 
 

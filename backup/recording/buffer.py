@@ -128,12 +128,12 @@ class ChangeBuffer:
         return not buffered or all(event in rest for event in events if event.kv.mod_revision == self.last)
 
     def record_mark(self, mark: RevisionTimestamp) -> None:
-        """Record the source's revision at a point in time."""
+        """Store ``mark``, which says what revision the backed-up cluster had at a certain time."""
         with self.changed:
             self._marks.append(mark)
 
     def record_compaction(self, revision: int) -> None:
-        """Record the source's compact revision."""
+        """Record that the source cluster has been compacted at ``revision``."""
         with self.changed:
             self._compacted = revision
 

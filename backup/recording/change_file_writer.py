@@ -72,9 +72,9 @@ class ChangeFileWriter:
                 self.on_late(changes)
 
     def _write_idle_marker(self, mark: IdleMarker) -> None:
-        """Write the idle marker file, which records the latest time at which the source still had no new changes.
+        """Write the idle marker, a file that records when the backed-up cluster was last known to be idle.
 
-        The marker is necessary because no change files are written while the source is idle.
+        The marker is necessary because the backup writes no change files while the cluster is idle.
         """
         self.storage.write_unsynced(IDLE_MARKER_FILE, encode_json(mark._asdict()))
         self.newest_mark, self._has_idle_marker = mark, True

@@ -36,7 +36,10 @@ class PinnedClient(ClusterClient):
         return decode(body)
 
     def server_stream(self, path: str, request: Any, endpoint: str) -> Iterator[bytes]:
-        """Download a snapshot, and check the cluster ID before and after, because snapshot responses omit the ID."""
+        """Stream a snapshot from ``endpoint``, and verify the cluster ID before and after the download.
+
+        These separate checks are needed because snapshot responses do not include the cluster ID.
+        """
         self.status(endpoint)
         yield from super().server_stream(path, request, endpoint)
         self.status(endpoint)

@@ -1,4 +1,7 @@
-"""Recognize a source cluster that was restored from an older backup, even though its cluster ID is unchanged."""
+"""Detects when the cluster being backed up has been restored from an older backup.
+
+The detection works even if the cluster ID has not changed.
+"""
 
 from __future__ import annotations
 
@@ -88,10 +91,12 @@ class SourceGuard:
         return last
 
     def check_position(self) -> None:
-        """Raise TimelineChanged if the source cluster's revision and Raft index show that the cluster was restored.
+        """Raise TimelineChanged if the source cluster's revision and Raft index indicate a restore.
 
-        The cluster counts as restored if its revision has decreased, or if its revision has increased by more than its
-        Raft index has. Neither happens in normal operation, where each new revision needs a Raft log entry.
+        The cluster counts as restored in two cases:
+
+        - The revision has decreased.
+        - The revision has grown by a larger amount than the Raft index. Normally, each revision needs a Raft log entry.
 
         The check reads no past changes, so it also works if the restored cluster has been compacted.
         """

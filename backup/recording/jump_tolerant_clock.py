@@ -28,7 +28,7 @@ class RecordingClock:
         self.reset()
 
     def reset(self) -> None:
-        """Set this clock to the current time of the system clock, even if the time then decreases."""
+        """Set this clock to the system time, even if that moves this clock backward."""
         with self._lock:
             self._monotonic, self._time = time_format.monotonic_now(), time_format.now()
             self._latest = self._time

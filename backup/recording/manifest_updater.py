@@ -114,7 +114,7 @@ class ManifestUpdater:
 
 
 def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> bool:
-    """Return whether ``file`` is no longer needed once the archive begins with the snapshot ``start``."""
+    """Return whether ``file`` can be deleted, given that ``start`` is the oldest snapshot to keep."""
     if file is None or file.timeline != start.timeline:
         return file is not None and file.timeline < start.timeline
     if isinstance(file, ChangeFile):

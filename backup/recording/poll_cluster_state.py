@@ -47,7 +47,9 @@ class SourcePoller:
         self._has_all_leases = False
 
     def poll(self) -> None:
-        """Query the source's revision, compactions and leases once. No request adds an entry to the source's Raft log.
+        """Poll the source cluster once for its current revision, its compact revision and its leases.
+
+        Polling adds no entries to the cluster's Raft log.
 
         Raises TimelineChanged if the revision has decreased, and ClusterError or grpc.RpcError if a request fails.
         """
@@ -79,7 +81,10 @@ class SourcePoller:
             self.buffer.record_mark(RevisionTimestamp(timestamp, revision))
 
     def _revision(self) -> int:
-        """Return the source's revision, and record any new compaction in the buffer."""
+        """Return the current revision of the cluster that is being backed up.
+
+        If the cluster has been compacted since the last poll, also record that compaction in the backup.
+        """
         try:
             # Read at the last known compact revision, so that the read fails if the source has compacted again.
             header = self._header(max(self.compacted, 1))
@@ -96,9 +101,10 @@ class SourcePoller:
         return self.source.range(rpc.RangeRequest(key=b"\0", revision=revision, count_only=True)).header
 
     def poll_hash(self) -> None:
-        """Record the source's HashKV at the newest revision. Raises the same errors as ``poll``.
+        """Request the cluster's HashKV for the newest recorded revision, and add the hash to the backup.
 
-        This request is expensive, because the source reads all its data to compute the hash.
+        The request is expensive, because the cluster reads all its data to compute the hash. This method raises the
+        same errors as the ``poll`` method.
         """
         revision = self.buffer.last
         response = self.source.call(

@@ -88,7 +88,7 @@ class Recorder:
         on_progress()
 
     def report_gap(self, cause: str) -> None:
-        """Count and log a new gap."""
+        """Report a new gap in the backup archive by logging ``cause`` and incrementing the gap counter."""
         self.gap_count += 1
         self.errors.record("the archive has a new gap", cause)
 

@@ -1,4 +1,4 @@
-"""Find the point at which a restarted backup process continues its archive."""
+"""Find the point in an existing archive from which a restarted backup resumes."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ def repair_end(archive: Archive, report: Callable[[ChangeFile, CorruptArchive], 
 
 
 def _save_intact_blocks(archive: Archive, file: ChangeFile) -> ChangeFile | None:
-    """Write the intact blocks at the start of a corrupt file to a new file, and return the new file.
+    """Copy a corrupt file's leading intact blocks into a new file, and return the new file.
 
-    Return None if the file does not start with an intact block.
+    Return None if the corrupt file does not start with an intact block.
     """
     intact, size = None, 0
     with suppress(CorruptArchive):

@@ -157,8 +157,8 @@ class _Cleanup:
         """Delete the archive files that are older than ``start``, without building a new snapshot to replace them.
 
         ``start`` specifies the revision and the time of the cutoff, and need not be an existing snapshot. Every restore
-        needs a snapshot, so the archive is afterward restorable only from its oldest remaining snapshot on. That is
-        true even if earlier change files remain.
+        needs a snapshot, so the oldest remaining snapshot becomes the earliest restore point, even if earlier change
+        files remain.
 
         Nothing is deleted if the archive would lose its last snapshot. If the oldest remaining snapshot is corrupt, the
         method deletes nothing and raises CorruptArchive.

@@ -105,7 +105,7 @@ class Spool(StorageWrapper):
     def upload_changes(self) -> None:
         """Upload the change files in order, so that the archive never has a gap.
 
-        Then upload the idle marker, which records the latest time at which the source still had no new changes.
+        Then upload the idle marker. That file records how long the source cluster has remained unchanged.
         """
         with self._lock:
             timestamp, names = self._queued_until, list(self._changes)

@@ -31,8 +31,8 @@ class SpoolDirectory(DirectoryStorage):
     """The local directory in which a backup process keeps files until they are uploaded or encrypted.
 
     Attributes:
-        writer_id: An ID that is stored in the directory and loaded by ``locked``. A restarted backup process uses this
-            ID to recognize its own lock on a bucket.
+        writer_id: An ID by which a restarted backup process recognizes its own lock on an object storage bucket. The ID
+            is stored in the directory, and the ``locked()`` method loads it.
     """
 
     writer_id = ""

@@ -65,7 +65,10 @@ class ArchiveAPI:
     # -- timeline ----------------------------------------------------------------------------------------------------
 
     def timeline(self, params: Params) -> dict[str, Any]:
-        """Return a histogram of the changes between ``since`` and ``until``, which default to the entire archive."""
+        """Return a histogram of the archived changes over time.
+
+        The parameters ``since`` and ``until`` limit the time range. By default, the histogram covers the whole archive.
+        """
         ranges = self._view.ranges
         begin = min(each.since for each in ranges)
         end = max(begin + 1000, *(each.until for each in ranges))
@@ -120,7 +123,7 @@ class ArchiveAPI:
         }
 
     def keys(self, params: Params) -> dict[str, Any]:
-        """Return a page of the keys that existed at the revision that the request selects (see ``_select_position``).
+        """Return one page of the key listing at the requested revision (see ``_select_position``).
 
         The optional ``since`` parameter selects a second revision, encoded as in ``ArchivePosition.number``. The page
         then lists the keys that changed between the two revisions instead.
@@ -186,10 +189,10 @@ class ArchiveAPI:
     # -- history of one key ------------------------------------------------------------------------------------------
 
     def versions(self, params: Params) -> dict[str, Any]:
-        """Return a page of the changes to a key, newest first.
+        """Return one page of a key's history, newest change first.
 
-        The request parameter ``step`` is the last position to include, as one integer that combines a timeline number
-        and a revision.
+        The request parameter ``step`` selects the newest revision to include. The parameter is one integer that encodes
+        both the archive's timeline number and the revision (see ``ArchivePosition.number``).
         """
         key = _decode_key(params["key"])
         found, following = _page(self._finder.versions(key, self._parse_position(params["step"])), VERSIONS_PAGE)

@@ -91,7 +91,7 @@ class ArchiveView:
         self._listing_due = started + max(LISTING_SECONDS, 20 * (time.monotonic() - started))
 
     def refresh(self) -> None:
-        """List the files again, unless the listing is recent."""
+        """Refresh the cached list of the archive's files, unless the list was refreshed recently."""
         if time.monotonic() >= self._listing_due:
             self.list_files()
 

@@ -59,7 +59,9 @@ class Listing(NamedTuple):
         return found[:PAGE_SIZE], found[PAGE_SIZE].name if len(found) > PAGE_SIZE else None
 
     def descend_single_folders(self, prefix: bytes) -> bytes:
-        """Descend from the folder ``prefix`` through folders that contain only one subfolder, and return the prefix.
+        """Extend the key prefix ``prefix`` for as long as its only child is a single folder.
+
+        Return the result.
 
         For example, if the only keys are ``/a/b/x`` and ``/a/b/y``, the prefix ``/`` becomes ``/a/b/``.
         """
