@@ -1,7 +1,9 @@
-"""Migrate a running etcd cluster to pyetcd without losing a revision, with rollback.
+"""Migrate a running etcd cluster to pyetcd without losing a revision.
 
-This package is separate from the server. It reads the source through the client API, and it controls the mirroring
-member only through the interfaces in mirror_interface.py.
+A migration can be rolled back.
+
+This package is separate from the server. The package reads from the source cluster through the client API, and controls
+the new pyetcd member only through the interfaces in mirror_interface.py.
 """
 
 if __name__ != "pyetcd.migrate":

@@ -223,8 +223,11 @@ def _peer_pidfd(connection: socket.socket) -> Iterator[int]:
 
 
 class NotRunning(MigrateError):
-    """No process listens on the control socket, because the directory has no migration or the migration is stopped."""
+    """The error raised when no process is listening on a migration's control socket.
+
+    Either the data directory has no migration, or the migration is stopped.
+    """
 
 
 class RequestInterrupted(NotRunning):
-    """The process exited before it responded, so the request may or may not have been executed."""
+    """The migration process exited before it responded, so the request may or may not have been executed."""

@@ -68,7 +68,10 @@ def fence_effect(fence: str, auth_enabled: bool) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """A lease of the source. ``id`` is in hexadecimal, and ``ttl`` is the granted TTL in seconds."""
+    """A lease in the source cluster.
+
+    ``id`` is in hexadecimal, and ``ttl`` is the granted TTL in seconds.
+    """
 
     id: str
     ttl: int
@@ -114,9 +117,9 @@ class SourceUsage:
         return [*found, ("direct clients", "; ".join(filter(None, (self._activity() or quiet, self._blind_spot()))))]
 
     def cutover_warnings(self, fence: str, *, auth_enabled: bool, forwards: bool) -> list[str]:
-        """Return the warnings to show before a cutover about clients that still use the source.
+        """Return warnings about clients that still use the source cluster, for display before a cutover.
 
-        ``forwards`` is true if the mirror forwards client writes to the source.
+        ``forwards`` is true if the new member forwards client writes to the source cluster.
         """
         activity, blind_spot = self._activity(), self._blind_spot()
         # A mirror that forwards writes also forwards lease renewals. In that case, a renewed lease does not prove that
@@ -177,7 +180,8 @@ class RenewalDetector:
     def add(self, leases: Iterable[rpc.LeaseTimeToLiveResponse], requested: float, received: float) -> None:
         """Record the remaining TTLs of ``leases``.
 
-        The source measured the TTLs at an unknown time between the timestamps ``requested`` and ``received``.
+        ``requested`` is the time when the TTLs were requested, and ``received`` is the time when the responses arrived.
+        The source cluster measured the TTLs at some point in between.
         """
         self.undecided = {}
         for lease in leases:
@@ -190,10 +194,10 @@ class RenewalDetector:
 
     @property
     def expects_renewal(self) -> bool:
-        """Whether a longer observation could reveal another lease renewal.
+        """Whether observing the source cluster for longer could reveal another lease renewal.
 
-        Clients usually renew a lease after a third of its TTL. The result is True if some lease has not been due for
-        renewal yet, but should be due within the longest observation (MAX_SECONDS).
+        Clients usually renew a lease after a third of its TTL. The result is True if a lease's renewal is not due yet,
+        but is expected within the observation's time limit (MAX_SECONDS).
         """
         return any(_interval(ttl) < MAX_SECONDS for ttl in self.undecided.values())
 
@@ -203,12 +207,12 @@ def _interval(ttl: int) -> float:
 
 
 def observe_usage(source: ClusterClient, own_watches: int = 0) -> SourceUsage:
-    """Read the source's metrics and leases for a few seconds, and return a summary of its clients' activity.
+    """Observe the source cluster's metrics and leases for a few seconds, and summarize the client activity.
 
-    The function does not write to the source. ``own_watches`` is the number of watch streams that the caller has open.
+    The function does not write to the cluster. ``own_watches`` is the number of watch streams that the caller has open.
     The summary excludes those streams.
 
-    Raises ClusterUnavailable if the source does not respond, and grpc.RpcError if the source rejects a request.
+    Raises ClusterUnavailable if the cluster does not respond, and grpc.RpcError if the cluster rejects a request.
     """
     with closing(MemberMetrics(source)) as metrics:
         ids, detector, readings = lease_ids(source)[:MAX_LEASES], RenewalDetector(), [metrics.read()]
@@ -235,7 +239,7 @@ def observe_usage(source: ClusterClient, own_watches: int = 0) -> SourceUsage:
 
 
 def count_requests(readings: Sequence[dict[str, Counters]], own_watches: int) -> dict[str, Any]:
-    """Count the requests and open streams of the source's clients.
+    """Count the client requests and the open client streams on the source cluster.
 
     Args:
         readings: Samples of the members' request counters, oldest first.

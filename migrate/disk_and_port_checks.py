@@ -1,4 +1,4 @@
-"""Check that this machine can run the new member: its disk space, its storage quota and its ports."""
+"""Check the disk space, the storage quota and the ports for the new member on this machine."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ DEFAULT_QUOTA = 2 << 30
 
 
 def free_space(folder: Path) -> tuple[Path, int]:
-    """Return the nearest existing directory at or above ``folder``, and its free space in bytes."""
+    """Return ``(directory, free bytes)`` for ``folder``.
+
+    If ``folder`` does not exist, ``directory`` is the nearest parent directory that exists.
+    """
     existing = next(each for each in (folder, *folder.parents) if each.exists())
     return existing, shutil.disk_usage(existing).free
 
@@ -35,10 +38,10 @@ def check_disk(data_dir: Path, source_bytes: int) -> Finding:
 
 
 def check_quota(quota_bytes: int, source_bytes: int) -> Finding:
-    """Check that the new member's storage quota is larger than ``source_bytes``, the size of the source's data.
+    """Check that the new member's storage quota is larger than the source cluster's data (``source_bytes``).
 
-    ``quota_bytes`` is the value of --quota-backend-bytes. 0 selects the default quota, and a negative value disables
-    the quota.
+    ``quota_bytes`` is the value of --quota-backend-bytes. The value 0 selects the default quota, and a negative value
+    disables the quota.
     """
     quota = quota_bytes or DEFAULT_QUOTA
     if 0 < quota <= source_bytes:

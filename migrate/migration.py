@@ -130,24 +130,24 @@ class Migration:
     # -- lifecycle ---------------------------------------------------------------------------------------------------
 
     def prepare(self) -> None:
-        """Build the data directory that the member starts with.
+        """Prepare the new member's data directory before the member starts.
 
         Raises MigrateError in these cases:
 
-        - Another process already accepts writes as the primary, using a copy of this data directory.
-        - The migration is already complete, or the directory has the data of a regular member.
-        - An endpoint belongs to a cluster other than the source.
-        - The initial copy fails.
+        - Another process is running on a copy of this data directory, and has taken over from the source cluster.
+        - The migration is already complete, or the directory belongs to a member that is not part of a migration.
+        - An endpoint does not belong to the source cluster.
+        - Copying the source cluster's data fails.
         """
         self.fence.primary_lease.check_no_other_primary()
         self._remove_leftover_fence()
         self.preparer.run()
 
     def _remove_leftover_fence(self) -> None:
-        """Unblock writes to the source if the previous migration process left them blocked.
+        """Unblock writes to the source cluster if the previous migration process left them blocked.
 
-        This step runs before the copy, because writes would otherwise stay blocked during a copy that may take hours.
-        If the step fails, a periodic task keeps retrying it after the member has begun to serve clients.
+        This step runs before the data is copied, because the copy may take hours. If the step fails, a periodic task
+        keeps retrying the step once the new member serves clients.
         """
         if closed := leftover_fence_message(self.state_file):
             self.errors.record("unfencing the source", closed)
@@ -156,7 +156,10 @@ class Migration:
             self.source.retry_timeout = RETRY_SECONDS
 
     def start_replication(self, member: MirrorMember) -> None:
-        """Start replicating to the member, which is now serving. This method runs on the member's event loop thread."""
+        """Start replication in a background thread.
+
+        This method is called on the event loop thread of ``member``, once the member is serving clients.
+        """
         work = MIRROR_STARTUP, partial(self._run, member), self.errors
         threading.Thread(target=run_or_retry_later, args=work, name="migration", daemon=True).start()
 
@@ -216,7 +219,7 @@ class Migration:
     # -- periodic tasks ----------------------------------------------------------------------------------------------
 
     def _start_tasks(self, replication: Replication) -> None:
-        """Start the periodic tasks that replicate what the watch does not report: leases, compactions and users."""
+        """Start the periodic replication of leases, compactions and users, which do not appear in watch events."""
         replicator = replication.replicator
         compactions = partial(sync_compaction, self.source, replication.member)
         tasks: list[tuple[str, float, Callable[[], object], Container[State]]] = [
@@ -279,15 +282,15 @@ class Migration:
             raise MigrateError(f"this member is not ready yet: {why}")
 
     def verify(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Handle the ``verify`` command: compare the mirror with the source, and return the result.
+        """Handle the ``verify`` command: compare this member's data with the source cluster and return the result.
 
-        An interrupted verification is resumed, unless ``request`` has the option ``restart`` set.
+        An interrupted verification is resumed, unless the option ``restart`` is set in ``request``.
 
         Raises MigrateError in these cases:
 
-        - The member is not serving yet, or the migration is not in the state ``following``.
+        - This member is not serving yet, or the migration is not in the ``following`` state.
         - Another verification is already running.
-        - The verification is stopped, or a request to the source fails.
+        - The verification is stopped, or a request to the source cluster fails.
         """
         self.wait_until_serving()
         if self.verification is None or self.state_file.state is not State.FOLLOWING:
@@ -303,7 +306,9 @@ class Migration:
             ) from None
 
     def cutover(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Handle the ``cutover`` command, which moves client writes to the mirror. Return a report for the user.
+        """Handle the ``cutover`` command, and return a report for the user.
+
+        After a cutover, the new pyetcd member accepts client writes in place of the source cluster.
 
         If the request has ``dry_run`` set, change nothing, and return the steps, unmet preconditions and warnings.
         """
@@ -318,7 +323,7 @@ class Migration:
         return self.coordinator.cutover(options)
 
     def _force_cutover(self) -> dict[str, Any]:
-        """Make the mirror the primary after the source has been lost, and return the report."""
+        """Force a cutover to pyetcd after the source cluster has been lost, and return the cutover report."""
         # Silence the error tracker. The cutover ends the errors of the background tasks that need the source, and the
         # tracker would log that as a recovery although the source is still lost.
         log, self.errors.log = self.errors.log, _DiscardedLog()
@@ -329,7 +334,9 @@ class Migration:
             raise
 
     def rollback(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Handle the ``rollback`` command, which makes the old cluster the primary again. Return a report for the user.
+        """Handle the ``rollback`` command, which switches back to the old cluster.
+
+        Return a report for the user.
 
         ``request`` holds the command's options. If the ``dry_run`` option is set, the method only checks the
         preconditions and returns the results.

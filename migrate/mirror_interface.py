@@ -31,14 +31,16 @@ class Replica(Protocol):
         """The compact revision, or -1 if there has been no compaction."""
 
     def apply_changes(self, requests: Sequence[bytes]) -> list[str]:
-        """Apply serialized MirrorRequest messages in order. Each message holds changes from the source.
+        """Apply changes from the source cluster in order.
 
-        After applying each change, the replica compares the changed key with the source's version of that key. Return
-        the keys that differ, in hex. A nonempty list means that this replica has diverged from the source.
+        ``requests`` holds serialized MirrorRequest messages.
+
+        After each change, the replica checks that the key has the same state as in the source cluster. Return the keys
+        that differ, in hex. A nonempty list means that this replica has diverged from the source cluster.
         """
 
     def compact(self, revision: int) -> None:
-        """Compact at this revision, as the source did."""
+        """Compact this replica at ``revision``, to match a compaction in the source cluster."""
 
     def hash_kv(self, revision: int) -> tuple[int, int]:
         """Return the pair (hash, compact revision), as etcd's HashKV RPC does for ``revision``.
@@ -102,16 +104,19 @@ class MirrorMember(Replica, ReplicationSource, Protocol):
         """
 
     def throttle_writes(self, per_second: float) -> None:
-        """Allow ``per_second`` client writes per second, until ``accept_writes`` or ``stop_writes`` is called."""
+        """Limit the rate of client writes to ``per_second``.
+
+        The limit applies until ``accept_writes()`` or ``stop_writes()`` is called.
+        """
 
     def forward_to(self, forwarder: WriteForwarder) -> None:
-        """Make the member use ``forwarder`` whenever it forwards a client write to the source."""
+        """Set the object that this member uses to forward client writes to the source cluster."""
 
     def poll_forwarded_requests(self) -> int:
-        """Return the number of requests that the member has forwarded to the source and that are still in flight.
+        """Return the number of unfinished requests that this member has forwarded to the source cluster.
 
-        As a side effect, the method first aborts forwarded requests that wait for another client, such as Lock
-        requests. They cannot finish while writes are blocked, so they would keep the number above 0.
+        Some forwarded requests, such as Lock requests, wait for another client to write. This method first aborts those
+        requests, because they can never finish while writes are blocked.
         """
 
     def accept_writes(self, remaining: dict[int, float]) -> int:
@@ -139,7 +144,8 @@ class MirrorMember(Replica, ReplicationSource, Protocol):
     def allow_member_add(self) -> None:
         """Allow other members to be added to this member's cluster.
 
-        A mirror must be a single-node cluster, so call this method only when the member will never be a mirror again.
+        A member can replicate another cluster only while it runs as a single node. Call this method only when the
+        member will never need to replicate the source cluster again.
         """
 
     def stop(self) -> None:

@@ -1,6 +1,7 @@
 """The last steps of ``pyetcd migrate start --once``.
 
-These steps replicate the source's latest changes, verify the copy, and turn the copy into an ordinary data directory.
+These steps replicate the latest changes from the source cluster, verify the copied data, and leave an ordinary data
+directory.
 """
 
 from __future__ import annotations
@@ -52,7 +53,10 @@ def verify_and_detach(migration: Migration) -> dict[str, Any]:
 
 
 def _catch_up(replication: Replication) -> None:
-    """Wait until the copy has the revision that the source has now. Raises MigrateError if replication stalls."""
+    """Wait until the local member reaches the source cluster's current revision.
+
+    Raises MigrateError if replication stalls.
+    """
     member, wanted = replication.member, replication.source.revision()
     reached, deadline = -1, 0.0
     while member.revision < wanted:
@@ -67,9 +71,9 @@ def _catch_up(replication: Replication) -> None:
 
 
 def check_can_copy_once(state_file: StateFile) -> None:
-    """Raise MigrateError if the migration has already begun a cutover.
+    """Raise MigrateError if ``--once`` cannot be used because the migration has already begun a cutover.
 
-    A cutover modifies the source. ``--once`` never modifies the source, so it can neither continue nor undo a cutover.
+    Continuing or undoing a cutover modifies the source cluster, and ``--once`` must never modify that cluster.
     """
     if state_file.state in (State.CUTTING_OVER, State.REVERSING) or state_file.get("fence") or state_file.get("claim"):
         raise MigrateError(

@@ -1,7 +1,7 @@
-"""Plan a migration by inspecting the source and this machine.
+"""Plan a migration by inspecting the source cluster and the local machine.
 
-The plan reports which data the migration preserves and which clients use the source. The plan also lists the problems
-that would make the ``start`` or ``cutover`` command fail.
+The plan reports which data the migration preserves and which clients use the source cluster. The plan also lists the
+problems that would make the ``start`` or ``cutover`` command fail.
 """
 
 from __future__ import annotations
@@ -200,10 +200,10 @@ def make_plan(
 
 
 def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:
-    """Choose the source endpoint to use, and check the source's members.
+    """Check the members of the source cluster, and choose the endpoint to connect to.
 
-    Return two lists: the check results, and the endpoints that responded. If the source cannot be used, the list of
-    endpoints is empty.
+    Return two lists: the check results, and the endpoints that responded. If the source cluster cannot be used, the
+    list of endpoints is empty.
     """
     try:
         probes = probe_endpoints(source)

@@ -1,4 +1,7 @@
-"""Control the direction of replication: from the source to this member, or back to the old cluster after a cutover."""
+"""Control the direction of replication during a migration.
+
+Before the cutover, changes flow from the source cluster to the new member. Afterward, the direction is reversed.
+"""
 
 from __future__ import annotations
 
@@ -45,14 +48,15 @@ class Replication:
         self.reverse: ReverseReplicator | None = None
 
     def fence_member(self) -> None:
-        """Keep the new member from applying client writes while it is a mirror.
+        """Prevent the new member from applying client writes while it replicates the source cluster.
 
-        The member forwards the writes to the source if write forwarding is enabled, and rejects them otherwise.
+        If write forwarding is enabled, the member forwards client writes to the source cluster. Otherwise, the member
+        rejects them.
         """
         self.member.set_write_policy("forward" if self.forwards else "refuse")
 
     def undo_cutover(self) -> None:
-        """Abort the cutover and resume replication from the source."""
+        """Abort the cutover and resume replication from the source cluster."""
         self.lock.run_final_step(self._undo_cutover)
 
     def _undo_cutover(self) -> None:

@@ -108,10 +108,10 @@ def check_quorum(source: ClusterClient, *, once: bool, copy: str) -> Iterator[Fi
 
 
 def check_copy(source: ClusterClient, copy: str) -> Iterator[Finding]:
-    """Check how the initial copy can be made, by starting a Snapshot RPC and canceling it.
+    """Check whether the migration can use a snapshot for its initial copy of the source cluster's data.
 
-    The attempt shows whether the source supports snapshots and whether the user may request them. ``copy`` is the value
-    of ``--copy``: "snapshot", "range" or "auto".
+    The function starts a Snapshot RPC and then cancels the RPC. The attempt shows whether the cluster supports
+    snapshots and whether the user may request them. ``copy`` is the value of ``--copy``: "snapshot", "range" or "auto".
     """
     by_range = (
         "the initial copy uses range requests, which do not copy the revision history or the order of keys within "

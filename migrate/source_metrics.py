@@ -55,11 +55,11 @@ def _sums(page: bytes | None, metric: str, label: str) -> Counter[str]:
 class MemberMetrics:
     """Reads the request counters of every reachable member of the source cluster.
 
-    Each member counts only its own clients' requests, so the endpoints of ``source`` may not be enough. The other
-    members are read at their advertised client URLs.
+    Each member counts only the requests that it receives. If a member is not listed in ``source.endpoints``, this class
+    contacts the member at its advertised client URLs.
 
     The attribute ``member_count`` is the size of the cluster. The constructor raises ClusterUnavailable if the source
-    does not respond.
+    cluster does not respond.
     """
 
     def __init__(self, source: ClusterClient) -> None:

@@ -21,8 +21,8 @@ ADVICE = "Move these clients and their data to the v3 API first, or pass --accep
 def check_v2(source: ClusterClient, endpoints: Iterable[str], *, accept_loss: bool) -> Iterator[Finding]:
     """Check every endpoint for v2 keys and v2 clients, and yield at most one finding.
 
-    Any use of the v2 API is a blocker. If ``accept_loss`` is true, it is only a warning. The function yields nothing if
-    no endpoint serves the v2 API.
+    Any use of the v2 API blocks the migration. If ``accept_loss`` is true, the finding is only a warning. The function
+    yields nothing if no endpoint serves the v2 API.
     """
     # Ask every endpoint, because some members may enable the v2 API while others do not.
     with ThreadPoolExecutor() as pool:
@@ -40,7 +40,7 @@ def check_v2(source: ClusterClient, endpoints: Iterable[str], *, accept_loss: bo
 
 
 def require_no_v2_usage(source: ClusterClient) -> None:
-    """Raise MigrateError if the source has v2 keys, or has clients that use the v2 API."""
+    """Raise MigrateError if the source cluster stores etcd v2 data or has clients that use the v2 API."""
     for finding in check_v2(source, source.endpoints, accept_loss=False):
         if finding.level == BLOCKER:
             raise MigrateError(finding.text)
@@ -68,9 +68,9 @@ def _keys(listing: dict[str, object]) -> Iterator[str]:
 
 
 def _clients(metrics: bytes | None) -> Iterator[str]:
-    """Yield a description of each kind of v2 API client (writers and watchers) that a member's metrics reveal.
+    """Detect v2 API writers and watchers from a member's metrics, and yield a description of each kind found.
 
-    The metrics also reveal clients that write only hidden keys, which v2 key listings omit. Readers are not reported,
+    The metrics count all writes, including writes to hidden keys, which v2 key listings omit. Readers are not reported,
     because this module's own requests count as v2 reads.
     """
     if any(each.value for each in samples(metrics, "etcd_http_received_total") if each.labels.get("method") in WRITES):

@@ -1,4 +1,7 @@
-"""Compare all keys of the source cluster and its mirror, page by page at one revision, while clients keep writing."""
+"""Compare all keys of the source cluster with the copies in the new member.
+
+Each page of keys is read from both servers at the same revision, so clients can keep writing during the comparison.
+"""
 
 from __future__ import annotations
 
@@ -46,12 +49,12 @@ class Diff:
 
 
 def run_diff(diff: Diff, source: ClusterClient, member: MirrorMember, on_page: Callable[[Diff], object]) -> None:
-    """Compare the keys of the source and the mirror, starting at ``diff.next_key``. Record the results in ``diff``.
+    """Compare the keys of the source cluster and the pyetcd member, and record the results in ``diff``.
 
-    After each page of keys, the function calls ``on_page(diff)``, so that the caller can save the progress. The
-    callback can raise an exception to stop the comparison.
+    The comparison starts at ``diff.next_key``. After each page of keys, the function calls ``on_page(diff)``, so that
+    the caller can save the progress. The callback can raise an exception to stop the comparison.
 
-    Raises ClusterUnavailable or grpc.RpcError if a read from the source fails, and EtcdError if a read from the mirror
+    Raises ClusterUnavailable or grpc.RpcError if a read from ``source`` fails, and EtcdError if a read from ``member``
     fails.
     """
     page = PAGE_KEYS
@@ -86,10 +89,10 @@ def next_page_limit(limit: int, size: int) -> int:
 
 
 def compare_pages(diff: Diff, source_page: bytes, mirror_page: bytes) -> None:
-    """Compare a page of the source's keys with a page of the mirror's keys.
+    """Compare a page of keys from the source cluster with the corresponding page from the new pyetcd server.
 
-    Both pages are serialized RangeResponse messages that start at the same key. The differences and the key at which to
-    resume are recorded in ``diff``.
+    Both pages are serialized RangeResponse messages that start at the same key. The function records the differences
+    in ``diff``, along with the key at which the next page must start.
     """
     remote = rpc.RangeResponse.FromString(source_page)
     diff.total = diff.compared + remote.count

@@ -1,4 +1,4 @@
-"""Compare the HashKV of the source cluster and its mirror at one revision.
+"""Compares the HashKV results of the source cluster and its pyetcd replica at the same revision.
 
 Equal hashes indicate identical histories.
 """
@@ -45,9 +45,10 @@ def same_history(cluster: ClusterClient, member: MirrorMember, revision: int, *,
 
 
 def _same_page(cluster: ClusterClient, member: MirrorMember, revision: int) -> bool | None:
-    """Return whether a remote cluster and the local member have the same first SAMPLE_KEYS keys at ``revision``.
+    """Return whether a sample of keys is the same in a remote cluster and on the local member.
 
-    Return None if either side has compacted ``revision``, or if there are no keys.
+    The sample consists of the first SAMPLE_KEYS keys at ``revision``. Return None if either side has compacted
+    ``revision``, or if there are no keys.
     """
     diff, request = Diff(), rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=SAMPLE_KEYS, revision=revision)
     try:
@@ -64,10 +65,10 @@ def _same_page(cluster: ClusterClient, member: MirrorMember, revision: int) -> b
 
 
 def _same_unmodified_keys(cluster: ClusterClient, member: MirrorMember, revision: int) -> bool | None:
-    """Return whether a sample of a remote cluster's keys has the same values and mod revisions in the local member.
+    """Return whether a remote cluster and the local member agree on a sample of keys.
 
-    The sample has only keys that have not changed in the cluster since ``revision``. Return None if there are no such
-    keys, or if the local member has compacted ``revision``.
+    The function compares values and mod revisions. It samples only keys that have not changed in the cluster since
+    ``revision``. Return None if there are no such keys, or if the local member has compacted ``revision``.
     """
     # Read the current keys, because the cluster may have compacted ``revision``.
     start: bytes | None = b"\0"
@@ -110,13 +111,13 @@ def equal_hashes(one: ClusterClient, other: ClusterClient, revision: int) -> boo
 
 
 def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, compact: bool = True) -> dict[str, Any]:
-    """Compare the hashes of the source cluster and its mirror (``replica``) at ``revision``.
+    """Compare the data hashes of the source cluster and the pyetcd member ``replica`` at ``revision``.
 
     Return a dictionary whose ``equal`` field is True, False or None. None means that the hashes cannot be compared, and
     the ``reason`` field then says why.
 
     Hashes are comparable only if both sides have the same compact revision, so the function retries while the compact
-    revisions differ. If ``compact`` is true, each retry first compacts the mirror to the source's compact revision.
+    revisions differ. If ``compact`` is true, each retry first compacts ``replica`` to match the source cluster.
     """
     if not source.has_comparable_history:
         return {
@@ -145,9 +146,10 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
 
 
 def _compare_once(source: ClusterClient, replica: Replica, revision: int) -> dict[str, Any]:
-    """Hash the source and the mirror at ``revision``, and return both hashes and whether they are equal.
+    """Compare the HashKV checksums of the source cluster and ``replica`` at ``revision``.
 
-    The result's ``equal`` field is None if the two sides have different compact revisions.
+    The result contains both checksums, and its ``equal`` field says whether they match. That field is None if the two
+    sides have different compact revisions.
     """
     # Hashing a large history is slow, so both sides hash at the same time.
     request = rpc.HashKVRequest(revision=revision)

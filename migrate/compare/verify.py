@@ -1,4 +1,4 @@
-"""Verify that the mirror and the source cluster have the same hashes, keys, leases, users and roles.
+"""Verify that the pyetcd member and source cluster have the same hashes, keys, leases, users and roles.
 
 The file DATA_DIR/migrate/verify.json holds the progress of a running verification, or the result of the last
 verification. A cutover runs only if that file has a successful result.
@@ -32,9 +32,9 @@ NO_USERS = (False, 1)  # the authentication status of a cluster that has never h
 
 
 class Verification:
-    """Verifies that the mirror matches the source cluster.
+    """Verifies that the pyetcd member has the same data as the source cluster.
 
-    One verification runs at a time. An interrupted verification resumes where it stopped.
+    Only one verification runs at a time. An interrupted verification resumes where it stopped.
     """
 
     def __init__(self, state_file: StateFile, leases: LeaseSync, users: AuthSync, errors: ErrorTracker) -> None:
@@ -51,7 +51,10 @@ class Verification:
         self._last = self._load_last()
 
     def _load_last(self) -> dict[str, Any]:
-        """Read the result or progress that the previous process saved. A corrupt file is ignored."""
+        """Load the verification result or progress that was saved before a restart.
+
+        A corrupt file is ignored.
+        """
         try:
             found = json.loads(self.path.read_text())
             if "passed" in found:
@@ -161,9 +164,10 @@ class Verification:
         )
 
     def _compare_leases(self) -> dict[str, Any]:
-        """Compare the leases of the source and the mirror several times, and report only differences that persist.
+        """Compare the leases in the source cluster with the leases in the new pyetcd server.
 
-        Clients grant and revoke leases constantly, so a single comparison can show a temporary difference.
+        Clients grant and revoke leases constantly, so a single comparison can show a temporary difference. The method
+        therefore repeats the comparison, and reports only the differences that appear every time.
         """
         missing: set[int] | None = None
         extra: set[int] | None = None
@@ -180,11 +184,11 @@ class Verification:
         return {"equal": not (missing or extra), "compared": len(self.member.leases()), **mismatches}
 
     def _compare_auth(self) -> dict[str, Any]:
-        """Compare the users and roles of the source and the mirror.
+        """Compare the source cluster's users and roles with their copies on the pyetcd member.
 
-        The method reads the source's users and roles from a new snapshot instead of through etcd's Auth API, for two
-        reasons. Only a snapshot has the password hashes. In addition, every request to the Auth API would add an entry
-        to the source's Raft log.
+        The method reads the source cluster's users and roles from a new snapshot instead of through etcd's Auth API,
+        for two reasons. Only a snapshot has the password hashes. In addition, every request to the Auth API would add
+        an entry to the source cluster's Raft log.
         """
         remote = self.users.source_status() if self.source.has_quorum else None
         if remote is None and not self._has_snapshots:

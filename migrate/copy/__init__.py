@@ -1,1 +1,1 @@
-"""The initial copy, which turns the source's data at one revision into a data directory."""
+"""The initial copy, which builds a data directory from one revision of the source cluster."""

@@ -1,4 +1,7 @@
-"""Read the source's users and roles with their password hashes, which only a snapshot contains."""
+"""Read the users, roles and password hashes of the source cluster.
+
+Reading the hashes requires a snapshot, because etcd's Auth API does not return password hashes.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +28,10 @@ class AuthReader:
         self._lock = Lock()
 
     def read(self) -> MirroredAuth:
-        """Return the source's current users and roles.
+        """Return the source cluster's current users and roles.
 
-        If the source is etcd, the method downloads a snapshot, and passes on any error from that download.
+        If the source cluster runs etcd, the method reads the users and roles from a downloaded snapshot. Download
+        errors are propagated.
         """
         snapshot = self._state_file.state_dir / "auth.db"
         if not self._state_file.get("is_etcd", True):

@@ -1,6 +1,6 @@
-"""Replace the mirror's data with a new copy of the source cluster.
+"""Replace the pyetcd member's data with a new copy of the source cluster's data.
 
-The mirror keeps serving its old data until the new copy is ready.
+The member keeps serving its old data until the new copy is ready.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ class FullResync:
         self._work: SupervisedThread | None = None
 
     def begin(self, reason: MigrateError) -> None:
-        """Start copying the source again, unless a copy is already in progress.
+        """Start a new full copy of the source cluster's data, unless a copy is already in progress.
 
-        ``reason`` is the error that made a new copy necessary. The method adds it to the migration's recent errors.
+        ``reason`` is the error that made a new copy necessary. That error is added to the migration's recent errors.
         """
         self._errors.record("copying the source again", reason)
         if self._work is None or self._work.has_ended():

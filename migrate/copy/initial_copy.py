@@ -1,8 +1,8 @@
-"""Copy the source's data at one revision into the data directory.
+"""Copy the source cluster's data, as of a single revision, into the new pyetcd server's data directory.
 
 Copying has three steps: download the data, build a new directory from the data, and move that directory into place.
-After an interruption, the finished steps are not repeated. The new directory replaces all older data of the mirror, so
-keys that the source has deleted disappear from the mirror too.
+After an interruption, the finished steps are not repeated. The new directory completely replaces any earlier copy, so
+keys that were deleted in the source cluster also disappear from the pyetcd server.
 """
 
 from __future__ import annotations
@@ -96,7 +96,10 @@ def _copy_pages(state_file: StateFile, source: ClusterClient, builder: DataDirBu
 
 
 def install_copy(state_file: StateFile) -> None:
-    """Replace the member's data with the new copy. If a call is interrupted, the next call finishes the replacement."""
+    """Replace the member's data with the latest copy of the source cluster's data.
+
+    If this function is interrupted, calling it again finishes the replacement.
+    """
     if not state_file.get("next_ready") or state_file.state in PRIMARY_STATES:  # no copy has this member's own writes
         return
     fresh, old = state_file.state_dir / "next" / "member", state_file.state_dir / "old"

@@ -26,7 +26,10 @@ CONNECT_SECONDS = 5.0  # how long the source may be unreachable before the log g
 
 
 class DataDirPreparer:
-    """Builds the member's data directory. ``progress`` tracks how much of the source's data has been copied."""
+    """Builds the new member's data directory from the source cluster's data.
+
+    The attribute ``progress`` tracks how much data has been copied.
+    """
 
     def __init__(
         self,
@@ -89,9 +92,9 @@ class DataDirPreparer:
             raise MigrateError(f"the initial copy failed: {describe_error(error)}") from error
 
     def copy(self) -> None:
-        """Copy the source's current data into a staging directory, which later replaces the member's data.
+        """Copy the source cluster's data into a staging directory, which later replaces the member's data.
 
-        If the source is unreachable, the method waits for the source.
+        If the source cluster is unreachable, the method retries.
         """
         if self.state_file.state is State.PLANNED and self._has_member():
             raise MigrateError(
@@ -129,10 +132,10 @@ class DataDirPreparer:
     # -- cluster identity --------------------------------------------------------------------------------------------
 
     def _verify_source(self) -> None:
-        """Check that the endpoints still belong to the source cluster that is recorded in the state file.
+        """Check that the endpoints still belong to the source cluster named in the state file.
 
-        A failed check normally raises WrongCluster. In two cases, the migration instead starts over and copies the
-        cluster that is now at the endpoints:
+        A failed check normally raises WrongCluster. In two cases, the migration instead starts over and copies the data
+        from whichever cluster now responds:
 
         - ``--overwrite`` is set.
         - The cluster cannot be identified, and the initial copy has not finished yet.
@@ -151,7 +154,10 @@ class DataDirPreparer:
             self._switch_source()
 
     def _switch_source(self) -> None:
-        """Make the cluster that is now at the endpoints the source of the migration."""
+        """Switch the migration to a new source cluster.
+
+        The new source is whichever cluster currently responds at the configured endpoints.
+        """
         self.identity.reset()
         self.source.log_in_as(self.options.access.user, self.options.access.password)
         # Writes to the previous source may still be blocked. "left_fence" keeps the information that the user needs to

@@ -1,9 +1,9 @@
-"""Copy a source that has no Snapshot RPC, by reading all keys in pages at one pinned revision.
+"""Copy a source cluster that has no Snapshot RPC, by reading all keys page by page at one revision.
 
 DATA_DIR/migrate/pages.sqlite holds the keys that have been read, and the key at which to resume.
 
-Reading keys in this way cannot copy password hashes, the order of keys within a transaction, or the history before the
-pinned revision. The mirror treats that missing history as compacted.
+The copy lacks the password hashes, the order of keys within a transaction, and all history before the copied revision.
+The new pyetcd member treats that missing history as compacted.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class RangeCopy:
 
     @property
     def revision(self) -> int:
-        """The source revision at which all keys are read, or 0 if no keys have been read yet."""
+        """The revision at which all keys are read from the source cluster, or 0 before the first read."""
         return int(self._read_position("revision") or 0)
 
     def read(self, source: ClusterClient, progress: Progress) -> None:
@@ -117,7 +117,10 @@ class RangeCopy:
 
 
 def require_complete_listing(source: ClusterClient) -> None:
-    """Raise MigrateError if the source runs a version of kine that silently omits keys from a request for all keys."""
+    """Raise MigrateError if the migration source is a kine server that cannot list all of its keys.
+
+    Older versions of kine silently omit keys when a client requests the entire key range.
+    """
     if source.is_kine and source.range(rpc.RangeRequest(key=HEALTH_KEY)).kvs:
         first = source.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True))
         if not first.kvs:

@@ -1,1 +1,1 @@
-"""Cutover and rollback, with their preconditions and the fences that block writes to the source."""
+"""Cutover and rollback, including precondition checks and ways to block writes to the source cluster."""

@@ -42,10 +42,10 @@ MAX_LAG = 1000  # revisions
 
 
 class CutoverCoordinator:
-    """Runs the cutover, the rollback or the completion of a migration, after checking its preconditions.
+    """Checks the preconditions for a migration's cutover, rollback or completion, and runs that operation.
 
-    ``replication`` controls the direction of replication, and ``verification`` compares the mirror with the source.
-    Both attributes are None until the new member serves clients.
+    ``replication`` controls the direction of replication. ``verification`` compares the new member's data with the
+    source cluster. Both attributes are None until the new member serves clients.
     """
 
     def __init__(self, state_file: StateFile, fence: ActiveFence, lock: OperationLock, errors: ErrorTracker) -> None:
@@ -70,7 +70,7 @@ class CutoverCoordinator:
         return {"steps": steps, **conditions_as_json(self._cutover_conditions(options))}
 
     def find_clients(self, fence: str) -> dict[str, Any]:
-        """Observe the source for a few seconds to find the clients that still use the source.
+        """Observe the source cluster for a few seconds to find out which clients still use it.
 
         ``fence`` is the ``--fence`` value, which selects how the cutover will block the writes of those clients.
 
@@ -95,17 +95,19 @@ class CutoverCoordinator:
         return {"warnings": warnings, "usage": usage.as_dict()}
 
     def plan_forced_cutover(self) -> dict[str, Any]:
-        """Return a dry run of ``forced_cutover``: its steps, its preconditions, and a message for each unmet one.
+        """Return the plan for a forced cutover, without performing the cutover.
 
-        If all preconditions are met, the result also says which writes the mirror may lack.
+        The plan lists the steps, the preconditions, and a message for each unmet precondition. If all preconditions
+        are met, the plan also says which writes may not have been replicated to the new pyetcd server.
         """
         plan = {"steps": list(STEPS), **conditions_as_json(self._forced_conditions()), "warnings": []}
         return plan if plan["obstacles"] or self.replication is None else {**plan, **current_loss(self.replication)}
 
     def plan_rollback(self, max_lag: int = MAX_LAG, *, poll: bool = False) -> dict[str, Any]:
-        """Return a dry run of a rollback: its preconditions, and a message for each unmet precondition.
+        """Check whether a rollback is possible, without starting the rollback.
 
-        If ``poll`` is true, the method first queries the health of both clusters.
+        Return the rollback's preconditions, and a message for each unmet precondition. If ``poll`` is true, the method
+        first queries the health of the old cluster and the new member.
         """
         if poll:
             self._wait_for_conditions(partial(self._rollback_conditions, max_lag))
@@ -122,10 +124,10 @@ class CutoverCoordinator:
         return rollback_preconditions(self._state_file.state, self.replication, max_lag)
 
     def _wait_for_conditions(self, conditions: Callable[[], list[Precondition]]) -> None:
-        """Wait up to SETTLE_SECONDS for the preconditions of an operation, such as a cutover, to be met.
+        """Wait up to SETTLE_SECONDS until the preconditions of an operation, such as a cutover, are met.
 
-        ``conditions`` is a function that checks the preconditions. The wait ends at once if an unmet precondition is
-        one that waiting cannot fix. The method raises no error for unmet preconditions.
+        ``conditions`` is a function that checks the preconditions. If waiting cannot fix an unmet precondition, the
+        method returns immediately. The method raises no error for unmet preconditions.
         """
         if self.replication is None:
             return
@@ -140,7 +142,7 @@ class CutoverCoordinator:
     # -- operations ---------------------------------------------------------------------------------------------------
 
     def cutover(self, options: CutoverOptions) -> dict[str, Any]:
-        """Move client writes from the source cluster to the mirror, and return a report for the user.
+        """Make the pyetcd member accept client writes in place of the source cluster, and return a report.
 
         Raises MigrateError in these cases:
 
@@ -161,27 +163,28 @@ class CutoverCoordinator:
             return Cutover(self.replication, options, fence).run()
 
     def forced_cutover(self) -> dict[str, Any]:
-        """Make the mirror the primary after the source cluster has been lost.
+        """Let the pyetcd member accept client writes after the source cluster has been lost.
 
-        Return a report that says which writes the mirror may lack.
+        Return a report that says which of the source cluster's writes the member may lack.
 
         Raises MigrateError in these cases:
 
-        - The source is still available, the mirror has no complete copy, or this member is already the primary.
+        - The source cluster is still available.
+        - The member has no complete copy of the data, or has already taken over from the source cluster.
         - The previous cutover or rollback has not finished, or the process is shutting down.
-        - Replication from the source does not stop in time.
+        - Replication from the source cluster does not stop in time.
         """
         require_all(self._forced_conditions())
         assert self.replication is not None  # otherwise a precondition would have failed
         return force_cutover(self.replication)
 
     def _make_fence(self, options: CutoverOptions) -> Fence | None:
-        """Return the Fence that blocks writes to the source with the method in ``options.fence``.
+        """Return the object that blocks writes to the source cluster, as selected by ``--fence``.
 
-        If the source runs kine (an etcd API layer on an SQL database), some methods do not work. For those methods,
-        return None. The cutover then only checks that clients have stopped writing.
+        Return None if the source runs kine (an etcd API layer on an SQL database) and kine does not support the
+        ``--fence`` value. The cutover then only checks that clients have stopped writing.
 
-        Raises MigrateError if the method requires an option that is missing.
+        Raises MigrateError if the ``--fence`` value requires an option that is missing.
         """
         replication = self.replication
         forwarder = replication.member if replication is not None and replication.forwards else None
@@ -191,13 +194,13 @@ class CutoverCoordinator:
         return make_fence(self._fence.source, self._state_file, *wanted, forwarder, self._lock.shutdown)
 
     def rollback(self, max_lag: int = MAX_LAG, max_pause: float = 10.0) -> dict[str, Any]:
-        """Make the old cluster the primary again, and return the report.
+        """Roll back the migration so that the old cluster takes over again, and return a report of the rollback.
 
         Raises MigrateError in these cases:
 
         - A precondition is not met (see ``plan_rollback``).
         - The previous cutover or rollback has not finished, or the process is shutting down.
-        - A step of the rollback fails. This member then remains the primary.
+        - A step of the rollback fails. The old cluster then does not take over from this member.
         """
         conditions = partial(self._rollback_conditions, max_lag)
         self._wait_for_conditions(conditions)

@@ -1,11 +1,11 @@
-"""The cutover, which moves client writes from the source cluster to the mirror (the new pyetcd member).
+"""The cutover, which moves client writes from the source cluster to the new pyetcd member.
 
 The cutover has these steps:
 
-1. Block writes to the source.
-2. Wait for the mirror to catch up, and compare the mirror with the source.
+1. Block writes to the source cluster.
+2. Wait for the new member to catch up, and compare its data with the source cluster's data.
 3. Commit the cutover by writing the state ``reversing`` to the state file.
-4. Let the mirror accept writes, and replicate those writes back to the source.
+4. Let the new member accept writes, and replicate those writes back to the source cluster.
 
 If an error or a timeout occurs before step 3, the cutover is undone. If the process crashes before step 3, the cutover
 is undone when the process restarts.
@@ -64,7 +64,7 @@ def pause_exceeded(max_pause: float, stall_reason: str) -> MigrateError:
 
 
 def describe_different_hashes(revision: int) -> str:
-    """Return the warning for hashes that turn out to differ after the cutover has finished."""
+    """Return the warning to show if the old and new clusters have different hashes after the cutover."""
     # The message suggests etcdctl, because ``pyetcd migrate verify`` is not available after the cutover.
     return (
         f"the old cluster and the new member have different hashes at revision {revision}, so their data may differ. "
@@ -74,7 +74,10 @@ def describe_different_hashes(revision: int) -> str:
 
 
 class Cutover:
-    """One attempt to make the mirror the primary. ``fence`` blocks writes to the source during the attempt."""
+    """One attempt to switch writes from the source cluster to the pyetcd server that replicates that cluster.
+
+    ``fence`` blocks writes to the source cluster during the attempt.
+    """
 
     def __init__(self, replication: Replication, options: CutoverOptions, fence: Fence) -> None:
         self.replication = replication
@@ -126,12 +129,15 @@ class Cutover:
         return {**self._finish_report(report), "old_cluster": self.replication.fence.describe_access()}
 
     def _set_timeout(self, seconds: float) -> None:
-        """Set the timeout of requests to the source to ``seconds``, or less if the process is shutting down."""
+        """Use ``seconds`` as the timeout for requests to the source cluster.
+
+        The timeout may be shortened if this process is shutting down.
+        """
         self.source.retry_timeout = seconds
         self.replication.lock.shorten_timeout(self.source)
 
     def _remove_previous_fence(self) -> None:
-        """Unblock writes to the source if a previous cutover attempt left them blocked.
+        """Unblock writes to the source cluster if a previous cutover attempt left them blocked.
 
         Raises MigrateError if the cleanup after that attempt fails.
         """
@@ -163,10 +169,10 @@ class Cutover:
         return {**hashes, "seconds": round(time.monotonic() - began, 3)}
 
     def _catch_up_and_commit(self) -> tuple[dict[str, Any], dict[int, float]]:
-        """Let the mirror catch up, compare it with the source, and record in the state file that the cutover is final.
+        """Wait until the local member matches the source cluster, and then record the cutover as final.
 
-        Return ``(report, ttls)``. The report includes the last revision and the result of the hash comparison. ``ttls``
-        maps the ID of each source lease to its remaining TTL in seconds.
+        Return ``(report, ttls)``. ``report`` includes the last revision and the result of comparing the two clusters'
+        hashes. ``ttls`` maps the ID of each lease in the source cluster to the remaining TTL in seconds.
         """
         self._catch_up()
         remaining = self._sync_and_renew_leases()
@@ -186,9 +192,10 @@ class Cutover:
         return report, {each: max(seconds - spent, 1.0) for each, seconds in remaining.items()}
 
     def _final_comparison(self) -> tuple[int, dict[str, Any]]:
-        """Compare the hashes of both clusters at the source's latest revision, and return ``(revision, result)``.
+        """Compare the data hashes of the source cluster and the pyetcd member, and return ``(revision, result)``.
 
-        If the source's revision changes during the comparison, for example because a lease expires, compare again.
+        The comparison uses the source cluster's latest revision. If a new revision appears in the meantime, for example
+        because a lease expires, the comparison is repeated.
         """
         while True:
             last = self._catch_up()
@@ -199,7 +206,10 @@ class Cutover:
             self._check_deadline()
 
     def _wait_for_expiring_leases(self) -> None:
-        """Wait until the source has no lease with a second or less to live, but no longer than EXPIRY_WAIT_SECONDS."""
+        """Wait until every lease in the source cluster has more than one second left or has expired.
+
+        The method waits for at most EXPIRY_WAIT_SECONDS.
+        """
         # A lease with so little time left may already have expired, so the cutover does not renew it. Let the source
         # revoke the lease now. A revocation during the cutover would delete keys while writes should be blocked.
         deadline = time.monotonic() + EXPIRY_WAIT_SECONDS
@@ -211,7 +221,7 @@ class Cutover:
             time.sleep(0.1)
 
     def _sync_and_renew_leases(self) -> dict[int, float]:
-        """Read the remaining TTL of each lease at the source, and then renew the leases that would expire soon.
+        """Read the remaining TTL of each lease from the source cluster, and renew the leases that expire soon.
 
         Return the TTLs from before the renewal, by lease ID.
         """
@@ -249,8 +259,8 @@ class Cutover:
     def _finish_report(self, report: dict[str, Any]) -> dict[str, Any]:
         """Save the cutover report in the state file, and return the report.
 
-        If the cutover skipped the hash comparison while writes were paused, first compare the hashes, and add the
-        result to the report.
+        The cutover may have compared the hashes of the two clusters only before it blocked writes. In that case, this
+        method first compares the hashes again at the cutover revision, and adds the result to the report.
         """
         if report["hash"]["taken"] == "before the fence":
             try:
@@ -271,10 +281,10 @@ class Cutover:
         return report
 
     def _check_users(self) -> None:
-        """Raise MigrateError unless the mirror has the same users and roles as the source.
+        """Raise MigrateError unless the new member has the same users and roles as the source cluster.
 
-        This check must run before writes are blocked, because ``--fence auth`` blocks writes by changing the source's
-        users and roles.
+        This check must run before writes are blocked, because ``--fence auth`` blocks writes by changing the source
+        cluster's users and roles.
         """
         if not self.users.is_up_to_date():
             raise MigrateError(
@@ -282,7 +292,7 @@ class Cutover:
             )
 
     def _catch_up(self) -> int:
-        """Wait until the mirror has the source's latest revision, and return that revision."""
+        """Wait until the new member has reached the source cluster's latest revision, and return that revision."""
         last = self.source.revision()
         while True:
             while self.member.revision < last:

@@ -1,9 +1,9 @@
-"""Undo a cutover's changes to the source cluster once the changes are no longer needed.
+"""Unblock writes to the source cluster and release the migration lock when they are no longer needed.
 
-A cutover makes two changes to the source:
+A cutover makes two changes to the source cluster:
 
-- The fence blocks client writes.
-- The migration lock (``MigrationLock``) is a key that prevents other migrations from cutting over.
+- The cutover blocks client writes. The code calls this write block the fence.
+- The cutover acquires the migration lock (``MigrationLock``), a key that prevents other migrations from cutting over.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ from .split_brain_guard import PrimaryLease
 class ActiveFence:
     """Unblocks writes to the source cluster and releases the migration lock after a cutover attempt.
 
-    The state file records the write block (the fence) and the lock, so this class can remove both even after the
-    migration process has restarted.
+    Both steps work even after the migration process has restarted, because the state file records the lock and how
+    writes were blocked.
 
-    ``shutdown`` is an event that the caller sets when the process begins to shut down. A user-supplied fence command
+    ``shutdown`` is an event that the caller sets when the process begins to shut down. The user's ``--unfence-command``
     then gets less time to finish.
     """
 
@@ -57,10 +57,10 @@ class ActiveFence:
             source.log_in_as(ROOT, password)
 
     def recovery_record(self) -> dict[str, Any]:
-        """Return the values to save in the state file before writes to the source are blocked.
+        """Return the values to save in the state file before the cutover blocks writes to the source cluster.
 
-        The values are the current time and the source's connection settings. If this process is killed, a later command
-        uses them to unblock the source.
+        The values are the current time and the cluster's connection settings. If this process is killed, a later
+        command uses the values to unblock writes.
         """
         access = asdict(self._options.access)
         for file in ("ca", "certificate", "key"):
@@ -68,9 +68,9 @@ class ActiveFence:
         return {"closed": {"since": time.time(), "endpoints": list(self._options.endpoints), "access": access}}
 
     def try_remove(self) -> None:
-        """Unblock writes to the source, unless the migration's state requires them to stay blocked.
+        """Unblock writes to the source cluster, unless they must stay blocked at this stage of the migration.
 
-        The method records an error instead of raising it. The migration retries periodically.
+        If unblocking fails, the error is recorded instead of raised. The migration retries periodically.
         """
         try:
             self.remove_unless_needed()
@@ -78,9 +78,9 @@ class ActiveFence:
             self.errors.mark_stalled(UNFENCE, error)
 
     def remove_unless_needed(self) -> None:
-        """Unblock writes to the source, unless the migration's state requires them to stay blocked.
+        """Unblock writes to the source cluster, unless the migration's state requires them to stay blocked.
 
-        If the source is still the primary, or is the primary again, the method also releases the migration lock.
+        Before a cutover or after a rollback, the method also releases the migration lock.
         """
         state, fence = self.state_file.state, self._recorded_fence()
         if state not in PRIMARY_STATES:
@@ -90,7 +90,7 @@ class ActiveFence:
             self.state_file.save(fence=None)
 
     def remove(self) -> None:
-        """Unblock writes to the source and release the migration lock, regardless of the migration's state.
+        """Unblock writes to the source cluster and release the migration lock, in any state of the migration.
 
         The lock is released last, so that no other migration can start a cutover while writes are still blocked.
         """

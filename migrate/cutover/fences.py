@@ -1,7 +1,7 @@
-"""Fences, which are reversible ways to block writes to the source cluster during a cutover.
+"""Reversible ways to block writes to the source cluster during a cutover. The code calls them fences.
 
-Everything that is needed to undo a fence is saved in the state file first, so that the fence can be undone after the
-process is killed.
+Before a fence blocks writes, it saves all undo information in the migration's state file. Writes can therefore be
+unblocked even after the process is killed.
 """
 
 from __future__ import annotations
@@ -39,36 +39,40 @@ PASSWORD_FILE = "old-cluster-root-password"
 
 
 class Fence(Protocol):
-    """The interface of a fence, which blocks writes to the source cluster in a way that can be undone.
+    """The interface for blocking and unblocking writes to the source cluster of a migration.
 
     Attributes:
-        stays_after_cutover: Whether the fence stays in place after the cutover. This must be false if the fence would
-            also stop the new member from replicating its writes back to the source.
+        stays_after_cutover: Whether writes stay blocked after the cutover. This must be false if blocking them would
+            also stop the new member from replicating its own writes back to the source cluster.
     """
 
     stays_after_cutover: bool
 
     def prepare(self) -> None:
-        """Prepare to block writes, without affecting clients yet. Preparing early keeps the write pause short.
+        """Prepare to block writes to the source cluster, without affecting clients yet.
 
-        Raises MigrateError if the source does not respond, or if this kind of fence cannot be used on the source. For
-        example, AuthFence cannot be used if the source does not report its authentication status.
+        Preparing early shortens the time during which clients cannot write.
+
+        Raises MigrateError if the source cluster does not respond or does not support the chosen ``--fence`` method.
+        For example, ``--fence auth`` requires a cluster that reports its authentication status.
         """
 
     def block_writes(self) -> None:
-        """Block writes to the source. The block is in effect when this method returns.
+        """Block writes to the source cluster, and return once they are blocked.
 
-        Raises MigrateError if the block cannot be confirmed. Possible causes include:
+        Raises MigrateError if the method cannot confirm that writes are blocked. Possible causes include:
 
-        - The source does not respond.
+        - The source cluster does not respond.
         - The user's ``--fence-command`` fails.
-        - Someone changes a role while AuthFence is revoking write permissions.
+        - Someone changes a role while ``--fence auth`` is revoking write permissions.
         """
 
     def unblock_writes(self) -> None:
-        """Unblock writes to the source. Repeated calls are harmless.
+        """Allow writes to the source cluster again.
 
-        The state file still records the write block afterward. The caller must delete that record.
+        Repeated calls are harmless.
+
+        Afterward, the migration's state file still says that writes are blocked. The caller must delete that entry.
         """
 
 
@@ -81,12 +85,14 @@ def make_fence(
     member: MirrorMember | None = None,
     shutdown: Event | None = None,
 ) -> Fence:
-    """Return the Fence that blocks writes to the source. ``kind`` is the value of ``--fence``, such as "auth".
+    """Return the ``Fence`` object that blocks writes to the source cluster during the cutover.
+
+    ``kind`` selects how writes are blocked. It is the value of ``--fence``, such as "auth".
 
     The kind "command" requires ``command``, the shell command that blocks writes. ``undo`` is the shell command that
     unblocks them. Both commands get less time to finish once the event ``shutdown`` is set.
 
-    The kind "none" requires ``member``, the mirror through which clients send their writes to the source.
+    The kind "none" requires ``member``, the pyetcd member that forwards client writes to the source cluster.
 
     Raises MigrateError if ``kind`` is unknown or a required argument is missing.
     """
@@ -112,7 +118,7 @@ def make_fence(
 
 
 class AlarmFence:
-    """Blocks writes to the source by raising an alarm.
+    """Blocks writes to the source cluster by activating an etcd alarm.
 
     The NOSPACE alarm still allows deletes and lease expiry. The CORRUPT alarm blocks every write.
     """
@@ -145,9 +151,9 @@ class AlarmFence:
 
 
 class AuthFence:
-    """Blocks writes to the source for all users except root.
+    """Uses etcd's authentication to block writes to the source cluster for all users except root.
 
-    If authentication is disabled, this fence enables it with a secret root password.
+    If authentication is disabled, this class sets a secret root password and enables authentication.
     """
 
     stays_after_cutover = True
@@ -157,9 +163,9 @@ class AuthFence:
         self.state_file = state_file
 
     def prepare(self) -> None:
-        """Create the ``root`` user if authentication is disabled.
+        """Create the ``root`` user in the source cluster, unless authentication is already enabled.
 
-        The user has no effect until authentication is enabled.
+        The new user has no effect until the cutover enables authentication to block client writes.
         """
         status = auth_status(self.source)
         if status is None:
@@ -285,7 +291,10 @@ class AuthFence:
 
 
 class CommandFence:
-    """Blocks writes to the source with a user-supplied command, which might change a firewall or stop a deployment."""
+    """Runs a user-supplied command to block writes to the source cluster.
+
+    For example, the command might add a firewall rule or stop a deployment.
+    """
 
     stays_after_cutover = True
 
@@ -309,7 +318,9 @@ class CommandFence:
             self._run(self.undo, UNDO_SECONDS, SHUTDOWN_UNDO_SECONDS)
 
     def _run(self, command: str, seconds: float, grace: float) -> None:
-        """Run a user-supplied command, unless the source's endpoint now belongs to a different cluster.
+        """Run the user's command for blocking or unblocking writes to the source cluster.
+
+        If a different cluster now responds at the source cluster's endpoint, raise an error instead.
 
         ``seconds`` is the command's timeout. If this process begins to shut down, the command has at most ``grace``
         more seconds to finish.
@@ -323,9 +334,9 @@ class CommandFence:
 
 
 class HoldFence:
-    """Blocks writes to the source by making the mirror pause the client writes that it forwards to the source.
+    """Blocks writes to the source cluster by pausing write forwarding in the new pyetcd server.
 
-    This fence works only if all clients send their writes through the mirror.
+    This approach works only if all clients send their writes through the new pyetcd server.
     """
 
     stays_after_cutover = True

@@ -1,7 +1,7 @@
-"""The forced cutover, which makes the mirror the primary after the source cluster has been lost.
+"""The forced cutover, which makes the new member accept writes after the source cluster has been lost.
 
-This operation lets a mirror serve as a disaster recovery standby. The operation does not block writes to the source.
-There is no source to roll back to, so the operation also completes the migration immediately.
+With this operation, the new member can serve as a disaster recovery standby. A forced cutover does not block writes to
+the source cluster. It completes the migration immediately, because there is no cluster to roll back to.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ OLD_CLUSTER = (
 def promote(
     member: MirrorMember, state_file: StateFile, report: dict[str, Any], lock: OperationLock | None = None
 ) -> None:
-    """Mark the migration as complete, and make the mirror (``member``) accept writes.
+    """Mark the migration as complete, and enable writes on the new pyetcd server (``member``).
 
     The caller must stop replication first. The function saves ``report`` in the state file, and from then on the
     cutover cannot be undone.
@@ -61,7 +61,10 @@ def promote(
 
 
 def state_condition(state: State, *, has_copy: bool) -> Precondition:
-    """Check that the mirror has a complete copy of the source and is not yet the primary. Return the result."""
+    """Check whether the migration's state allows a cutover, and return the result.
+
+    The new pyetcd server must have a complete copy of the source cluster's data, and must not have taken over yet.
+    """
     if state is State.DONE:
         return Precondition(False, "the migration is already complete, and this member is the primary")
     if state in PRIMARY_STATES:
@@ -91,7 +94,7 @@ def source_condition(source: ClusterClient, state_file: StateFile) -> Preconditi
 
 
 def _endpoint_problem(source: ClusterClient, state_file: StateFile, endpoint: str) -> str:
-    """Return the reason why the source cannot accept writes at ``endpoint``, or "" if no problem is found."""
+    """Return why the source cluster cannot accept writes at ``endpoint``, or "" if no problem is found."""
     try:
         if not source.for_endpoint(endpoint).status().leader and state_file.get("is_etcd", True):
             return f"{endpoint} has no quorum"
@@ -111,14 +114,16 @@ def _endpoint_problem(source: ClusterClient, state_file: StateFile, endpoint: st
 def loss_report(
     state_file: StateFile, revision: int, source_revision: int = 0, synced_at: float = 0.0
 ) -> dict[str, Any]:
-    """Build the report of a forced cutover. The report's ``warnings`` field says which writes the mirror may lack.
+    """Build the report of a forced cutover.
+
+    The report's ``warnings`` field says which writes may have been lost.
 
     Args:
         state_file: The migration's state file. If the file has a newer value for ``source_revision`` or ``synced_at``,
             the report uses that value.
-        revision: The mirror's revision.
-        source_revision: The source's last known revision.
-        synced_at: The Unix time at which the mirror was last in sync with the source.
+        revision: The pyetcd member's revision.
+        source_revision: The source cluster's last known revision.
+        synced_at: The Unix time at which the pyetcd member was last in sync with the source cluster.
     """
     source_revision = max(revision, source_revision, (state_file.get("cluster") or {}).get("revision", 0))
     synced_at = max(synced_at, state_file.get("synced_at", 0.0))
@@ -153,13 +158,13 @@ def current_loss(replication: Replication) -> dict[str, Any]:
 
 
 def force_cutover(replication: Replication) -> dict[str, Any]:
-    """Make a running mirror the primary after its source has been lost, and return the report.
+    """Make the running pyetcd member take over from a source cluster that is no longer available.
 
-    Raises MigrateError in these cases:
+    Return a report of the cutover. Raises MigrateError in these cases:
 
-    - This member is already the primary.
+    - The member has already taken over.
     - The previous cutover or rollback has not finished, or the process is shutting down.
-    - Replication from the source does not stop in time.
+    - Replication from the source cluster does not stop in time.
     """
     replication.source.retry_timeout = LOST_SOURCE_SECONDS
     try:

@@ -28,17 +28,18 @@ TRANSIENT_PREFIXES = ("has no leader", "does not respond", "did not report")
 
 
 class HealthMonitor:
-    """Tracks whether the source cluster and the mirror can accept writes, and when the two were last in sync.
+    """Tracks whether the source cluster and the pyetcd member are writable, and when they were last in sync.
 
     Each call to ``poll`` updates the attributes.
 
     Attributes:
-        source_problems: The reasons why the source cannot accept writes, such as "has no leader". Empty if the source
-            is healthy.
-        mirror_problems: The reasons why the mirror cannot accept writes. Empty if the mirror is healthy.
-        lock_conflict: An error message if another migration holds the migration lock in the source, or "".
-        synced_at: A Unix time, or 0 if unknown. The mirror has every write that the source accepted before this time.
-        source_revision: The revision that the source last reported, or 0 if unknown.
+        source_problems: The reasons why the source cluster cannot accept writes, such as "has no leader". Empty if the
+            cluster is healthy.
+        mirror_problems: The reasons why the pyetcd member cannot accept writes. Empty if the member is healthy.
+        lock_conflict: An error message if another migration holds the migration lock in the source cluster, or "".
+        synced_at: A Unix time, or 0 if unknown. The pyetcd member has every write that the source cluster accepted
+            before this time.
+        source_revision: The revision that the source cluster last reported, or 0 if unknown.
     """
 
     def __init__(self, source: ClusterClient, member: MirrorMember, migration_lock: MigrationLock) -> None:
@@ -53,7 +54,10 @@ class HealthMonitor:
         self._migration_lock = migration_lock
 
     def poll(self) -> None:
-        """Poll the source cluster and the mirror once, without waiting for an unreachable cluster."""
+        """Check the health of the source cluster and the new member once.
+
+        If the source cluster is unreachable, record the problem instead of waiting for the cluster to recover.
+        """
         self.mirror_problems = find_problems(self.member.status())
         found = self._migration_lock.find_other_holder(self.member)
         self.lock_conflict = lock_held_message(found) if found else ""
@@ -71,11 +75,11 @@ class HealthMonitor:
             self.source_problems = [f"does not respond: {error}"]
 
     def _track_sync(self, now: float, revision: int) -> None:
-        """Record that the source was at ``revision`` at the Unix time ``now``, and update ``self.synced_at``.
+        """Record the source cluster's ``revision`` at the Unix time ``now``, and update ``self.synced_at``.
 
-        ``synced_at`` is a time up to which the mirror has all of the source's writes. For example, suppose that the
-        source was at revision 100 at 12:00. When the mirror reaches revision 100, ``synced_at`` becomes 12:00, even if
-        the source has moved on.
+        This member has replicated all writes up to the time ``synced_at``. For example, suppose that the source cluster
+        was at revision 100 at 12:00. When this member reaches revision 100, ``synced_at`` becomes 12:00, even if the
+        source cluster has newer revisions by then.
         """
         self.source_revision, unreached = revision, self._unreached
         if self.member.revision >= revision:

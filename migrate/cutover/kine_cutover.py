@@ -35,10 +35,13 @@ OLD_CLUSTER = "new writes are not replicated to kine, and writes to kine never r
 
 
 def can_fence_kine(options: CutoverOptions, *, forwards: bool) -> bool:
-    """Return whether the selected ``--fence`` can block writes to kine, which has no users or alarms.
+    """Return whether the selected ``--fence`` option can block writes to kine, which has no users or alarms.
 
-    ``--fence command`` always can. ``--fence none`` can only if ``forwards`` is true, which means that clients send
-    their writes to kine through the mirror. The mirror can then pause those writes itself.
+    The result is True in two cases:
+
+    - The option is ``--fence command``.
+    - The option is ``--fence none``, and ``forwards`` is true. Clients then send their writes to kine through the new
+      member, which can pause those writes itself.
     """
     return options.fence == "command" or (options.fence == "none" and forwards)
 
@@ -47,7 +50,7 @@ def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence:
     """Cut over from kine to the pyetcd server that replicates kine's data, and return a report.
 
     The report includes kine's last revision and the duration of the write pause. If a step fails, the function undoes
-    the cutover and raises MigrateError. kine then remains the primary.
+    the cutover and raises MigrateError. In that case, kine continues to handle client writes.
     """
     try:
         if fence is None:
@@ -92,7 +95,10 @@ def _wait_until_quiet(replication: Replication) -> None:
 
 
 def _drain(replication: Replication, deadline: float) -> int:
-    """Stop replication once the mirror has kine's last revision, and return that revision."""
+    """Wait until pyetcd has replicated the kine server's latest revision, and then stop replication.
+
+    Return that revision.
+    """
     last = _catch_up(replication, deadline)
     replication.replicator.stop()
     if replication.source.revision() != last or replication.member.revision != last:
@@ -101,7 +107,7 @@ def _drain(replication: Replication, deadline: float) -> int:
 
 
 def _catch_up(replication: Replication, deadline: float) -> int:
-    """Wait until the mirror has the revision that kine has now, and return that revision."""
+    """Read kine's current revision, wait until the new member has reached it, and return that revision."""
     wanted = replication.source.revision()
     while replication.member.revision < wanted:
         replication.lock.raise_if_shutting_down()

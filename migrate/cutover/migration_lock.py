@@ -1,12 +1,12 @@
-"""The migration lock, which prevents two migrations of the same source cluster from both cutting over.
+"""The migration lock, which lets only one migration of a source cluster perform a cutover.
 
-The lock is an ordinary key in the source cluster. The state file stores the key's value in its "claim" entry.
+The lock is an ordinary key in the source cluster. The key's value is saved in the "claim" entry of the state file.
 
-A cutover writes the key before it blocks writes to the source. The mirror replicates the key like any other key, so the
-two clusters keep the same hashes and revisions.
+A cutover writes the key before it blocks writes to the source cluster. The key is replicated to the new cluster like
+any other key, so the two clusters keep the same hashes and revisions.
 
-The key's name contains the source's cluster ID. If the key is copied to a cluster with a different ID, that cluster is
-not locked.
+The key's name contains the ID of the source cluster. If the key is copied to a cluster with a different ID, that
+cluster is not locked.
 
 The lock is released if the cutover is undone or rolled back. After a completed migration, the key stays in the source
 cluster.
@@ -36,10 +36,10 @@ IN_DOUBT_SECONDS = 8.0  # after this time, etcd has abandoned a request that got
 
 
 class MigrationLock:
-    """The migration lock: a key that this migration writes to the source, so that no other migration can cut over.
+    """A lock that prevents two migrations of the same source cluster from both performing a cutover.
 
-    The migration records the lock in its state file before writing the key. The record stays until the deletion of the
-    key is confirmed.
+    The lock is a key in the source cluster. The migration records the lock in its state file before writing the key.
+    The record stays until the deletion of the key is confirmed.
     """
 
     def __init__(self, source: ClusterClient, state_file: StateFile, name: str, client_urls: Sequence[str]) -> None:
@@ -62,15 +62,15 @@ class MigrationLock:
         return {"id": self._own_ids[-1], **self._holder, "since": round(time.time(), 3)}
 
     def acquire(self) -> None:
-        """Acquire the migration lock by creating the lock key in the source.
+        """Acquire the migration lock by creating the lock key in the source cluster.
 
-        The method reads the key's value from the "claim" entry of the state file. The caller must first save the result
-        of ``new_value()`` in that entry.
+        Before calling this method, save the result of ``new_value()`` in the state file under the name "claim". That
+        result becomes the value of the lock key.
 
         Raises:
             MigrateError: If another migration holds the lock. The message names that migration.
-            ClusterUnavailable: If the source does not respond.
-            grpc.RpcError: If the source rejects the request.
+            ClusterUnavailable: If the source cluster does not respond.
+            grpc.RpcError: If the source cluster rejects the request.
         """
         self.source.identity.check_still_same()
         value = self._value()
@@ -95,7 +95,7 @@ class MigrationLock:
     def check_held(self, member: MirrorMember) -> None:
         """Raise MigrateError unless this migration still holds the migration lock.
 
-        The method reads the lock key from the mirror ``member``, which replicates the key from the source.
+        The lock is a key in the source cluster. The method reads the replicated copy of that key from ``member``.
         """
         # Read the mirror's copy of the lock key. The source is already fenced, and a fence can also block reads.
         found = self._read_from_mirror(member)
@@ -108,8 +108,8 @@ class MigrationLock:
     def find_other_holder(self, member: MirrorMember) -> kvpb.KeyValue | None:
         """Return the lock key and its value if another migration holds the lock, or None otherwise.
 
-        The value names the holder. The method reads the key from the mirror ``member``, which replicates the key from
-        the source.
+        The value identifies the holder. The key is stored in the source cluster, but this method reads the replicated
+        copy from ``member``, the local pyetcd server.
         """
         found = self._read_from_mirror(member)
         return None if found is None or any(each.encode() in found.value for each in self._own_ids) else found
@@ -118,10 +118,10 @@ class MigrationLock:
         return next(iter(rpc.RangeResponse.FromString(member.range(rpc.RangeRequest(key=self.key))).kvs), None)
 
     def is_held_at(self, cluster: ClusterClient) -> bool | None:
-        """Return True if ``cluster`` has this migration's lock key, which proves that ``cluster`` is the source.
+        """Return True if ``cluster`` has this migration's lock key, or None (unknown) if the key is missing.
 
-        If the key is missing, return None (unknown) instead of False. A missing key proves nothing, because the source
-        has the key only while the lock is held.
+        The key proves that ``cluster`` is the migration's source cluster. A missing key proves nothing, because the key
+        exists only while the lock is held.
         """
         found = self._read_from(cluster)
         return True if found is not None and found.value == self._value() else None

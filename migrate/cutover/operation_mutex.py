@@ -1,4 +1,7 @@
-"""Serialize cutovers and rollbacks, and prevent them once the process is shutting down."""
+"""A lock that allows only one cutover or rollback at a time.
+
+Neither operation can start while the process is shutting down.
+"""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ def cutover_preconditions(
 ) -> list[Precondition]:
     """Check the preconditions of a cutover, and return one Precondition for each check.
 
-    The first precondition is that the mirror is replicating from the source. If that precondition is not met, the
+    First, the new pyetcd server must be replicating from the source cluster. If the server is not replicating, the
     function skips the other checks.
     """
     if (

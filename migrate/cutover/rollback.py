@@ -1,7 +1,7 @@
-"""The rollback, which makes the old cluster the primary again after a cutover.
+"""Rolls back a cutover, so that the old cluster handles client writes again.
 
-The rollback lets the old cluster catch up, blocks writes to the new member, and replicates the remaining writes. It
-then compares the two clusters and lets the old cluster accept writes.
+The rollback waits for the old cluster to catch up with the new member. It then blocks writes to the new member and
+replicates the remaining writes. Finally, it compares the two clusters and lets the old cluster accept writes.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ MIN_WRITE_RATE = 10.0  # minimum throttled rate, in writes per second
 
 
 class Rollback:
-    """One attempt to make the old cluster the primary again.
+    """One attempt to undo a cutover, so that the old cluster handles client writes again.
 
     Args:
         reverse: The replicator that copies the new member's writes to the old cluster. It must be running.
@@ -43,7 +43,7 @@ class Rollback:
         self.max_pause = max_pause
 
     def run(self) -> dict[str, Any]:
-        """Make the old cluster the primary again, and return a report for the user.
+        """Switch back from the new pyetcd member to the old cluster, and return a report for the user.
 
         Raises MigrateError if the rollback fails. The new pyetcd member then continues to accept writes.
         """
@@ -150,10 +150,10 @@ class Rollback:
         return report
 
     def _resume_as_mirror(self) -> None:
-        """Make this member a mirror of the old cluster again.
+        """Resume replication from the old cluster to this member.
 
-        If the revision numbers of the two clusters have diverged, the method starts a new copy of the old cluster's
-        data. Otherwise, the method only restarts replication.
+        If the revision numbers of the two clusters have diverged, the method starts to copy all of the old cluster's
+        data again. Otherwise, replication continues with the existing data.
         """
         replication = self.replication
         replication.reverse = None

@@ -55,7 +55,7 @@ def _poll_stderr(process: subprocess.Popen[bytes]) -> bytes | None:
 
 
 def _kill(process: subprocess.Popen[bytes]) -> None:
-    """Kill the command with all processes that it has started."""
+    """Kill ``process`` and all other processes in its process group."""
     with suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
     process.wait()

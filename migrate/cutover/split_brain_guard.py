@@ -1,14 +1,13 @@
-"""Prevent a copy of a data directory from starting as a second primary.
+"""Prevent two servers from accepting writes after a user copies a migrated data directory.
 
-The primary is the process that accepts writes after the cutover. If a user copies the primary's data directory, the
-state files in both directories say that their member is the primary. Without a check, a process on either directory
-would accept writes.
+After the cutover, the state file in the data directory allows the server to accept writes. A copy of the directory
+contains the same state file. Without a check, servers on both directories would accept writes.
 
-To show that it is running, the primary keeps renewing a lease in the old cluster. A starting process observes that
-lease for a few seconds, and refuses to start if another process is renewing the lease. A lease is used instead of a
-key, because writing a key would change the old cluster's revision.
+To show that it is running, the active server keeps renewing a lease in the old cluster. At startup, a server observes
+that lease for a few seconds, and refuses to start if another process is renewing the lease. A lease is used instead of
+a key, because writing a key would change the old cluster's revision.
 
-A process skips the check if it restarts on the same directory and the machine has not rebooted. The new process holds
+A server skips the check if it restarts on the same directory and the machine has not rebooted. The new process holds
 the lock on the data directory, which proves that the previous process has exited.
 """
 
@@ -39,10 +38,11 @@ BOOT = Path("/proc/sys/kernel/random/boot_id")
 
 
 class PrimaryLease:
-    """A lease in the migration's source cluster that shows that the primary is running.
+    """A lease that prevents two copies of the migrated pyetcd server from accepting writes at the same time.
 
-    The primary is the process that accepts writes after the cutover. It keeps renewing the lease. A process that starts
-    on a copy of the primary's data directory computes the same lease ID, sees the renewals, and refuses to start.
+    After the cutover, the pyetcd server keeps renewing this lease in the migration's source cluster. If a second
+    process starts on a copy of the server's data directory, that process computes the same lease ID. The second process
+    then sees the renewals and refuses to start.
     """
 
     def __init__(self, source: ClusterClient, state_file: StateFile) -> None:
@@ -53,19 +53,20 @@ class PrimaryLease:
 
     @property
     def lease_id(self) -> int:
-        """The ID of the lease that the primary renews, or 0 if the state file does not record a migration lock.
+        """The ID of the lease that the new member keeps alive in the source cluster after the cutover.
 
-        The migration lock is a key in the source cluster that keeps other migrations from cutting over. The ID is
-        computed from that key's value, but the key is not attached to the lease.
+        The ID is computed from the value of the migration's lock key, although that key is not attached to the lease.
+        (The lock key keeps other migrations of the source cluster from cutting over.) The ID is 0 if the state file
+        records no lock.
         """
         return primary_lease_id(self.state_file.get("claim"))
 
     def check_no_other_primary(self) -> None:
         """Check at startup that no other process is accepting writes with a copy of this data directory.
 
-        Such a process would be renewing the primary's lease in the source cluster. Raises MigrateError if that lease is
-        being renewed and this member is about to accept writes too. If the source cluster is unreachable, the check
-        passes.
+        After the cutover, the process that accepts writes keeps renewing a lease in the source cluster. Raises
+        MigrateError if that lease is being renewed and this member is about to accept writes too. If the source cluster
+        is unreachable, the check passes.
         """
         home = self._directory_identity()
         takes_writes = self.state_file.state is State.REVERSING
@@ -80,7 +81,9 @@ class PrimaryLease:
                 self.state_file.save(home=home)
 
     def renew(self) -> None:
-        """Renew the lease that shows that this process is running, and ignore a failed request.
+        """Renew the lease that marks this process as running.
+
+        If the request fails, the error is ignored.
 
         Call this method every RENEW_SECONDS seconds.
         """
@@ -131,9 +134,10 @@ class PrimaryLease:
         return [BOOT.read_text().strip() if BOOT.exists() else "", found.st_dev, found.st_ino]
 
     def _is_renewed(self) -> bool:
-        """Return whether another process is renewing the lease, which means that a primary is already running.
+        """Return whether another process is renewing this lease in the old cluster.
 
-        Return False if the old cluster is unreachable.
+        A renewal means that another instance of the migrated server is already running. Return False if the old
+        cluster is unreachable.
         """
         # A renewal shows as an increase in the remaining TTL.
         deadline, lowest = time.monotonic() + WATCH_SECONDS, TTL + 1

@@ -21,7 +21,10 @@ UNFENCE_TIMEOUT_SECONDS = 5.0  # short, because a user is waiting for the comman
 
 
 def leftover_fence_message(state_file: StateFile) -> str:
-    """Return a message if an interrupted cutover or rollback may still block writes to the source, or else ""."""
+    """Return a warning if writes to the source cluster may still be blocked, or "" if they are not.
+
+    Writes can remain blocked after a cutover or a rollback is interrupted.
+    """
     if state_file.state in PRIMARY_STATES or (state_file.get("fence") is None and state_file.get("claim") is None):
         return ""
     closed = state_file.get("closed") or {}
@@ -31,7 +34,10 @@ def leftover_fence_message(state_file: StateFile) -> str:
 
 
 def unfence_source(state_file: StateFile, log: Log) -> str:
-    """Unblock writes to the source. Return "" on success, or the reason for the failure."""
+    """Unblock writes to the source cluster.
+
+    Return "" on success, or an error message on failure.
+    """
     closed = state_file.get("closed") or {}
     source = ClusterClient(
         closed.get("endpoints") or state_file.get("source"), AccessSettings(**closed.get("access", {}))

@@ -1,4 +1,8 @@
-"""Start new members locally, through a user-supplied remote command, or by printing the command to run."""
+"""Start new cluster members.
+
+A member is started either as a local process or through a user-supplied command, such as ssh. If neither is possible,
+this module prints the member's command line for the user to run.
+"""
 
 from __future__ import annotations
 

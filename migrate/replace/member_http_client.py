@@ -31,9 +31,9 @@ def fetch_argv(url: str, access: AccessSettings) -> list[str]:
 
 
 def raft_members(url: str, access: AccessSettings) -> frozenset[int]:
-    """Return the IDs of the members that the leader at ``url`` replicates to, including its own ID.
+    """Ask the leader at ``url`` for the IDs of all members of its Raft group, including the leader itself.
 
-    The result is empty if the leader does not report them.
+    The result is empty if the leader does not report the IDs.
     """
     raft = _debug_vars(url, access).get("raft.status")
     progress = raft.get("progress") if isinstance(raft, dict) else None

@@ -1,4 +1,7 @@
-"""Pair each leaving member with a joining member, and reverse the pairs for a rollback. This module does no I/O."""
+"""Pairs each old member with the new member that replaces it.
+
+For a rollback, the two members of each pair swap roles. This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -113,11 +116,10 @@ def _unresponsive_advice(view: ClusterView) -> str:
 
 
 def correct_pairs(view: ClusterView, pairs: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the (old member, new member) pairs, updated for the user's manual membership changes.
+    """Update the (old member, new member) pairs after manual membership changes, and return the updated pairs.
 
-    - If an old member was removed and the user added it back, the pair gets that member's new ID.
-    - A new member that was already in the cluster normally does not have to be added. If the user has removed such a
-      member, the pair now says that the member must be added.
+    - If the user has re-added a removed old member, the pair gets that member's new ID.
+    - If a new member had already joined and the user has removed it, the pair records that it must be added again.
     """
     return [_correct_pair(view, each) for each in pairs]
 

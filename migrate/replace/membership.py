@@ -87,7 +87,7 @@ class MembershipClient:
         self.cluster_id = cluster_id
 
     def _update_endpoints(self, members: Iterable[rpc.Member]) -> None:
-        """Recreate the clients that connect to the cluster if the client URLs of ``members`` have changed."""
+        """If the client URLs of ``members`` have changed, reconnect to the cluster at the new URLs."""
         urls = sorted((each.isLearner, url) for each in members for url in each.clientURLs)
         known = [url for is_learner, url in urls if not is_learner], [url for _, url in urls]
         if known[0] and known != self._known:
@@ -97,7 +97,10 @@ class MembershipClient:
             self._all_members = ClusterClient(known[1], self.access)
 
     def _status(self, member: rpc.Member) -> rpc.StatusResponse | None:
-        """Return a member's status, or None if none of the member's URLs responds with that member's ID."""
+        """Request a member's status, trying each of the member's client URLs in turn.
+
+        A response from a different member is ignored. Return None if the member does not respond at any URL.
+        """
         for url in member.clientURLs:
             status = _status_at(self._all_members, url)
             if status is not None and status.header.member_id == member.ID:
@@ -118,9 +121,10 @@ class MembershipClient:
         return next(filter(None, (fetch_argv(url, self.access) for url in member.client_urls)), [])
 
     def check_v2(self, view: ClusterView, *, accept_loss: bool) -> Iterator[Finding]:
-        """Check the responding members for v2 keys and for v2 API clients, and yield the finding.
+        """Check whether any healthy member has v2 keys or v2 API clients, and yield the result.
 
-        Any use of v2 blocks the replacement. If ``accept_loss`` is true, the finding is only a warning.
+        Any use of etcd's v2 API prevents the members from being replaced. If ``accept_loss`` is true, the result is
+        only a warning.
         """
         endpoints = [normalize_endpoint(url) for each in view.members if each.is_healthy for url in each.client_urls]
         return check_v2(self._all_members, endpoints, accept_loss=accept_loss)

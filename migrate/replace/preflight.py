@@ -1,4 +1,7 @@
-"""Check the cluster and the machines before a rolling member replacement. Each blocker says how to fix it."""
+"""Check the cluster and the machines before a rolling member replacement.
+
+If a problem prevents the replacement, the result of the check says how to fix that problem.
+"""
 
 from __future__ import annotations
 
@@ -106,7 +109,7 @@ def _has_release(view: ClusterView, release: str) -> bool:
 
 
 def check_versions(view: ClusterView) -> Iterator[Finding]:
-    """Check that the current members run an etcd version that the new members are compatible with."""
+    """Check that the cluster's etcd version is compatible with the replacement members."""
     versions = {each.version for each in view.members if each.is_healthy}
     for version in sorted(versions):
         numbers = parse_version(version)
@@ -262,7 +265,10 @@ def _is_port_in_use(url: str) -> bool:
 
 
 def _check_disk(view: ClusterView, joining: Sequence[MemberAddress], folder: Path) -> Iterator[Finding]:
-    """Check the free space for the members that start on this machine. Other machines cannot be checked."""
+    """Check that this machine has enough free disk space for the new members that will run on it.
+
+    Other machines cannot be checked, so the function only yields a warning for them.
+    """
     local_count = sum(is_local_host(peer_host(address)) for address in joining)
     needed = COPIES * max((each.size for each in view.members), default=0)
     if local_count:

@@ -82,7 +82,7 @@ class Replacement:
             self._record_wait(describe_error(problem))
 
     def _run_once(self) -> None:
-        """Poll the cluster once, and perform at most one step."""
+        """Read the cluster's current state, and perform the next step of the member replacement if possible."""
         self.view = view = self._membership.poll()
         self._polled = time.time()
         known, self.record.pairs = self.record.pairs, correct_pairs(view, self.record.pairs)

@@ -79,10 +79,9 @@ class ReplacementState:
         return before != (self.endpoints, self.addresses)
 
     def resolve_endpoints(self, user_endpoints: Sequence[str]) -> list[str]:
-        """Return the endpoints that the state file records, or ``user_endpoints`` if the file records none.
+        """Return the endpoints saved in the state file, or ``user_endpoints`` if none are saved.
 
-        Raises MigrateError if the file records endpoints, and the user has specified an address that is not in the
-        file.
+        Raises MigrateError if endpoints are saved and ``user_endpoints`` contains an address that is not in the file.
         """
         if not self.endpoints:
             return list(user_endpoints)
@@ -96,7 +95,10 @@ class ReplacementState:
         return self.endpoints
 
     def begin(self, direction: str, pairs: Sequence[MemberPair], settings: dict[str, Any]) -> None:
-        """Save the start of a replacement. ``direction`` is "pyetcd" for a migration, or "official" for a rollback."""
+        """Record in the state file that the replacement of the cluster's members has started.
+
+        ``direction`` is "pyetcd" for a migration to pyetcd, or "official" for a rollback to upstream etcd.
+        """
         self.direction, self.pairs, self.is_finished = direction, list(pairs), False
         self.settings[direction] = settings
         self.write()

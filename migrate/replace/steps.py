@@ -1,7 +1,9 @@
-"""The steps that replace one member, each with its precondition and its completion check.
+"""The steps for replacing one cluster member.
 
-This module does no I/O. The next step is derived from the cluster's state, so a killed command resumes when it is run
-again.
+Each step has a precondition and a completion check.
+
+This module does no I/O. The cluster's current state determines the next step. If the migration command is killed,
+running the command again therefore resumes the replacement.
 """
 
 from __future__ import annotations
@@ -128,9 +130,10 @@ def _remove_blocker(view: ClusterView, pair: MemberPair) -> str:
 
 
 def _restart_blocker(view: ClusterView, pair: MemberPair) -> str:
-    """Return why the new member of ``pair`` cannot restart now, or "" if it can.
+    """Return the reason why a replacement member cannot restart now, or "" if the restart is safe.
 
-    All other members must be running, so that the cluster stays available during the restart.
+    ``pair`` identifies an old member and its replacement. All other members must be running, so that the cluster stays
+    available during the restart.
     """
     new = pair.new_member(view)
     unresponsive = [each.display_name for each in view.members if not each.is_healthy and each is not new]
@@ -183,7 +186,7 @@ STEPS = (
 
 
 def next_step(view: ClusterView, pair: MemberPair) -> ReplaceStep | None:
-    """Return the first unfinished step for this member pair.
+    """Return the next step in replacing the old member of ``pair`` with the new member.
 
     Return None if all steps are done and the new member serves clients.
     """

@@ -1,1 +1,1 @@
-"""Continuous replication of the source's transactions, leases, users and compactions."""
+"""Continuous replication of transactions, leases, users and compactions from the source cluster."""

@@ -1,4 +1,4 @@
-"""Replicate the source's users and roles to the mirror.
+"""Replicate users and roles from the source cluster to the pyetcd member.
 
 etcd exposes password hashes only in snapshots, so each change to users or roles requires downloading a snapshot.
 """
@@ -18,10 +18,10 @@ from ..mirror_interface import MirrorMember
 
 
 class AuthSync:
-    """Replicates the source's users and roles to the mirror.
+    """Replicates users and roles from the source cluster to the pyetcd member during a migration.
 
-    The constructor argument ``read_source_auth`` is a function that returns the source's current users and roles,
-    including the password hashes.
+    The constructor argument ``read_source_auth`` is a function that returns the source cluster's current users and
+    roles, including the password hashes.
     """
 
     def __init__(
@@ -33,33 +33,33 @@ class AuthSync:
         self._poller = AuthPoller(source)
 
     def refresh(self) -> bool:
-        """Replicate users and roles if they have changed, and return whether they had changed."""
+        """Copy the users and roles from the source cluster if they have changed. Return True if they were copied."""
         if self.is_up_to_date():
             return False
         self.replace(self.read_source_auth())
         return True
 
     def replace(self, auth: mirror.MirroredAuth) -> None:
-        """Replace the mirror's users and roles with ``auth``, which was just read from the source."""
+        """Replace the users and roles in the new pyetcd server with ``auth``, just read from the source cluster."""
         self.source.identity.check_still_same()  # check that the responses came from the source
         self.member.apply_changes([mirror.MirrorRequest(auth=auth).SerializeToString()])
 
     def source_status(self) -> tuple[bool, int] | None:
-        """Return the source's (authentication enabled, auth revision) pair, or None if these values are unknown."""
+        """Return ``(authentication enabled, auth revision)`` for the source cluster, or None if unknown."""
         return self._poller.status(fresh=True)
 
     def is_up_to_date(self) -> bool:
-        """Return whether the mirror's users and roles are up to date.
+        """Return whether the pyetcd member has the source cluster's current users and roles.
 
-        The method compares the auth revision and the auth enabled flag of the mirror with those of the source. If the
-        source reports no auth revision, the result is True.
+        Both sides must have the same auth revision, and must agree on whether authentication is enabled. If the source
+        cluster reports no auth revision, the result is True.
         """
         remote, local = self.source_status(), self.member.auth()
         return remote is None or remote == (local.enabled, local.revision)
 
 
 def auth_by_api(source: ClusterClient) -> mirror.MirroredAuth:
-    """Read the source's users and roles through the Auth API. The result contains no password hashes."""
+    """Read the source cluster's users and roles through the Auth API, which does not return password hashes."""
     enabled, revision = read_auth_status(source) or (False, 1)
     known = users_and_roles(source)
     users = [authpb.User(name=name.encode(), roles=roles) for name, roles in known["users"].items()]
@@ -77,7 +77,7 @@ def auth_by_api(source: ClusterClient) -> mirror.MirroredAuth:
 
 
 def users_and_roles(source: ClusterClient) -> dict[str, Any]:
-    """Return the roles of each user and the permissions of each role, as the source's Auth API reports them."""
+    """Read the roles of each user and the permissions of each role from the source cluster's Auth API."""
     users = source.call(AUTH + "UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse.FromString).users
     roles = source.call(AUTH + "RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse.FromString).roles
     return {

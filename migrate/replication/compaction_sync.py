@@ -1,6 +1,6 @@
-"""Replicate the source's compactions to the mirror.
+"""Replicate compactions from the source cluster to the new pyetcd member.
 
-The mirror must compact at the same revision as the source, or their hashes cannot be compared. A watch does not report
+Their HashKV checksums can be compared only if both have compacted at the same revision. A watch does not report
 compactions, so this module polls for them.
 """
 
@@ -13,10 +13,10 @@ from ..mirror_interface import Replica
 
 
 def sync_compaction(source: ClusterClient, replica: Replica) -> None:
-    """Compact the mirror to the source's compact revision.
+    """Compact ``replica`` to the same revision as the source cluster.
 
-    If the source has not compacted since the mirror's last compaction, the function sends only one small read to the
-    source. Otherwise, the function finds the compact revision with a binary search, which takes about twenty reads.
+    If the source cluster has no newer compaction, the function sends it only one small read request. Otherwise, the
+    function finds the compact revision with a binary search, which takes about twenty read requests.
     """
     low, high = max(replica.compact_revision, 1), replica.revision
     if low >= high or not is_revision_compacted(source, low):

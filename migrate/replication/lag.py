@@ -1,4 +1,4 @@
-"""Measure the replication lag in revisions and in seconds, including while the source is idle."""
+"""Measure the replication lag in revisions and in seconds, even while the source cluster is idle."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ RESEND_SECONDS = 2.0  # the source ignores a progress request while a watcher la
 
 
 class LagTracker:
-    """Tracks how far the mirror is behind the source, in revisions and in seconds.
+    """Tracks how far this member lags behind the source cluster, in revisions and in seconds.
 
-    The mirror periodically asks for the source's current revision with a watch progress request. Suppose that a request
-    sent 3 seconds ago returned revision 100, and a later request returned revision 120. A mirror at revision 110 is
-    then 3 seconds behind, because 100 is the latest reported revision that the mirror has reached.
+    The member periodically sends a watch progress request to learn the source cluster's current revision. Suppose that
+    a request sent 3 seconds ago returned revision 100, and a later request returned revision 120. A member at revision
+    110 is then 3 seconds behind, because 100 is the latest reported revision that the member has reached.
     """
 
     def __init__(self, mirror_revision: int) -> None:
@@ -43,14 +43,14 @@ class LagTracker:
             return True
 
     def record_source_revision(self, revision: int) -> None:
-        """Record that the source has reached this revision."""
+        """Record that the source cluster has reached ``revision``."""
         with self._lock:
             self.source_revision = max(self.source_revision, revision)
 
     def record_progress_response(self, revision: int) -> None:
-        """Record that the source responded to a watch progress request with ``revision``.
+        """Record the revision that the source cluster returned for a watch progress request.
 
-        ``revision`` covers every write that the source had accepted when the request was sent.
+        Every write that the cluster accepted before the request was sent has a revision of ``revision`` or lower.
         """
         with self._lock:
             self.source_revision = max(self.source_revision, revision)
@@ -60,7 +60,10 @@ class LagTracker:
             self._update_synced_at()
 
     def record_applied(self, revision: int, transactions: int = 0) -> None:
-        """Record that the mirror has ``revision`` on disk. ``transactions`` counts the newly applied transactions."""
+        """Record that replication has reached ``revision``, and that the replicated data is on disk.
+
+        ``transactions`` is the number of newly applied transactions.
+        """
         with self._lock:
             self.mirror_revision = max(self.mirror_revision, revision)
             self.source_revision = max(self.source_revision, revision)

@@ -1,4 +1,4 @@
-"""Replicate the source's leases to the mirror, with the same IDs, granted TTLs and remaining TTLs."""
+"""Replicate leases from the source cluster to pyetcd, preserving each ID, granted TTL and remaining TTL."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ from ..mirror_interface import MirrorMember
 
 
 class LeaseSync:
-    """Replicates the source's leases. ``granted_ttls`` maps the ID of each lease in the mirror to its granted TTL."""
+    """Replicates leases from the source cluster to the new pyetcd server.
+
+    The attribute ``granted_ttls`` maps the ID of each replicated lease to its granted TTL.
+    """
 
     def __init__(self, source: ClusterClient, member: MirrorMember) -> None:
         self.source = source
@@ -22,10 +25,10 @@ class LeaseSync:
         self._lock = Lock()
 
     def fetch_missing(self, ids: Iterable[int]) -> list[mirror.MirroredLease]:
-        """Find the leases in ``ids`` that the mirror does not have, fetch them from the source, and return them.
+        """Fetch the leases in ``ids`` from the source cluster, skipping leases that were already copied.
 
-        The method also caches the fetched leases in ``self.granted_ttls``. The result omits a lease that has expired or
-        was revoked at the source, because replication will soon delete that lease's keys.
+        The method returns the fetched leases, and caches their TTLs in ``self.granted_ttls``. The result omits expired
+        and revoked leases, because replication will soon delete their keys.
         """
         with self._lock:
             new = sorted({each for each in ids if each and each not in self.granted_ttls})
@@ -36,18 +39,18 @@ class LeaseSync:
             return [mirror.MirroredLease(ID=each.ID, TTL=each.grantedTTL) for each in described]
 
     def reload_cache(self) -> None:
-        """Reload ``self.granted_ttls``, the cache of the mirror's leases.
+        """Reload the lease cache ``self.granted_ttls`` from the member that receives the replicated data.
 
-        Call this method after a failed write to the mirror, because the cache may list a lease that was never stored.
+        Call this method after a write to that member fails, because the cache may list a lease that was never stored.
         """
         with self._lock:
             self.granted_ttls = self.member.leases()
 
     def source_ids(self) -> list[int]:
-        """Return the IDs of the source's leases.
+        """Return the IDs of the source cluster's leases.
 
-        If the source is kine, which cannot list its leases, return the IDs of the mirror's leases instead. The mirror
-        learns these IDs from the replicated keys.
+        If the source runs kine (an etcd API layer on an SQL database), it cannot list its leases. The method then
+        returns the lease IDs that the pyetcd member has learned from the replicated keys.
         """
         return list(self.member.leases()) if self.source.is_kine else lease_ids(self.source)
 

@@ -27,13 +27,13 @@ FREE_BYTES = 200 << 20
 
 
 class SourceReplicator:
-    """Keeps the mirror in sync with the source.
+    """Keeps the pyetcd member in sync with the source cluster during a migration.
 
     Attributes:
-        lag: How far the mirror is behind the source. None until replication first starts.
-        diverged: Whether the mirror's revision history differs from the source's history. The migration normally
-            compares the two histories to check that an endpoint belongs to the source. It skips that check while this
-            attribute is true.
+        lag: How far the member is behind the source cluster. None until replication first starts.
+        diverged: Whether the member and the source cluster have different revision histories. The migration normally
+            compares the two histories to check that an endpoint belongs to the source cluster. That check is skipped
+            while this attribute is true.
     """
 
     def __init__(
@@ -52,7 +52,7 @@ class SourceReplicator:
         self._session: ReplicationSession | None = None
 
     def start(self) -> None:
-        """Start replicating from the source, unless replication is already running."""
+        """Start replicating from the source cluster, unless replication is already running."""
         if self._work is not None and not self._work.has_ended():
             if self._work.stopped.is_set():
                 raise MigrateError(
@@ -72,13 +72,16 @@ class SourceReplicator:
             self._session.stop()
 
     def stop(self) -> None:
-        """Stop the replication thread and wait for it. No changes arrive from the source after this returns."""
+        """Stop replicating from the source cluster, and wait for the replication thread to exit.
+
+        No more changes arrive after this method returns.
+        """
         self.request_stop()
         if self._work is not None and not self._work.has_ended(30):
             raise MigrateError("replication did not stop within 30 seconds")
 
     def _replicate(self) -> None:
-        """Watch one endpoint of the source, and apply its changes to the mirror until the watch ends."""
+        """Watch one endpoint of the source cluster, and apply the events to the replica until the watch ends."""
         assert self.lag is not None and self._work is not None
         self.leases.reload_cache()
         gapless = self.state_file.get("is_etcd", True)

@@ -1,11 +1,10 @@
-"""Watch all keys of the source cluster, and apply its transactions to the mirror in order.
+"""Watch all keys of the source cluster, and apply each transaction to the pyetcd member in order.
 
-If the mirror is at revision 100, the watch starts at revision 100 instead of 101, and the events that the mirror
-already has are skipped. This overlap prevents a silent loss of events if the source has compacted at exactly revision
-101:
+If the member is at revision 100, the watch starts at revision 100 instead of 101. Events that the member already has
+are skipped. This overlap prevents a silent loss of events if the source cluster has compacted at exactly revision 101:
 
 - A watch from revision 101 would succeed, although the compaction may have removed that revision's deletions.
-- A watch from revision 100 fails with a compaction error, so the mirror detects the gap.
+- A watch from revision 100 fails with a compaction error, so the gap is detected.
 """
 
 from __future__ import annotations
@@ -38,12 +37,12 @@ MAX_PENDING = 512  # maximum number of transactions that are received but not ap
 
 
 class ReplicationSession:
-    """Replicates the source's transactions through one watch on one endpoint, until the watch is stopped or fails.
+    """Replicates transactions from the source cluster through one watch, until the watch is stopped or fails.
 
-    The session applies the transactions to ``replica``. In a migration, the replica is the new pyetcd member. In
-    ``pyetcd migrate export``, the replica is the target cluster.
+    The watch uses a single endpoint. The session applies the transactions to ``replica``. In a migration, the replica
+    is the new pyetcd member. In ``pyetcd migrate export``, the replica is the target cluster.
 
-    If a key uses a lease that the replica lacks, the session first copies that lease through the ``leases`` object.
+    If a key's lease does not exist on the replica, the session first copies that lease through the ``leases`` object.
     Pass ``leases=None`` if the replica creates missing leases itself.
     """
 
@@ -65,13 +64,15 @@ class ReplicationSession:
         self._stopped = threading.Event()
 
     def run(self, on_watch_healthy: Callable[[], object]) -> None:
-        """Apply the source's transactions to the mirror until ``stop`` is called.
+        """Apply the source cluster's transactions to the new member until ``stop`` is called.
 
         ``on_watch_healthy`` is a callback that signals a working watch. It runs after each batch of transactions, and
-        periodically while the source is idle. The mirror may still be behind when the callback runs.
+        periodically while the source cluster is idle. The new member may still be behind when the callback runs.
 
-        Raises ClusterUnavailable if the watch fails, SourceCompacted if the source has compacted revisions that the
-        mirror needs, or Diverged if the mirror's data differs from the source's data.
+        Raises:
+            ClusterUnavailable: If the watch fails.
+            SourceCompacted: If the new member needs revisions that the source cluster has already compacted.
+            Diverged: If the new member's data differs from the source cluster's data.
         """
         try:
             self._call = self.source.stream(WATCH, self._requests())
@@ -120,7 +121,7 @@ class ReplicationSession:
                     self._poll_revision()
 
     def _poll_revision(self) -> None:
-        """Get the source's current revision with a separate request.
+        """Request the source cluster's current revision without using the watch stream.
 
         This is the fallback for servers that ignore watch progress requests, such as etcd's gRPC proxy.
         """
@@ -178,9 +179,10 @@ class ReplicationSession:
     # -- applying to the mirror -------------------------------------------------------------------------------------
 
     def _apply_batch(self) -> bool:
-        """Apply one batch of transactions. If the source is idle, check that it still responds.
+        """Apply the next batch of transactions from the source cluster, and return True.
 
-        Return True after applying a batch. If the source is idle, return whether its current revision is known.
+        If no transactions are waiting, check that the source cluster still responds. In that case, return whether the
+        cluster has reported its current revision.
         """
         try:
             first = self._inbox.get(timeout=0.1)

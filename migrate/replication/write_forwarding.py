@@ -1,4 +1,7 @@
-"""Forward client writes from the mirror to the source, and query the source's revision for linearizable reads."""
+"""Forward client writes from the new pyetcd member to the source cluster.
+
+This module also fetches the source cluster's current revision, which linearizable reads need.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ OnRevision = Callable[[int, str], object]
 
 
 class WriteForwarder:
-    """Forwards client requests from the mirror to the source cluster.
+    """Forwards client requests from the new pyetcd member to the source cluster during a migration.
 
     A failed request is never retried, because only the client knows whether a retry is safe.
     """
@@ -56,10 +59,10 @@ class WriteForwarder:
             on_response(b"", UNAVAILABLE, describe_error(error))
 
     def request_revision(self, on_revision: OnRevision) -> None:
-        """Query the source's current revision in the background.
+        """Query the current revision of the source cluster in the background.
 
-        ``on_revision`` receives the result on another thread. The callback's arguments are (revision, "") on success,
-        or (0, error message) on failure.
+        The callback ``on_revision`` receives the result on another thread. The callback's arguments are (revision, "")
+        on success, or (0, error message) on failure.
         """
         threading.Thread(target=self._query_revision, args=(on_revision,), daemon=True).start()
 

@@ -121,9 +121,9 @@ class Export:
         self._save_position()
 
     def _replicate(self) -> None:
-        """Watch one endpoint of the source, and write its changes to the target until the watch ends.
+        """Replicate changes from the source cluster to the target cluster until the watch on the source ends.
 
-        The watch starts at the last revision that the target has received.
+        The watch uses one endpoint, and starts at the last revision that the target cluster has received.
         """
         if self._repair is not None:
             self._repair()
@@ -143,8 +143,8 @@ class Export:
     def _handle_failure(self, problem: Exception) -> float:
         """Prepare to retry after an error, and return the number of seconds to wait before the retry.
 
-        The target may have applied a write whose response was lost, so the retry first determines which changes the
-        target has. The wait lets any write that is still in flight finish before that check.
+        The target cluster may have applied a write even though the response was lost. The retry therefore first checks
+        what the target cluster has applied. The wait gives in-flight writes time to finish before that check.
         """
         if isinstance(problem, (SourceCompacted, Diverged)):
             self._repair = self._reconcile
@@ -227,10 +227,11 @@ class Export:
     # -- starting position -------------------------------------------------------------------------------------------
 
     def _find_position(self) -> None:
-        """Set ``position`` to the last source revision that the target has, so that replication can resume after it.
+        """Set ``position`` to the last revision that was copied from the source cluster to the target cluster.
 
-        If that revision cannot be determined, the method compares all keys and updates the target to match the source.
-        ``position`` is then the source revision at which the keys were compared.
+        Replication resumes after that revision. If the revision cannot be determined, the method compares all keys and
+        updates the target to match the source. ``position`` is then the source revision at which the keys were
+        compared.
 
         Raises MigrateError if a new export would have to replace keys in the target and ``--overwrite`` is not set.
         """
@@ -333,10 +334,10 @@ class Export:
     # -- internals ---------------------------------------------------------------------------------------------------
 
     def _write_in_lockstep(self, changes: list[tuple[int, Changes]]) -> list[tuple[int, Changes]]:
-        """Write each source transaction as one target transaction, so that it keeps its revision number.
+        """Replay each transaction separately on the target cluster, to preserve the revision numbers.
 
-        Stop early if a transaction gets a different revision number in the target. Return the transactions in
-        ``changes`` that were not written.
+        Stop early if a transaction gets a different revision number than it had in the source cluster. Return the
+        transactions in ``changes`` that were not written.
         """
         for done, (revision, got) in enumerate(self._writer.write_all(changes), start=1):
             self.position = revision

@@ -186,7 +186,10 @@ def primary_lease_id(lock_value: dict[str, Any] | None) -> int:
 
 
 def renew_leases(cluster: ClusterClient, ids: list[int], timeout: float = 10.0) -> None:
-    """Renew leases. Raises grpc.RpcError, including when a lease has expired but has not been revoked yet."""
+    """Renew the leases in ``ids``.
+
+    Raises grpc.RpcError on failure, for example if a lease has expired but has not been revoked yet.
+    """
     if ids:
         requests = (rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString() for lease in ids)
         deque(cluster.stream(KEEP_ALIVE, requests, timeout=timeout), 0)

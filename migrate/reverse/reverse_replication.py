@@ -127,13 +127,13 @@ class ReverseReplicator:
         return IN_DOUBT_SECONDS if may_arrive else RETRY_INTERVAL_SECONDS
 
     def _find_position(self) -> None:
-        """Set ``self.position`` to the last revision of this member that the old cluster has received.
+        """Set ``self.position`` to the last revision that was replicated from this member to the old cluster.
 
         The method can find that revision only while each transaction has the same revision number in both clusters.
         Otherwise, the position stays unchanged, and some changes may be replicated twice.
 
-        The search can reveal that clients wrote directly to the old cluster. The method then makes the old cluster's
-        keys match this member's keys again.
+        If the method finds that other clients have written to the old cluster, it updates the old cluster's keys to
+        match this member's keys again.
         """
         if self.needs_reconcile:
             self._reconcile(
@@ -273,10 +273,10 @@ class ReverseReplicator:
         self._save_position()
 
     def _save_external_key(self, kv: Any, _: bool) -> bool:
-        """Back up ``kv`` if a client wrote it directly to the old cluster.
+        """Back up the old cluster's key-value pair ``kv`` if it came from a client rather than from replication.
 
-        This is the ``should_keep`` callback for ``reconcile``. It always returns False, so that no key is left
-        unrepaired.
+        The function ``reconcile`` calls this method to ask whether to keep ``kv``. The method always returns False, so
+        ``reconcile`` goes on to overwrite or delete the key.
         """
         self._replaced.save_before_overwrite(kv)
         return False

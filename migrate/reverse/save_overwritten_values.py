@@ -32,7 +32,7 @@ class ReplacedKeys:
         self._saved_in_advance: dict[bytes, int] = {}  # the mod revision of each saved key
 
     def save_before_overwrite(self, kv: Any) -> None:
-        """Back up the KeyValue ``kv`` if a client wrote it directly to the old cluster.
+        """Back up the KeyValue ``kv`` from the old cluster if it was written by a client, not by replication.
 
         Raises OSError if the backup file cannot be written.
         """
@@ -43,8 +43,9 @@ class ReplacedKeys:
     def save_after_overwrite(self, key: bytes, revision: int) -> None:
         """Back up a value of ``key`` after replication has overwritten that value in the old cluster.
 
-        Replication often notices a client's direct write to the old cluster only after overwriting it. ``revision`` is
-        the old cluster's revision of the overwrite, so the method reads the value at ``revision - 1``.
+        A client may still write to the old cluster after the cutover. Replication often detects such a write only after
+        it has overwritten the client's value. ``revision`` is the revision at which the value was overwritten in the
+        old cluster, so this method reads the value at ``revision - 1``.
 
         If the backup fails, the method logs a warning that tells the user how to recover the value.
         """

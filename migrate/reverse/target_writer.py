@@ -24,10 +24,10 @@ Changes = Sequence[tuple[bool, bytes]]
 
 
 def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
-    """Apply ``operations`` to ``cluster`` in one or more transactions, and return the cluster's resulting revision.
+    """Apply ``operations`` to ``cluster`` in one or more transactions, and return the resulting revision.
 
-    If possible, each transaction has a condition that prevents a write to the wrong cluster. The condition checks that
-    one known key still has its expected mod revision.
+    If possible, each transaction has a condition that prevents a write to the wrong cluster. The condition uses a key
+    that was seen earlier in the intended cluster, and checks that the key's mod revision has not changed.
 
     Raises:
         UnexpectedWrite: If that condition is false, for example because another client has modified the key. The failed
@@ -55,9 +55,9 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
 
 
 def identity_guards(cluster: ClusterClient) -> list[rpc.Compare]:
-    """Return a list with a comparison that makes a transaction fail if it reaches the wrong cluster.
+    """Return the conditions that make a transaction fail if it is sent to the wrong cluster.
 
-    The list is empty if the client ``cluster`` does not check which cluster it is connected to.
+    The list has one condition, or none if the client ``cluster`` does not verify the cluster's identity.
     """
     condition = cluster.identity.txn_guard()
     return [condition] if condition is not None else []
@@ -71,9 +71,9 @@ def write_merged(
     Each item of ``changes`` is a pair of a revision and that revision's changes. After writing a batch, yield the
     revision of the batch's last item.
 
-    Raises WriteOutcomeUnknown if a write gets no response. Raises UnexpectedWrite if a write may have reached the wrong
-    cluster. Each write checks the mod revision of one known key, so UnexpectedWrite also occurs if another client has
-    modified that key.
+    To avoid writing to the wrong cluster, each write normally checks that a previously seen key still has the same mod
+    revision. Raises UnexpectedWrite if that check fails, which also happens if another client has modified the key.
+    Raises WriteOutcomeUnknown if a write gets no response.
     """
     for revision, each in merge_transactions(changes):
         operations, needed = as_operations(each)
@@ -100,9 +100,10 @@ def merge_transactions(changes: Sequence[tuple[int, Changes]]) -> Iterator[tuple
 
 
 def as_operations(changes: Changes) -> tuple[list[rpc.RequestOp], set[int]]:
-    """Convert a transaction's changes to put and delete operations. Return (operations, lease IDs that the puts use).
+    """Convert a transaction's changes to put and delete operations.
 
-    If a key changes twice, only its last change is kept, because etcd rejects a duplicate key in a client transaction.
+    Return ``(operations, lease_ids)``, where ``lease_ids`` is the set of leases used by the puts. If the same key was
+    modified twice, only the last change is kept, because etcd rejects duplicate keys in a transaction.
     """
     last: dict[bytes, rpc.RequestOp] = {}
     leases: set[int] = set()

@@ -71,8 +71,9 @@ class LockstepWriter:
 
         Raises:
             WriteOutcomeUnknown: If a write got no response, so its outcome is unknown.
-            UnexpectedWrite: If a write may have reached the wrong cluster. Each write checks the mod revision of one
-                known key, so this error also occurs if another client has modified that key.
+            UnexpectedWrite: If a write may have reached the wrong cluster. To identify the cluster, each write checks
+                that a recently written key still has the expected mod revision. This error therefore also occurs if
+                another client has modified that key.
             ClusterUnavailable: If the destination is unreachable.
             grpc.RpcError: If the destination rejects a request.
         """
@@ -146,10 +147,10 @@ class GuardBuilder:
         self._touched: set[bytes] = set()
 
     def add(self, txn: PendingTxn) -> Guards | None:
-        """Add ``txn`` to the group, and return the guards (etcd comparisons) for the next transaction.
+        """Record the transaction ``txn``, and return etcd comparisons that check whether ``txn`` was applied.
 
-        The comparisons are true only if the destination cluster has already applied ``txn``. Return None if no
-        comparison can check this.
+        The next transaction uses these comparisons as its condition, so the destination cluster cannot apply the two
+        transactions out of order. Return None if no suitable comparison exists.
         """
         # If ``txn`` only deletes keys, the guard checks that one of those keys is gone. Pick a key that no earlier
         # transaction in flight changes. For example, a key that is yet to be created would already look deleted.
@@ -191,8 +192,8 @@ def operation_key(operation: rpc.RequestOp) -> bytes:
 def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[PendingTxn, Guards]]) -> Iterator[int]:
     """Send all transactions in ``window`` concurrently, and yield the revision of each applied transaction.
 
-    Errors are raised after all requests have finished. Raises WriteOutcomeUnknown if the outcome of any request is
-    unknown. Otherwise, raises the first grpc.RpcError.
+    If a request fails, the function waits for the other requests before it raises an exception. The exception is
+    WriteOutcomeUnknown if the outcome of any request is unknown, and otherwise the first grpc.RpcError.
     """
     requests = [rpc.TxnRequest(success=txn.operations, compare=guards) for txn, guards in window]
     responses = cluster.call_pipelined(TXN, requests, rpc.TxnResponse.FromString, RESPONSE_TIMEOUT_SECONDS)

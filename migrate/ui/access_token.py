@@ -9,9 +9,10 @@ from pyetcd.durable_files import write_atomically
 
 
 def load_or_create_token(folder: Path) -> str:
-    """Return the access token that is stored in ``folder``, in a file that only its owner can read.
+    """Return the web UI's access token from a file in ``folder``, and create the token if there is none.
 
-    The token survives restarts, so an open page keeps working.
+    Only the file's owner can read the file. The token stays the same after a restart, so an open browser tab keeps
+    working.
     """
     path = folder / "ui-key"
     if not (path.exists() and path.read_text().strip()):  # an empty token would disable access control

@@ -55,7 +55,10 @@ def sparkline(values: Sequence[float]) -> str:
 
 
 def format_copy(copy: dict[str, float]) -> str:
-    """Format the progress, rate and remaining time of a copy, or only its elapsed time if the total is unknown."""
+    """Format the progress, speed and remaining time of a data copy.
+
+    If the total size of the data is unknown, format only the elapsed time.
+    """
     if not copy["total"]:
         return f"for {format_duration(copy['seconds'])}"
     eta = f", {format_duration(copy['eta_seconds'])} left" if "eta_seconds" in copy else ""

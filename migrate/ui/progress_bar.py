@@ -57,7 +57,7 @@ def copy_progress(copy: dict[str, Any]) -> tuple[str, int, int]:
 
 
 def verify_progress(status: dict[str, Any]) -> tuple[str, int, int]:
-    """Return the label, the completed amount and the total amount for the progress bar of a verification."""
+    """Return ``(label, keys compared, total keys)`` for the progress bar of a data verification."""
     verify = status.get("verify", {})
     compared, total = verify.get("compared", 0), verify.get("total", 0)
     return f"{compared:,} of {total:,} keys compared", compared, total

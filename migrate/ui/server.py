@@ -90,7 +90,7 @@ class WebServer:
         self._log.error("mirror: failed to handle an HTTP request", problem=problem)
 
     def close(self) -> None:
-        """Send the final update to the open pages, and then stop serving."""
+        """Send a final status update to the connected browsers, and then stop the web server."""
         self.feed.stop()
         end = time.monotonic() + DRAIN_SECONDS
         for _ in range(MAX_STREAMS):  # each stream releases its slot when it ends
@@ -101,7 +101,10 @@ class WebServer:
 
 
 class _Handler(WebUIHandler):
-    """Handles one request per connection."""
+    """Handles the HTTP requests of the migration's web UI.
+
+    Each connection carries one request.
+    """
 
     expected_errors: ClassVar[tuple[type[Exception], ...]] = (MigrateError,)
 

@@ -48,7 +48,7 @@ class StatusFeed:
             return (self._number, self._view) if self._number > seen else None
 
     def points(self) -> list[list[float | None]]:
-        """Return the chart points of the last few minutes."""
+        """Return the data points from the last few minutes, for the charts in the web UI."""
         with self._updated:
             return list(self._points)
 

@@ -1,6 +1,7 @@
-"""Implement ``status --watch``.
+"""Implements ``pyetcd migrate status --watch``.
 
-On a terminal, the status is redrawn in place. For other output, one line is printed per change.
+On a terminal, the status is redrawn in place. If the output is a file or a pipe, the command prints one line each time
+the status changes.
 """
 
 from __future__ import annotations

@@ -39,8 +39,8 @@ def build_page_model(migration: Migration, handlers: Mapping[str, CommandHandler
 def build_view(migration: Migration, actions: ActionRunner) -> dict[str, Any]:
     """Return all data that the web UI shows about a migration.
 
-    The data contains no secrets. For a key that differs between the source and the mirror, the data has the key's name
-    and the sizes of the values, but not the values.
+    The data contains no secrets. If a key differs between the source cluster and the pyetcd member, the data includes
+    the key and the sizes of both values, but not the values themselves.
     """
     now, action = time.time(), actions.last()  # read first, so that the status reflects a finished action
     status = build_status(migration)
@@ -83,7 +83,10 @@ def conditions(migration: Migration) -> list[dict[str, Any]]:
 
 
 def fences(migration: Migration) -> dict[str, str]:
-    """Return the available methods of blocking writes to the source (fences), with their descriptions."""
+    """Return the available ``--fence`` values and their descriptions.
+
+    Each value selects a method of blocking writes to the source cluster during the cutover.
+    """
     possible = [each for each in FENCES if each != "none" or migration.options.forward_writes]
     return {each: FENCE_TEXTS[each] for each in possible}
 
@@ -94,5 +97,8 @@ def last_verification(migration: Migration) -> dict[str, Any]:
 
 
 def current_lag(status: dict[str, Any]) -> list[float | None]:
-    """Return the lag as [revisions, seconds]. After the cutover, this is the lag of the old cluster."""
+    """Return the replication lag as ``[revisions, seconds]``.
+
+    After the cutover, the lag shows how far the old cluster is behind the new cluster.
+    """
     return [status.get("reverse", status).get("lag_revisions"), status.get("lag_seconds")]
