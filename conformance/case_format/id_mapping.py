@@ -92,9 +92,9 @@ class Variable:
 
 @dataclass
 class IdMapping:
-    """Translates IDs and counters between the server under test and the expected responses, recorded from etcd.
+    """Maps IDs and counters between the server under test and etcd's recorded responses.
 
-    ``revision``, ``raft_term``, ``raft_index`` and ``auth_revision`` are offsets: the server's value minus the expected
+    ``revision``, ``raft_term``, ``raft_index`` and ``auth_revision`` are offsets: the server's value minus the recorded
     value. All offsets are zero for a newly started member.
     """
 
@@ -173,9 +173,10 @@ class IdMapping:
         return message.SerializeToString()
 
     def translate_text(self, text: str) -> str:
-        """Return a JSON body or a status message with the server's own values replaced by the expected values.
+        """Return ``text`` with server-specific values replaced by the values that the test case expects.
 
-        The method replaces IDs, member names and the values of the test case's variables, such as a lease ID.
+        ``text`` is a JSON body or a status message. The method replaces IDs, member names and the values of the test
+        case's variables, such as a lease ID.
         """
         for actual, recorded in self._text_replacements():
             text = text.replace(actual, recorded)

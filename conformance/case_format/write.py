@@ -1,4 +1,4 @@
-"""Format a test case file, with its steps as written and the newly recorded responses."""
+"""Generate the text of a test case file from the original steps and the newly recorded responses."""
 
 from __future__ import annotations
 

@@ -65,9 +65,9 @@ def run_recorded_cases(names: list[str], seed: int, servers: ServerPair, console
 
 @contextmanager
 def _with_shared_clusters(servers: ServerPair) -> Iterator[ServerPair]:
-    """Yield a version of ``servers`` that keeps both clusters running from one test case to the next.
+    """Yield a copy of the pair ``servers`` that reuses the same two clusters for all test cases.
 
-    If the servers are single nodes, or if the test does not start both of them itself, yield ``servers`` unchanged.
+    Yield ``servers`` unchanged if the servers are single nodes, or if either server was started outside of this tool.
     """
     shared = [
         SharedClusterTarget(target)

@@ -14,7 +14,7 @@ Lines = list[str]
 
 
 def member_for_stream(stream: str) -> int:
-    """Return the number of the cluster member to which the named watch stream connects, such as 1 for ``w0``."""
+    """Return the member number for the watch stream named ``stream``. For example, ``w0`` uses member 1."""
     return STREAMS.index(stream) + 1
 
 

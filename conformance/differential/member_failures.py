@@ -26,8 +26,8 @@ NEEDS_ALL_MEMBERS = {
 def distribute_steps(steps: list[Step], members: int, random: Random) -> list[Step]:
     """Assign each step of a test case to a random member, and add steps that kill and restart one member.
 
-    The kill and the restart are placed so that they interrupt no open stream. They are left out if there is no such
-    place, if the cluster would lose its quorum, or if the test case needs all members.
+    The added steps never interrupt an open stream. No steps are added if an interruption is unavoidable, if the cluster
+    would lose its quorum, or if the test case needs all members.
     """
     steps = [replace(step, client=f"{step.client}{random.randint(1, members)}") for step in steps]
     candidates = [
@@ -47,9 +47,9 @@ def distribute_steps(steps: list[Step], members: int, random: Random) -> list[St
 
 
 def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
-    """Yield each run of consecutive steps during which ``member`` has no open stream, such as a watch.
+    """Yield each sequence of consecutive test steps during which ``member`` has no open gRPC stream.
 
-    A run is a list of at least two indexes into ``steps``. The first step of the test case is never part of a run.
+    Each sequence is a list of at least two indexes into ``steps``. The test case's first step is never included.
     """
     streams: set[str] = set()
     busy: list[bool] = []

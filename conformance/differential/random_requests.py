@@ -1,4 +1,4 @@
-"""Generate random valid and invalid request messages in text format."""
+"""Generates random requests, both valid and invalid, in protobuf text format."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Start the two servers or clusters of a differential test, and repeat runs that are inconclusive."""
+"""Start the two servers or clusters of a differential test.
+
+If the result of a test run is inconclusive, for example because of an unexpected election, the run is repeated.
+"""
 
 from __future__ import annotations
 
@@ -48,10 +51,10 @@ class ServerPair:
 
     @property
     def external_preflights(self) -> list[Preflight]:
-        """The preflight results for each server of this pair that was already running before the test.
+        """The results of the preflight checks on the external servers in this pair.
 
-        The preflight check inspects such a server to determine which requests could harm the server or its other
-        clients.
+        An external server is a server that was already running before the test. The preflight check determines which
+        requests could harm that server or its other clients.
         """
         sides = (self.reference, self.endpoint)
         return [
@@ -59,9 +62,9 @@ class ServerPair:
         ]
 
     def permits(self, steps: list[Step]) -> bool:
-        """Return whether ``steps`` can be sent without harming a server that was already running before the test.
+        """Return whether ``steps`` are safe to send to the external servers, which the test did not start.
 
-        When the method returns False, it also counts the reason in ``self.skip_counts``.
+        If a step is unsafe, the method also increments the counter for the reason in ``self.skip_counts``.
         """
         reasons = (skip_reason(preflight, step) for preflight in self.external_preflights for step in steps)
         reason = next(filter(None, reasons), "")

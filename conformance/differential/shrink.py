@@ -1,4 +1,4 @@
-"""Minimize a script that makes two servers respond differently, so that fewer steps reproduce a difference."""
+"""Shorten a test script, while making sure that the two compared servers still respond differently to it."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ UNREAD_BY_COMPACTOR = re.compile(r"(cluster_id|member_id|raft_term|_revision|res
 
 
 def ignore_unread_fields(result: StepResult) -> None:
-    """Remove from ``result`` the differences in fields that the Kubernetes API server does not read."""
+    """Remove each difference from ``result`` if the Kubernetes API server never reads the differing field."""
     if (found := result.comparison) is not None:
         found.differences = [each for each in found.differences if _is_read(each, result)]
 

@@ -1,4 +1,7 @@
-"""Record etcd's responses in case files. A case is written only if a second run gives the same responses."""
+"""Record etcd's responses in test case files.
+
+Each test case runs twice. Its file is updated only if both runs get the same responses.
+"""
 
 from __future__ import annotations
 

@@ -124,7 +124,10 @@ def _run_steps(steps: Sequence[Step], session: Session, result: CaseResult, reco
 
 
 def _describe_error(error: Exception) -> str:
-    """Summarize an error in one line, because grpcio errors and errors that include a server log have many lines."""
+    """Summarize an error in one line.
+
+    The full message has many lines if the error comes from grpcio or includes a server log.
+    """
     if isinstance(error, NotReady):
         return error.sentence
     if isinstance(error, grpc.RpcError):

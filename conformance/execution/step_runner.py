@@ -271,7 +271,10 @@ class StepRunner:
 
 
 def shorten(response: ResponseMessage) -> ResponseMessage:
-    """Return a response unchanged, or with only its size and digest if it has more than MAX_RECORDED_BYTES bytes."""
+    """Replace a large response body with its size and digest, and return the resulting response.
+
+    A response of at most MAX_RECORDED_BYTES bytes is returned unchanged.
+    """
     if response.body is None or response.size <= MAX_RECORDED_BYTES:
         return response
     return ResponseMessage(None, response.size, digest(response.body))

@@ -1,1 +1,4 @@
-"""Fault-injection testing: inject the faults that have exposed bugs in etcd, run a workload, and check its history."""
+"""Fault-injection tests, which inject faults during a workload and then check the recorded operations.
+
+The injected faults are of the kinds that have exposed bugs in etcd.
+"""

@@ -96,7 +96,10 @@ def _restrict_to_supported(plan: Plan, executor: RoundExecutor, result: HuntResu
 
 
 def _hunt(runner: HuntRunner, plan: Plan, result: HuntResult, args: argparse.Namespace) -> None:
-    """Run the fault-injection test and report its completed rounds, even after Ctrl-C or an error."""
+    """Run the fault-injection test, and report the results.
+
+    The completed test rounds are reported even if Ctrl-C or an error interrupts the test.
+    """
     try:
         runner.hunt(plan, args.seconds)
     except KeyboardInterrupt:

@@ -32,13 +32,13 @@ AFTER_RECOVERY = 0.7  # the fraction of faults that wait until the cluster has r
 
 
 class Round:
-    """One round of the fault-injection test, which injects faults during a workload and then checks the guarantees.
+    """One test round, which injects faults during a workload and then checks etcd's guarantees.
 
     Attributes:
         injections: The injected faults, in order.
         requests: The number of recorded key-value, lease and lock requests.
-        cluster_reusable: Whether the next round can reuse the cluster. The cluster is not reused if any guarantee other
-            than a watch guarantee was violated.
+        cluster_reusable: Whether the next round can reuse the cluster. A violated guarantee prevents reuse, unless the
+            guarantee concerns only watches.
     """
 
     def __init__(self, plan: Plan, cluster: Cluster, number: int) -> None:

@@ -1,4 +1,7 @@
-"""Render the differences of a run as HTML, grouped by field, with the expected and actual bytes of each step."""
+"""Render the failed steps of a conformance run as HTML, with their expected and actual bytes.
+
+The steps are grouped by the response fields that differ.
+"""
 
 from __future__ import annotations
 

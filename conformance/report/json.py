@@ -1,4 +1,4 @@
-"""Write the run as one JSON document."""
+"""Format the results of a conformance test run as one JSON document."""
 
 from __future__ import annotations
 

@@ -41,7 +41,10 @@ class KubernetesClient(Client):
 
 
 def kubernetes_watchers(load: WorkloadConfig, start: int) -> list[WatchHistory]:
-    """Return watchers like those of the API server: with prev_kv and progress notifications, and without filters."""
+    """Return watchers that are configured like those of the Kubernetes API server.
+
+    The watchers request ``prev_kv`` and progress notifications, and use no filters.
+    """
     ranges = {"all keys": (load.prefix, load.range_end), "one key": (load.prefix + b"1", b"")}
     return [
         WatchHistory(name + suffix, key, end, start, prev_kv=True, progress_notify=True)

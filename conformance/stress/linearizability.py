@@ -65,9 +65,10 @@ class _UnknownWrites:
                 self._deletes[op.key].append(op)
 
     def pop_match(self, event: ObservedEvent) -> Operation | None:
-        """Return the write with an unknown outcome that caused ``event``, or None if there is no such write.
+        """Find the write that caused ``event`` among the writes whose outcome is unknown.
 
-        Each write is returned at most once. If several deletes could have caused the event, return the earliest.
+        Return that write, or None if no write matches. Each write is returned at most once. If several deletes could
+        have caused the event, return the earliest delete.
         """
         if event.pair is not None:
             return self._writes.pop(event.pair.value, None)

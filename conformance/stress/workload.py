@@ -207,7 +207,10 @@ class Watcher:
         return self._next <= self._expected_revision and time.monotonic() < self._expected_deadline
 
     def cancel(self) -> None:
-        """Stop ``run`` from another thread, without waiting for more events."""
+        """Make ``run()`` return without waiting for more watch events.
+
+        Call this method from another thread.
+        """
         self._stopped = True
         if self._call is not None:
             self._call.cancel()

@@ -1,4 +1,7 @@
-"""Delete the keys, leases, alarms, users and roles that cases leave on a server, and disable authentication."""
+"""Cleans up a server after test cases have run.
+
+The cleanup disables authentication, and deletes leftover keys, leases, alarms, users and roles.
+"""
 
 from __future__ import annotations
 

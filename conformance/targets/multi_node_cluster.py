@@ -186,7 +186,7 @@ class ClusterSession:
             self._call_as_root(channel, "Maintenance/MoveLeader", move, rpc.MoveLeaderResponse)
 
     def had_unexpected_election(self) -> bool:
-        """Return whether there was an election that no step requested."""
+        """Return whether the cluster held a leader election that the test case did not request."""
         return any(status.raftTerm != self._term for status in self._statuses())
 
     def _statuses(self) -> list[rpc.StatusResponse]:

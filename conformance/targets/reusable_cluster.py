@@ -90,7 +90,10 @@ class SharedClusterSession(ClusterSession):
         super().before_step(step, client)
 
     def close(self) -> None:
-        """Keep the cluster for the next case, or stop the cluster if it cannot be emptied or has lost a member."""
+        """Reset the cluster so that the next test case can reuse it.
+
+        If the reset fails or a member is missing, stop the cluster instead.
+        """
         try:
             self._initial_state.restore()
             member_count = len(list_members(self._initial_state.channel))

@@ -1,4 +1,8 @@
-"""Start a server with etcd's flags, or with a command that has placeholders for its ports and its data directory."""
+"""Start the process of a server under test.
+
+If the server's command has placeholders, such as ``{port}`` and ``{data}``, they are filled in. Otherwise, etcd's flags
+are added to the command.
+"""
 
 from __future__ import annotations
 

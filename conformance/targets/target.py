@@ -43,14 +43,17 @@ class Session(Protocol):
         """Return the server address to which a client connects. ``client`` is a name from a test case, such as "b2"."""
 
     def before_step(self, step: Step, client: str) -> None:
-        """Run before each step, for example to check that the step is safe or to let a member catch up."""
+        """Prepare to run ``step``, for example by checking that it is safe or waiting for a member to catch up."""
 
     def restart(self) -> None: ...
     def run_member_step(self, step: Step) -> None:
         """Kill a member, restart it, or make it the leader."""
 
     def had_unexpected_election(self) -> bool:
-        """Return whether there was an election that no step requested, which invalidates a differential test."""
+        """Return whether the cluster held a leader election that the test did not request.
+
+        Such an election invalidates the result of a differential test.
+        """
 
     def close(self) -> None: ...
 
@@ -63,7 +66,7 @@ class Target(Protocol):
 
 
 class ManagedSession:
-    """A new single-node server that runs for one case."""
+    """A new single-node server that runs for the duration of one test case."""
 
     credentials: Credentials | None = None
 

@@ -129,9 +129,10 @@ def serves_only_kubernetes(channel: grpc.Channel) -> bool:
 
 
 def is_unimplemented(error: grpc.RpcError) -> bool:
-    """Return whether the server does not implement the RPC.
+    """Return whether ``error`` means that the server does not implement the RPC.
 
-    kine reports such an RPC with the gRPC status Unknown and a message that contains "is not supported".
+    The etcd-compatible server kine reports an unimplemented RPC with ``StatusCode.UNKNOWN`` and a message that contains
+    "is not supported".
     """
     reported_as_unknown = error.code() is grpc.StatusCode.UNKNOWN and "is not supported" in (error.details() or "")
     return reported_as_unknown or error.code() in UNIMPLEMENTED

@@ -1,4 +1,4 @@
-"""Summarize a snapshot stream by its sizes, message order and checksum. The database contents are not compared."""
+"""Summarize a Snapshot RPC's message sizes, message order and checksum, ignoring the stored data."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ MAGIC = 0xED0CDAED
 
 
 def describe_snapshot(bodies: list[bytes]) -> str:
-    """Describe the properties of a snapshot stream that do not depend on the stored data, one per line."""
+    """Return a summary of a snapshot stream, with one property per line.
+
+    The summary does not depend on the data in the snapshot.
+    """
     messages = [rpc_pb2.SnapshotResponse.FromString(body) for body in bodies]
     if len(messages) < 2:
         return f"{len(messages)} messages"

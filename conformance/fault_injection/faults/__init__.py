@@ -1,1 +1,4 @@
-"""The faults that can be injected. Each is a function that returns when the fault is over. ``registry`` lists them."""
+"""The faults that a test can inject, which are listed in the ``registry`` module.
+
+Each fault is implemented as a function. The function injects the fault and blocks until the fault has ended.
+"""

@@ -1,4 +1,7 @@
-"""Administrative operations as faults: leadership transfer, member replacement and enabling authentication."""
+"""Faults that perform an administrative operation.
+
+The operations are transferring leadership, replacing a member and enabling authentication.
+"""
 
 from __future__ import annotations
 

@@ -87,9 +87,10 @@ def _watch_from(target: FaultTarget, delete_revision: int) -> None:
 
 
 def compacted_read_in_transaction(target: FaultTarget) -> None:
-    """Test that no member applies the put in a transaction whose read fails.
+    """Test that no member applies any part of a transaction that fails.
 
-    The function sends the target member a transaction with two operations: a read at a compacted revision, and a put.
+    The function sends a transaction to the target member. The transaction contains a read at a compacted revision,
+    which must fail, followed by a put.
     """
     check_revisions(target.cluster)
     compacted_revision = target.compact(target.workload.save_history(), physical=True) - 1

@@ -48,10 +48,9 @@ def pause_with_late_messages(target: FaultTarget) -> None:
 def _delay_read_index_retry(leader: Node, follower: Node, links: ExitStack) -> None:
     """Make ``follower`` retry a ReadIndex request, and delay two of its messages to ``leader``.
 
-    The delayed messages are:
+    The original request makes the leader send a heartbeat. The delayed messages are:
 
-    - The follower's confirmation that ``leader`` is still the leader, in reply to the heartbeat that the original
-      request triggered.
+    - The follower's response to that heartbeat, which confirms that ``leader`` is still the leader.
     - The retried ReadIndex request.
 
     The messages are delivered when the caller closes the ExitStack ``links`` or restores the network link.

@@ -1,4 +1,4 @@
-"""Faults in which a member's disk stops completing writes while its process keeps running."""
+"""Faults that stall a member's disk writes while the member's process keeps running."""
 
 from __future__ import annotations
 

@@ -49,9 +49,9 @@ def refuse_leader_connections(target: FaultTarget) -> None:
 
 
 def pause_leader(target: FaultTarget) -> None:
-    """Pause the leader, and revoke a lease through the newly elected leader.
+    """Pause the leader's process, wait for a new leader, and revoke a lease through the new leader.
 
-    A renewal of that lease is sent to the paused member, which receives the renewal when it resumes.
+    The function then sends a renewal of that lease to the old leader, which receives the renewal after resuming.
     """
     target.cluster.wait_for_all()
     leader, leases = target.cluster.leader(), target.workload.leases

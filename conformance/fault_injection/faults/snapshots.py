@@ -17,9 +17,9 @@ SNAPSHOT_SECONDS = 6.0  # the wait for reconnection and a snapshot, if the membe
 
 
 def write_past_log_retention(target: FaultTarget) -> None:
-    """Write through the other members until their Raft logs no longer have the entries that the target member lacks.
+    """Write to the leader until the target member is so far behind that it needs a snapshot to catch up.
 
-    The target member then needs a snapshot to catch up.
+    At that point, the other members have discarded the Raft log entries that the target member lacks.
     """
     leader = target.cluster.leader(exclude=target.node)
     flood(leader.channel, range(leader.entries_until_snapshot))
@@ -53,7 +53,10 @@ def defragment_at_a_snapshot(target: FaultTarget) -> None:
 
 
 def two_snapshots_while_busy(target: FaultTarget) -> None:
-    """Make the target member receive two snapshots while a defragmentation keeps it from installing either."""
+    """Make the target member receive two snapshots during a defragmentation.
+
+    The member cannot install either snapshot until the defragmentation ends.
+    """
     _send_snapshots_while_defragmenting(target, 2)
 
 

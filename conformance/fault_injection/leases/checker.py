@@ -32,7 +32,7 @@ _FROM_MEMORY = (Action.RENEW, Action.TIME_TO_LIVE)
 
 
 class _Hold(NamedTuple):
-    """An interval in which a client was entitled to assume that it held a lock."""
+    """A time interval during which a client could safely assume that it held a lock."""
 
     start: float
     end: float
@@ -45,7 +45,7 @@ def step_down_seconds(election_seconds: float) -> float:
 
 
 def violations(history: LeaseHistory) -> list[BrokenGuarantee]:
-    """Return the first violation of each guarantee."""
+    """Check ``history`` against the lease and lock guarantees, and return the first violation of each."""
     calls: dict[int, list[LeaseCall]] = defaultdict(list)
     for call in history.calls:
         calls[call.lease].append(call)
@@ -61,9 +61,9 @@ def violations(history: LeaseHistory) -> list[BrokenGuarantee]:
 
 
 def describe_overdue(calls: Sequence[LeaseCall]) -> str:
-    """Check the recorded requests ``calls`` of one lease for evidence that the lease outlived its TTL.
+    """Return a violation message if a lease outlived its TTL, or an empty string otherwise.
 
-    Return a message that describes the violation, or an empty string if there is none.
+    ``calls`` contains the recorded requests for that lease.
     """
     ttl = max(call.ttl for call in calls)
     # Each new leader restarts the TTL, so compare only requests from the same Raft term.
@@ -82,7 +82,10 @@ def describe_overdue(calls: Sequence[LeaseCall]) -> str:
 
 
 class _Lease:
-    """The recorded requests for one lease, in the order of their responses."""
+    """Checks the recorded requests for one lease for violations, such as an early expiry.
+
+    The requests are sorted by the time at which their responses arrived.
+    """
 
     def __init__(self, calls: Iterable[LeaseCall], history: LeaseHistory) -> None:
         self._history = history
@@ -155,12 +158,12 @@ class _Lease:
                 yield call.lock, _Hold(call.end, min(lost, expiry - TICK_SECONDS - self._history.max_delay), call.lease)
 
     def _contradicted_renewal(self, absence: LeaseCall) -> LeaseCall | None:
-        """Find a grant or renewal which proves that the server reported this lease as missing too early.
+        """Return a grant or renewal that was still in effect when the server reported this lease as missing.
 
-        ``absence`` is the request that found the lease missing. Return the latest grant or renewal whose TTL had not
-        run out when the response to ``absence`` arrived. A TTL is counted from when the grant or renewal was sent.
+        ``absence`` is the request whose response reported the lease as missing. A grant or renewal is in effect for one
+        TTL from the time when it was sent. If several were in effect when that response arrived, return the latest.
 
-        Return None if every TTL had run out, or if a LeaseRevoke request can explain why the lease is missing.
+        Return None if none was in effect, or if a LeaseRevoke request can explain why the lease is missing.
         """
         if self._revoke_sent < absence.end and not self._is_the_first_revoke(absence):
             return None
@@ -172,17 +175,17 @@ class _Lease:
         return None
 
     def _is_the_first_revoke(self, absence: LeaseCall) -> bool:
-        """Return whether the request ``absence`` is the first LeaseRevoke for this lease, and got "lease not found".
+        """Return whether ``absence`` was this lease's first LeaseRevoke request and failed with "lease not found".
 
         If so, the lease disappeared before any client tried to revoke it.
         """
         return absence.action is Action.REVOKE and absence.start == self._revoke_sent and not absence.exists
 
     def _must_know_the_grant(self, call: LeaseCall) -> bool:
-        """Return whether the leader must have known about this lease's grant when it responded to ``call``.
+        """Return whether the leader must have known that this lease was granted when it responded to ``call``.
 
-        ``call`` is a renewal or a LeaseTimeToLive request. A leader responds to both from memory, which may lack a
-        recent grant. If the result is False, a "lease not found" response to ``call`` is not a violation.
+        ``call`` is a renewal or a LeaseTimeToLive request. A leader answers both from its local state, which may not
+        include a newly granted lease. If the result is False, a "lease not found" response is not a violation.
         """
         if call.action is Action.RENEW:
             # A former leader does not know the leases that its successor granted.
@@ -212,9 +215,10 @@ def _proves_deletion(call: LeaseCall) -> bool:
 
 
 def _describe_early_absence(absence: LeaseCall, renewal: LeaseCall) -> str:
-    """Return the part of a violation message that says how soon after a grant or renewal a lease was missing.
+    """Describe how soon a lease disappeared after it was granted or renewed, for use in a violation message.
 
-    ``absence`` is the request that found the lease missing. The text begins like "only 1.2 s after a renewal was sent".
+    ``absence`` is the request that found the lease missing. The text begins with a phrase such as "only 1.2 s after a
+    renewal was sent".
     """
     request = "grant" if renewal.action is Action.GRANT else "renewal"
     return (

@@ -1,4 +1,4 @@
-"""Send lease and lock requests to chosen members, and record them."""
+"""Send lease and lock requests to specific cluster members, and record each request with its outcome."""
 
 from __future__ import annotations
 

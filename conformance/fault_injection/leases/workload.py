@@ -114,11 +114,11 @@ class LeaseWorkload:
         return self._cluster.retry(attempt, f"attempts to create a lease with a key on member {node.name} kept failing")
 
     def await_expiry(self, node: Node, leases: Iterable[int]) -> None:
-        """Poll ``node`` until the given leases have expired. No client may be renewing these leases.
+        """Poll ``node`` until the given leases have expired. Clients must have stopped renewing these leases.
 
-        The wait ends early if a lease has outlived its TTL by so much that the checker will report a violation. The
-        wait also ends after EXPIRY_WAIT_SECONDS. That limit is needed because each election restarts the TTLs, and
-        repeated elections could keep the leases alive indefinitely.
+        The wait ends early if a lease is overdue for long enough to count as a violation. The wait also ends after
+        EXPIRY_WAIT_SECONDS. That limit is needed because each election restarts the TTLs, and repeated elections could
+        keep the leases alive indefinitely.
         """
         end = time.monotonic() + EXPIRY_WAIT_SECONDS
         for lease in leases:
@@ -128,7 +128,10 @@ class LeaseWorkload:
                 time.sleep(POLL_SECONDS)
 
     def _remaining(self) -> dict[int, int]:
-        """Return the granted TTL of each lease that no response has reported as deleted."""
+        """Return the granted TTL of each lease that may still exist, keyed by lease ID.
+
+        A lease is omitted once a server response shows that the lease has expired or has been revoked.
+        """
         deleted = {
             call.lease for call in self.calls if call.exists is False or (call.action is Action.REVOKE and call.exists)
         }

@@ -43,7 +43,7 @@ class Cluster:
             node.close()
 
     def save(self, folder: Path) -> None:
-        """Kill all members and copy their logs and data."""
+        """Kill all members, and copy their log files and data directories to ``folder``."""
         for node in self.nodes:
             node.kill()
         for node in self.nodes:
@@ -85,7 +85,7 @@ class Cluster:
             self.wait_for(node)
 
     def wait_for(self, node: Node) -> int:
-        """Wait until the member serves a linearizable read, and return its revision."""
+        """Wait until a linearizable read succeeds on the member ``node``, and return the revision in the response."""
         header = self.retry(node.get, f"member {node.name} did not serve a read").header
         node.id = header.member_id
         return header.revision

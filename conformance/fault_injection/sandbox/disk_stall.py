@@ -36,9 +36,10 @@ def check_stall_support() -> None:
 
 @contextmanager
 def stalled_syncs(group: int) -> Iterator[None]:
-    """Block the disk syncs of all processes in a process group that the test started.
+    """Make disk sync calls hang in the process group ``group`` for the duration of the ``with`` block.
 
-    Raises UnsupportedHost if strace is not installed or cannot attach to the processes.
+    The test must have started that process group. Raises UnsupportedHost if strace is not installed or cannot attach to
+    the processes.
     """
     assert has_private_namespace("mounts"), (
         "refusing to attach strace outside a private PID namespace, because strace could stall unrelated processes"

@@ -1,4 +1,4 @@
-"""Find the reason for a server's exit in its log."""
+"""Search a server's log for the reason why the server exited."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Run a program in its own namespaces, so that its mounts, network and processes end with it, even after SIGKILL."""
+"""Run a program in private Linux namespaces.
+
+The kernel removes the program's mounts, network and child processes when the program ends, even after SIGKILL.
+"""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ def _new_namespace() -> int:
 class Machine:
     """A simulated machine, which is a network namespace with one IP address.
 
-    To run a command in the namespace, prepend ``prefix``.
+    To run a command in the namespace, start the command line with the arguments in the ``prefix`` attribute.
     """
 
     def __init__(self, number: int) -> None:

@@ -1,4 +1,4 @@
-"""Track what the test run creates on a server, so that the cleanup deletes no data of other clients."""
+"""Track what a test run creates on a server, so that the cleanup does not delete other clients' data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Detect whether a test has changed the members, users or other state of a server that was already running."""
+"""Detect whether a test has changed the state of an external server, such as its members or users.
+
+An external server is a server that the test suite did not start.
+"""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ class Preflight:
 
     @property
     def unused(self) -> bool:
-        """Whether the endpoint is a single node without keys, leases or users, so that changes affect nobody."""
+        """Whether the server appears unused, which means that it is a single node with no keys, leases or users."""
         return self.is_single_node and not self.has_users and not self.baseline.keys and not self.baseline.leases
 
     @property
@@ -137,7 +137,7 @@ def _as_root(address: str, credentials: Credentials, login: Callable[[], UserCre
 
 
 def _certificate_user(credentials: Credentials) -> str:
-    """Return the user that the client certificate identifies, which is its common name."""
+    """Return the user name from the client certificate's common name (CN)."""
     if not credentials.certificate:
         return ""
     subject = x509.load_pem_x509_certificate(Path(credentials.certificate).read_bytes()).subject

@@ -88,7 +88,9 @@ class ExternalServer:
             )
 
     def track_step(self, step: Step) -> str:
-        """Remember the request in ``step`` for the cleanup. The caller must do this before sending the request.
+        """Record the request in ``step``, so that its effects can be cleaned up after the test case.
+
+        Call this method before sending the request.
 
         Some requests block other clients, for example by enabling authentication. For such a request, return a warning
         with the etcdctl command that unblocks the clients. Return "" if the request blocks nobody, or if the warning

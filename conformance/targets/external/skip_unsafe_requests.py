@@ -34,10 +34,10 @@ class StepSelection:
 
 
 def filter_steps(case: Case, preflight: Preflight) -> StepSelection:
-    """Return the steps of a test case that are safe to send to the already running server that ``preflight`` describes.
+    """Select the steps of a test case that are safe to run on an existing server.
 
-    An unsafe step is left out. If later steps depend on the unsafe step, the entire case is skipped instead. The
-    returned StepSelection also says why each step, or the entire case, was skipped.
+    ``preflight`` describes the server. An unsafe step is left out. If later steps depend on the unsafe step, the entire
+    case is skipped instead. The returned StepSelection also gives the reasons for skipping.
     """
     selection = StepSelection([])
     for step in case.steps:
