@@ -66,7 +66,7 @@ def _cache_key(folder: Path, patterns: Sequence[str], settings: Settings) -> str
 
 @contextmanager
 def _locked(path: Path) -> Iterator[None]:
-    """Hold a lock, so that only one run at a time builds an environment."""
+    """Hold a file lock on ``path``, so that only one process at a time builds a client's test environment."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)

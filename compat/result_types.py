@@ -102,7 +102,7 @@ class Client(Protocol):
 
 @dataclass(frozen=True)
 class Cell:
-    """The result of testing one feature of one client against both servers.
+    """The result of testing one feature of one client against upstream etcd and the server under test.
 
     ``note`` says why the test did not run, or explains a known difference.
     """
@@ -123,9 +123,10 @@ class Cell:
 
 @dataclass(frozen=True)
 class Row:
-    """The results of one client for all features.
+    """The compatibility test results of one client, for all features.
 
-    ``measures`` maps the name of each performance measurement to its values on upstream etcd and the server under test.
+    ``measures`` maps the name of each performance measurement to a pair of values. The first value is for upstream
+    etcd, and the second is for the server under test.
     """
 
     client: str

@@ -51,10 +51,10 @@ def not_run(client: Client, reason: str) -> tuple[Cell, ...]:
 
 
 def _run_on_both(client: Client, commands: Commands) -> tuple[Transcript, Transcript]:
-    """Run a client against both servers.
+    """Run a client against both upstream etcd and the server under test.
 
-    If the client measures performance, the two runs are sequential. Otherwise, they are concurrent, because they mostly
-    wait for lease expiries and restarts.
+    If the client measures performance, the two runs are sequential. Otherwise, the runs are concurrent, because they
+    spend most of their time waiting for leases to expire and for servers to restart.
     """
     jobs: list[Callable[[], Transcript]] = [
         lambda: _run_on_server(client, commands, "official", commands.official),

@@ -1,4 +1,7 @@
-"""A client for the API server: JSON over HTTPS, with one connection per thread and watches as iterators."""
+"""A client for the Kubernetes API server.
+
+The client sends JSON over HTTPS, and uses one connection per thread. It returns each watch as an iterator.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Run kube-apiserver and kube-controller-manager on an etcd server, with newly generated keys and tokens."""
+"""Run kube-apiserver and kube-controller-manager, with an etcd server as the Kubernetes data store.
+
+The cryptographic keys and the tokens are newly generated.
+"""
 
 from __future__ import annotations
 
@@ -33,10 +36,10 @@ class ControlPlane:
         self.api: Api
 
     def start(self) -> float:
-        """Start the API server, and return the seconds until /readyz first succeeded.
+        """Start the Kubernetes API server, and return how many seconds it took to become ready (``/readyz``).
 
-        Raises ScenarioFailed if the API server takes more than START_SECONDS to write its certificate, or more than
-        another START_SECONDS to become ready.
+        The method waits first for the API server to write its certificate, and then for readiness. Raises
+        ScenarioFailed if either wait exceeds START_SECONDS.
         """
         self.server.start()
         certificate = self._access.certificate

@@ -53,7 +53,7 @@ class Process:
         return self._process is not None and self._process.poll() is None
 
     def cpu_seconds(self) -> float:
-        """Return the total user and system time of all runs of this command."""
+        """Return the CPU time (user plus system) of this process in seconds, summed across restarts."""
         return self.cpu_before + (self._own_cpu() if self.running else 0.0)
 
     def _own_cpu(self) -> float:

@@ -96,7 +96,10 @@ def _print_errors(run: ScenarioRun, log: ErrorLogReader, feature: str) -> None:
 
 
 def _keep_logs(folder: Path) -> None:
-    """Copy the logs to the directory ``$COMPAT_LOGS``, to help diagnose a difference."""
+    """Copy the log files in ``folder`` to a subdirectory of ``$COMPAT_LOGS``, if that variable is set.
+
+    The logs help to diagnose why two servers behaved differently.
+    """
     if wanted := os.environ.get("COMPAT_LOGS"):
         target = Path(wanted) / os.environ.get("COMPAT_TARGET", "target")
         target.mkdir(parents=True, exist_ok=True)

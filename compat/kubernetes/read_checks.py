@@ -1,4 +1,7 @@
-"""Test reads: full and paginated lists, lists at a revision, streaming lists, and fifty watches with bookmarks."""
+"""Tests list and watch requests against the Kubernetes API server.
+
+The tests cover full and paginated lists, lists at a revision, streaming lists, and fifty watches with bookmarks.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +76,7 @@ def _median_duration(fetch: Callable[[], list[str]]) -> tuple[list[str], float]:
 
 
 def _check_pagination_snapshot(run: ScenarioRun, path: str) -> None:
-    """Create an object between two pages of a list, and check that the later pages still use the original revision."""
+    """Check that a paginated list keeps its original revision if an object is created between page requests."""
     before = names(run.api.get(path))
     first = run.api.get(path, limit=str(PAGE))
     run.api.create(config_maps_path("five"), config_map("between-pages"))
@@ -99,7 +102,7 @@ def _check_pagination_snapshot(run: ScenarioRun, path: str) -> None:
 
 
 def _check_old_revision(run: ScenarioRun) -> None:
-    """List the objects at an exact earlier revision."""
+    """Test Kubernetes LIST requests at an earlier revision and at a future revision."""
     path = config_maps_path("five")
     before = run.api.get(path)
     run.api.call("DELETE", f"{path}/between-pages")
@@ -111,7 +114,10 @@ def _check_old_revision(run: ScenarioRun) -> None:
 
 
 def check_watch_list(run: ScenarioRun) -> None:
-    """Stream a list as a watch. Every object must arrive as an ADDED event, followed by the closing bookmark."""
+    """Check the Kubernetes WatchList feature, which lists objects through a watch.
+
+    Every object must arrive as an ADDED event. A BOOKMARK event must then mark the end of the list.
+    """
     expected = names(run.api.get("/api/v1/configmaps"))
     query = {"sendInitialEvents": "true", "resourceVersionMatch": "NotOlderThan"}
     started_at, found, closed = time.monotonic(), [], False
@@ -187,7 +193,10 @@ def _create_update_delete(run: ScenarioRun, number: int) -> None:
 
 
 def report_inventory(run: ScenarioRun) -> None:
-    """Count the objects of each kind that the scenario creates. The final counts must match on both servers."""
+    """Report how many ConfigMaps and custom resources exist.
+
+    Upstream etcd and the server under test must end the scenario with the same counts.
+    """
     for namespace in NAMESPACES:
         run.report("inventory", f"{namespace}: {len(run.api.get(config_maps_path(namespace))['items'])} ConfigMaps")
     run.report("inventory", f"{len(run.api.get(WIDGET_PATH)['items'])} widgets")

@@ -87,7 +87,7 @@ def _format_verdict(verdict: Verdict, note: str) -> str:
 
 
 def _differences(row: Row) -> Iterator[str]:
-    """List every line that only one of the servers produced."""
+    """Yield a Markdown list of the test output lines that differ between etcd and pyetcd."""
     for cell in row.cells:
         if cell.verdict is Verdict.DIFFERENT:
             yield f"\n`{cell.feature}`:\n"

@@ -114,7 +114,10 @@ class ResumingWatcher:
             self.added.append(event["object"]["metadata"]["name"])
 
     def stop(self) -> None:
-        """Tell the watch thread to stop. Do not wait for the thread, which blocks until the next event arrives."""
+        """Tell the watch thread to stop, and return immediately.
+
+        The thread does not exit until the next event arrives.
+        """
         self._end.set()
 
 

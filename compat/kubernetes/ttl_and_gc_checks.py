@@ -16,7 +16,10 @@ TIMEOUT_SECONDS = 120.0
 
 
 def put_events(run: ScenarioRun) -> int:
-    """Create Kubernetes Event objects for the expiration test, and return how many Events their namespace then has."""
+    """Create Kubernetes Event objects for the expiration test.
+
+    Return the number of Events in the namespace.
+    """
     path = "/api/v1/namespaces/one/events"
 
     def create(number: int) -> None:

@@ -111,7 +111,7 @@ def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Record until a signal arrives, and return the exit status."""
+    """Record client traffic until a signal stops the process, and return the exit status."""
     from pyetcd.encryption_keys import KeyFileError
     from pyetcd.remote_cluster.errors import ClusterError
     from pyetcd.traffic_recording.records import RecordingError

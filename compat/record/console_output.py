@@ -1,4 +1,7 @@
-"""Print messages for the operator, without ever failing or blocking the proxy."""
+"""Print the recording proxy's messages to standard error.
+
+Printing never raises an error or blocks the proxy.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ MAX_WARNING_LENGTH = 400
 
 
 def print_message(text: str) -> None:
-    """Print a line to standard error. Control characters are replaced, because clients can choose parts of the text."""
+    """Print a line to standard error.
+
+    Control characters are replaced with spaces, because the text can contain data sent by clients.
+    """
     line = "".join(each if each.isprintable() else " " for each in text)
     with suppress(OSError, ValueError):
         sys.stderr.write(f"pyetcd compat record: {line}\n")

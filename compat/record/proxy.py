@@ -1,6 +1,7 @@
-"""Forward each client connection to a member over a separate connection, and copy the bytes to the recorder process.
+"""A TCP proxy between clients and etcd members that sends a copy of all traffic to the recorder process.
 
-The proxy never parses or changes the bytes. If one side does not read, the proxy stops reading from the other side.
+The proxy opens a separate connection to a member for each client connection. The proxy never parses or changes the
+bytes. If one side stops accepting data, the proxy stops reading from the other side.
 """
 
 from __future__ import annotations
@@ -174,9 +175,9 @@ class Link:
 
 
 class _Side(Protocol):
-    """A Twisted protocol that forwards the data from either the client or the member to the opposite connection.
+    """The Twisted protocol for one of the proxy's two connections: to the client or to the etcd member.
 
-    Reading is paused until the opposite connection is established.
+    Received data is forwarded to the other connection. Reading is paused until that connection is established.
     """
 
     transport: Any
@@ -218,7 +219,7 @@ class _Side(Protocol):
                 self._forward_end()
 
     def _forward_end(self) -> None:
-        """Handle the end of the data from this side of the connection.
+        """Handle EOF from either the client or the etcd member on a proxied connection.
 
         If the client has finished sending, half-close the member's connection, so that the client can still receive its
         response. If the member has finished sending, close the connection, because members never half-close.

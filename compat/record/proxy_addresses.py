@@ -20,7 +20,7 @@ class Route(NamedTuple):
 
     @property
     def is_secure(self) -> bool:
-        """Whether clients use TLS."""
+        """Whether clients connect to this proxy address over TLS."""
         return self.listen.scheme == "https"
 
     @property

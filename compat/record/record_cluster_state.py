@@ -65,7 +65,7 @@ class ClusterStateRecorder:
 
     @property
     def gap_reason(self) -> str:
-        """The reason why the cluster's changes can no longer be recorded, or "" while they are being recorded."""
+        """The reason why recording the cluster's writes has stopped, or "" if recording continues."""
         if isinstance(self._watch.fatal_error, WatchCompacted):
             return f"the cluster compacted revision {self._changes.last} before the next revision was recorded"
         return "the cluster was restored from a backup" if self._watch.fatal_error else ""

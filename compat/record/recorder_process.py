@@ -1,7 +1,8 @@
 """The recorder process, which writes a recording of the client traffic and of the cluster's changes.
 
-The proxy starts this process, and writes the pickled Settings and then a copy of the traffic to its standard input. The
-process prints one line of JSON to standard output when the recording starts, and another line when the recording ends.
+The recording proxy starts this process. The recorder reads a pickled Settings object from standard input, followed by a
+copy of the traffic. The recorder prints one line of JSON to standard output when the recording starts, and another line
+when the recording ends.
 """
 
 from __future__ import annotations

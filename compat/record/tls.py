@@ -76,7 +76,7 @@ class Certificates:
         )
 
     def server_context(self) -> ssl.SSLContext:
-        """Return the context for a client's handshake.
+        """Return the TLS context with which the recording proxy accepts client connections.
 
         Raises TLSError if the proxy's certificate file or key file has become unreadable or invalid.
         """

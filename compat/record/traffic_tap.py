@@ -1,4 +1,4 @@
-"""Send copies of the forwarded bytes to the recorder process, without ever making the proxy wait."""
+"""Send a copy of the proxy's traffic to the recorder process, without ever blocking the proxy."""
 
 from __future__ import annotations
 

@@ -119,7 +119,10 @@ def _add_notes_and_problems(results: Results, failure: str, recorded_version: st
 
 @contextmanager
 def _interruptible() -> Iterator[None]:
-    """Treat SIGTERM and SIGHUP like Ctrl-C, unless they are ignored, as under nohup."""
+    """Make SIGTERM and SIGHUP raise KeyboardInterrupt during the ``with`` block, as Ctrl-C does.
+
+    If a signal is already ignored, such as SIGHUP under nohup, that signal stays ignored.
+    """
     numbers = [each for each in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(each) is signal.SIG_DFL]
     for number in numbers:
         signal.signal(number, signal.default_int_handler)

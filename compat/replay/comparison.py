@@ -1,4 +1,7 @@
-"""Compare a recorded response with the response of the server under test (the candidate). This module does no I/O."""
+"""Compare a recorded response with the response of the server under test.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -82,7 +85,7 @@ def _normalize_lease(name: str, recorded: Any, actual: Any) -> None:
 def message_differences(recorded: Any, actual: Any, show_values: bool, prefix: str = "") -> list[Difference]:
     """Compare a recorded message with the replayed message, and return the first difference in each field.
 
-    If two lists have different lengths, their items are not compared.
+    If a repeated field has different lengths in the two messages, differences in its items are not reported.
     """
     if recorded == actual:
         return []

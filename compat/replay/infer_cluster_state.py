@@ -21,7 +21,10 @@ AUTH_READS = ("Get", "List", "Status", "Authenticate")
 
 
 def is_transient(call: UnaryCall) -> bool:
-    """Return whether a request's outcome is unknown or is a temporary error that a replay cannot reproduce."""
+    """Return whether a recorded request has an unknown outcome or failed with a temporary error.
+
+    A replay cannot reproduce such a result.
+    """
     if call.code == UNKNOWN:
         return not any(text in call.error for text in REPEATABLE)
     return call.code in NO_OUTCOME or (call.code != 0 and any(text in call.error for text in TRANSIENT))
@@ -75,7 +78,7 @@ def leases_of(exchange: DecodedCall) -> set[int]:
 
 
 def granted_ttl(exchange: DecodedCall) -> int:
-    """Return the TTL with which a lease was granted, according to a recorded response, or 0 if it reports no TTL."""
+    """Return the lease's granted TTL from a recorded response, or 0 if the response has no TTL."""
     if exchange.response is None or not exchange.rpc.startswith("Lease."):
         return 0
     return int(getattr(exchange.response, "grantedTTL", getattr(exchange.response, "TTL", 0)))
@@ -92,7 +95,7 @@ def reports_missing_lease(exchange: DecodedCall) -> bool:
 
 
 def requested_revisions(exchange: DecodedCall) -> list[int]:
-    """Return the explicit revisions that a request reads or compacts."""
+    """Return the revisions that a request explicitly asks to read or compact."""
     return [revision for each in operations(exchange.request) if (revision := getattr(each, "revision", 0)) > 0]
 
 

@@ -1,4 +1,4 @@
-"""Grant and revoke leases on the server under test (the candidate), so that its leases match the recording.
+"""Grant and revoke leases on the server under test, so that its leases match the traffic recording.
 
 Granting a lease creates no revision, and neither does revoking a lease that has no keys. The replay can therefore
 repeat or undo these changes at any time, and does not need to know their exact order.

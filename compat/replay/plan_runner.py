@@ -1,6 +1,6 @@
-"""Run the steps of a replay in order on the server under test (the candidate).
+"""Run the steps of a traffic replay in order on the server under test.
 
-After each step, the candidate must have the same revision as the recorded server had at that point.
+After each step, that server must be at the same revision as the original server was at that point in the recording.
 """
 
 from __future__ import annotations
@@ -94,10 +94,10 @@ class PlanRunner:
             self._send_or_postpone(exchange)
 
     def _creates_revision(self, exchange: DecodedCall, revision: int) -> bool:
-        """Return whether the recorded write ``exchange``, if sent now, would change the keys that ``revision`` changed.
+        """Return whether replaying the recorded request ``exchange`` now would reproduce the given revision.
 
-        The result is False only for a LeaseRevoke request whose lease does not have exactly the keys that ``revision``
-        deleted in the recording. Other requests are not checked.
+        Only LeaseRevoke requests are checked, and the result is True for all other requests. The lease's current keys
+        must be exactly the keys that were deleted at ``revision`` in the recording.
         """
         if exchange.rpc != "Lease.LeaseRevoke":
             return True
@@ -123,9 +123,9 @@ class PlanRunner:
             self._results.resolve_pending(exchange.call.origin, exchange.rpc, reason)
 
     def _send(self, exchange: DecodedCall, expected: int) -> None:
-        """Replay one recorded request, and add the comparison of the two responses to the replay's results.
+        """Replay one recorded request, and record whether the new response matches the recorded response.
 
-        Raises ReplayStopped if the request moves the server under test beyond revision ``expected``.
+        Raises ReplayStopped if the revision of the server under test is higher than ``expected`` after the request.
         """
         verdict = self._requests.replay(exchange, expected)
         key = exchange.key if verdict else b""

@@ -1,4 +1,4 @@
-"""Track the current state of the server under test (the candidate) during a replay."""
+"""Tracks the current state of the server under test while recorded traffic is replayed."""
 
 from __future__ import annotations
 

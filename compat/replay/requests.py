@@ -1,4 +1,4 @@
-"""Send a recorded request to the server under test (the candidate), and compare the response with the recording."""
+"""Send a recorded request to the server under test, and compare the response with the recorded response."""
 
 from __future__ import annotations
 

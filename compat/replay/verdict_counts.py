@@ -1,4 +1,8 @@
-"""Count the verdicts of a replay (same, different, undecided or skipped), and keep one example of each difference."""
+"""Count the results of the replayed requests, and keep one example of each kind of difference.
+
+Each response is compared with the recorded response. The result is "same", "different", "undecided" (the correct
+response is unknown) or "skipped" (the request was not replayed).
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,10 @@ Verdict = list[Difference] | Undecided | Skipped
 
 
 class Example(NamedTuple):
-    """One occurrence of a difference. All text is printable."""
+    """One example of a difference between a recorded and a replayed response.
+
+    The string fields contain only printable characters.
+    """
 
     revision: int
     key: str

@@ -1,4 +1,4 @@
-"""Compare a watcher's recorded events with the events from the server under test (the candidate).
+"""Compares a watcher's recorded events with the events from the server under test.
 
 The comparison ignores how the events are grouped into responses. This module does no I/O.
 """
@@ -69,7 +69,7 @@ class WatchComparison:
     def is_behind(self) -> bool:
         """Whether this watcher is still waiting for an event or a cancellation from the server under test.
 
-        The watcher does not wait for recorded events above the current revision of the server under test.
+        The watcher expects an event from the recording only after the server has reached that event's revision.
         """
         return not self.compact_revision and (self._awaits_cancel or 0 < self.next_revision <= self._state.revision)
 
@@ -117,10 +117,10 @@ class WatchComparison:
         return self.creation_verdict()
 
     def creation_verdict(self) -> Verdict:
-        """Return the result of the comparison for a watcher whose creation failed in the recording or in the replay.
+        """Compare the recorded and replayed attempts to create a watcher, when at least one attempt failed.
 
-        The result lists the differences, and is empty if both servers failed in the same way. If there is no difference
-        but the comparison was inconclusive, the result is an Undecided with the reason.
+        Return the list of differences, which is empty if both attempts failed in the same way. If there is no
+        difference but the comparison was inconclusive, return an ``Undecided`` object with the reason.
         """
         return self.differences or self.undecided or []
 

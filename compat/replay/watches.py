@@ -1,4 +1,4 @@
-"""Replay watch streams on the server under test (the candidate). See docs/concepts/how-replay-works.md#watches."""
+"""Replays recorded watch streams on the server under test (docs/concepts/how-replay-works.md#watches)."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class _Stream:
     has_recorded_ids: bool = True
 
     def receive(self, body: bytes) -> bool:
-        """Process a response, and return whether it had events."""
+        """Process an encoded WatchResponse, and return whether the response contains events."""
         response = decode(rpc.WatchResponse, body) or rpc.WatchResponse()
         if response.created and self.creating:
             if not response.canceled:
@@ -234,7 +234,7 @@ class WatchReplayer:
         )
 
     def _request_progress(self, stream: _Stream) -> bool:
-        """Request a progress response on ``stream``, and return whether the response has the current revision."""
+        """Send a watch progress request on ``stream``, and return whether the reported revision is current."""
         stream.progress, deadline = 0, time.monotonic() + self._timeout
         # Repeat the request, because a server ignores progress requests while a watcher is behind.
         while not stream.call.ended and self._can_report_progress(stream):
@@ -264,9 +264,9 @@ class WatchReplayer:
 
 
 def _receive_until(stream: _Stream, is_done: Callable[[], bool], seconds: float) -> bool:
-    """Process watch responses until ``is_done`` returns true, and then return True.
+    """Process watch responses until ``is_done()`` is true.
 
-    Return False if the stream ends first, or if no event arrives for ``seconds``.
+    Return True on success. Return False if the stream ends first, or if the wait for an event exceeds ``seconds``.
     """
     deadline = time.monotonic() + seconds
     while not is_done():

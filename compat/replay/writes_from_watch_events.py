@@ -1,7 +1,7 @@
-"""Recreate a revision on the server under test (the candidate) from the recorded events of that revision.
+"""Recreates a revision on the server under test from the recorded watch events of that revision.
 
-The replay does this when no replayed request creates the revision. Such a revision can come from a lease expiry, a
-write that bypassed the recorder, a write with an unknown outcome, or a write that the candidate rejected.
+This is necessary when no replayed request creates the revision. Such a revision can come from a lease expiry, a write
+that bypassed the recorder, a write with an unknown outcome, or a write that the server under test rejected.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ CountKeys = Callable[[bytes, bytes], int]
 
 
 def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state: ReplayState) -> None:
-    """Write to the server under test so that its next revision consists of the recorded watch ``events``.
+    """Reproduce the recorded watch events in ``events`` by writing one revision to the server under test.
 
     If the server rejects the write, the function retries with empty values. Raises ReplayStopped if the retry also
     fails.

@@ -1,1 +1,1 @@
-"""The options, input handling and table output that ``pyetcd compat report`` and ``pyetcd compat replay`` share."""
+"""Shared options, input handling and tables for ``pyetcd compat report`` and ``pyetcd compat replay``."""

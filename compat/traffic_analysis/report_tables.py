@@ -1,4 +1,4 @@
-"""Show the same tables on a terminal and in an HTML report."""
+"""Renders the tables of a traffic report, either for a terminal or as HTML."""
 
 from __future__ import annotations
 
@@ -58,6 +58,6 @@ def print_sections(sections: Iterable[Section], console: Console) -> None:
 
 
 def html_parts(paragraphs: Iterable[str], sections: Iterable[Section]) -> list[str]:
-    """Return the HTML of some paragraphs, followed by the sections that have rows."""
+    """Return HTML fragments for ``paragraphs``, followed by a heading and a table for each nonempty section."""
     tables = (f"<h2>{escape(each.title)}</h2>{table(each.columns, each.rows)}" for each in sections if each.rows)
     return [*(f"<p>{escape(text)}</p>" for text in paragraphs), *tables]

@@ -1,4 +1,4 @@
-"""Assemble the messages of recorded streams into requests with their responses."""
+"""Pair each request on a recorded gRPC stream with its response."""
 
 from __future__ import annotations
 

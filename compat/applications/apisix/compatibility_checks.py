@@ -35,7 +35,7 @@ def report(feature: str, *values: object) -> None:
 
 
 def create(key: str, value: dict[str, Any]) -> Any:
-    """Create a key only if it does not exist, as the Admin API does."""
+    """Create a key only if it does not exist, with the same request that Apache APISIX's Admin API sends."""
     absent = {"key": b64(key), "target": "CREATE", "result": "EQUAL", "create_revision": "0"}
     put = {"requestPut": {"key": b64(key), "value": b64(json.dumps(value))}}
     get = {"requestRange": {"key": b64(key)}}

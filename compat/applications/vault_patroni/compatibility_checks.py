@@ -1,9 +1,9 @@
-"""Check that Vault and Patroni keep their etcd locks during migrations to pyetcd and during an etcd leader failure.
+"""Check that Vault and Patroni keep their etcd locks during a migration or an etcd leader failure.
 
 There are two scenarios, and each starts with three upstream etcd members:
 
 1. Replace each member with a pyetcd member, and then kill the leader.
-2. Start a pyetcd mirror of the cluster, connect both applications to the mirror, and then cut over to the mirror.
+2. Replicate the cluster to a pyetcd server, connect both applications to that server, and then perform the cutover.
 
 If the server under test is upstream etcd, nothing is migrated. The output of that run is the baseline with which
 pyetcd's output is compared.

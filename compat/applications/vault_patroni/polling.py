@@ -1,4 +1,4 @@
-"""A helper that calls a function repeatedly until the function returns a result."""
+"""A polling helper that repeats a check until the check succeeds or a timeout expires."""
 
 from __future__ import annotations
 

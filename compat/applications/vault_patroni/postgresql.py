@@ -123,7 +123,7 @@ class Patroni:
         return wait_for(lambda: self._primary.query(statement), "PostgreSQL responds")
 
     def write_and_read_back(self, text: str) -> bool:
-        """Insert a row, and return whether the replica receives all rows that were inserted so far."""
+        """Insert a row on the PostgreSQL primary, and return whether the replica receives all rows so far."""
         if self._primary.query(f"INSERT INTO steps VALUES ('{text}')") is None:
             return False
         self._written.append(text)

@@ -206,7 +206,7 @@ def election(tool: Etcdctl) -> None:
 
 
 def mirror(tool: Etcdctl) -> None:
-    """Mirror keys to another prefix on the same member."""
+    """Test ``etcdctl make-mirror`` by copying keys from one prefix to another on the same member."""
     tool.quiet("put mirror/1 one")
     process = tool.start(f"make-mirror {ENDPOINT} --prefix=mirror/ --dest-prefix=copy/")
     until(lambda: "one" in tool.quiet("get copy/1"), "the first copy")

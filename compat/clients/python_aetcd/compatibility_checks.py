@@ -153,7 +153,10 @@ async def reconnect(c: Any) -> None:
 
 
 async def auth(c: Any) -> None:
-    """Test authentication. The library cannot manage users and roles, so they are created through its gRPC stubs."""
+    """Test authentication.
+
+    The aetcd library has no API for users and roles, so the test creates them through the library's gRPC stubs.
+    """
     auth_stub = rpc.AuthStub(c.channel)
     await auth_stub.UserAdd(rpc.AuthUserAddRequest(name="root", password="secret"))
     await auth_stub.RoleAdd(rpc.AuthRoleAddRequest(name="root"))

@@ -21,7 +21,7 @@ def connect(**options: str) -> Any:
 
 
 def shown(pair: Any) -> object:
-    """Return the fields to print for the ``(value, metadata)`` pair that a python-etcd3 read returns."""
+    """Return the fields to print for ``pair``, a ``(value, metadata)`` result from python-etcd3."""
     value, meta = pair
     if meta is None:
         return value

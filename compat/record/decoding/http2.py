@@ -1,4 +1,4 @@
-"""Passively decode both directions of an HTTP/2 connection."""
+"""Decode both directions of a captured HTTP/2 connection."""
 
 from __future__ import annotations
 

@@ -54,7 +54,7 @@ class RecordingLookup(Protocol):
         """Return the highest revision that may have existed at ``time``."""
 
     def deleted_keys(self, revision: int) -> list[bytes]:
-        """Return the keys that ``revision`` deleted, or an empty list if the revision also contains a put.
+        """Return the keys that were deleted in ``revision``, or an empty list if that revision contains a put.
 
         The replay uses this method to find out whether an Unlock, Resign or LeaseRevoke request created the revision.
         Those requests only delete keys.
@@ -140,10 +140,12 @@ def _may_have_created_revision(exchange: DecodedCall, index: RecordingLookup) ->
 
 
 def _position_error(exchange: DecodedCall, index: RecordingLookup) -> ReplayPosition | Undecided:
-    """Return the point in the replay at which to send a recorded request that failed or that found no lease.
+    """Return the point in the replay at which to send ``exchange``, an unsuccessful recorded request.
 
-    If the request raced with a compaction or a write, its correct response is unknown. The function then returns an
-    Undecided object with that reason instead of a position.
+    A request is unsuccessful if it failed or if the requested lease did not exist.
+
+    If the request raced with a compaction or a write, the correct response is unknown. The function then returns an
+    Undecided object that gives the reason.
     """
     # An error response contains no revision, so the position is inferred from the request's timing and error message.
     error, began, ended = exchange.call.error, exchange.call.began, exchange.call.time

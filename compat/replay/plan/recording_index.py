@@ -112,7 +112,7 @@ class RecordingIndex:
             execute("INSERT INTO auth_changes VALUES (?, ?, ?)", (call.began, call.time, call.origin.member))
 
     def _record_revision(self, time: float, revision: int) -> None:
-        """Record that a response or a watch event at ``time`` showed that the cluster had reached ``revision``."""
+        """Record that the cluster had reached ``revision`` by ``time``, according to a response or a watch event."""
         if revision > self._last_report[1] or time < self._last_report[0]:
             self._last_report = time, revision
             self._database.execute("INSERT INTO reported VALUES (?, ?)", self._last_report)

@@ -17,7 +17,10 @@ TICK_SECONDS = 1e-6
 
 
 class Phase(IntEnum):
-    """The order of replay steps at the same revision. The write that created the revision runs before the reads."""
+    """The sort order for replay steps that share a revision.
+
+    The revision's write is replayed before any reads.
+    """
 
     WRITE = 0  # The request created the revision.
     CLAIM = 1  # The request may have created the revision, but its response does not say so.
@@ -34,7 +37,10 @@ class ReplayPosition(NamedTuple):
 
 
 def read_position(revision: int, time: float) -> ReplayPosition:
-    """Return the replay position of a read at ``revision``. Reads at the same revision are ordered by ``time``."""
+    """Return the position in the replay order for a request that reads the data at ``revision``.
+
+    Requests that read the same revision are ordered by ``time``.
+    """
     return ReplayPosition(revision, Phase.READ, time)
 
 

@@ -1,4 +1,4 @@
-"""Turn the messages of a recorded watch stream into steps (docs/concepts/how-replay-works.md#watches)."""
+"""Convert a recorded watch stream into replay steps (docs/concepts/how-replay-works.md#watches)."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Start the server under test (the candidate) from a recording's snapshot, and send requests to that server."""
+"""Start the server under test from the snapshot in a traffic recording, and send requests to that server."""

@@ -1,4 +1,4 @@
-"""Send requests to the server under test (the candidate) on behalf of the users in the recording."""
+"""Send recorded requests to the server under test, authenticated as the users who originally sent them."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ class Outcome(NamedTuple):
 
 
 def user_of(origin: Origin) -> str:
-    """Return the name of the user as whom a recorded request is replayed, or "" for an anonymous request.
+    """Return the user name to use when replaying a recorded request, or "" for an anonymous request.
 
-    The recording does not show who owns an auth token that was issued before the recording started. A request with such
-    a token is replayed as root.
+    If an auth token was issued before the recording started, the token's user is unknown. A request with such a token
+    is replayed as root.
     """
     return origin.user or (ROOT if origin.credential == "token" else "")
 
@@ -53,7 +53,7 @@ class Candidate:
         close_channel(self._channel)
 
     def uses_replay_data_dir(self) -> bool:
-        """Return whether the server on this connection uses the data directory that this replay created.
+        """Return whether the connected server uses the data directory created for this traffic replay.
 
         This check keeps the replay from writing to any other server.
         """
@@ -61,7 +61,10 @@ class Candidate:
         return response is not None and response.header.cluster_id == self._process.cluster_id
 
     def send(self, name: str, request: bytes, user: str) -> Outcome:
-        """Send a request as ``user``, or without a token if ``user`` is empty or cannot log in."""
+        """Send a request to the server under test, authenticated as ``user``.
+
+        If ``user`` is empty or cannot log in, the request is sent without an auth token.
+        """
         outcome = self._send(name, request, self._metadata(user))
         if outcome.response is None and any(text in (outcome.status.text or "") for text in STALE_TOKEN):
             self._tokens.clear()
@@ -69,7 +72,10 @@ class Candidate:
         return outcome
 
     def send_as_root(self, name: str, request: Any) -> Any:
-        """Send one of the replay's own requests as the root user. Return the response, or None if the request fails."""
+        """Send a request as the root user, and return the response, or None if the request fails.
+
+        The replay tool uses this method for requests that do not come from the recording.
+        """
         return self.send(name, request.SerializeToString(), ROOT).response
 
     def revision(self) -> int:

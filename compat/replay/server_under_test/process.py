@@ -1,4 +1,4 @@
-"""Start the server under test (the candidate) on a new data directory with the data of the recording's snapshot."""
+"""Starts the server under test on a new data directory built from the traffic recording's snapshot."""
 
 from __future__ import annotations
 
