@@ -52,7 +52,7 @@ class GatewayChannel(http.HTTPChannel):
         self._gathered: list[bytes] | None = None
 
     def resetTimeout(self) -> None:
-        """Apply a single timeout to the whole header block of a request, as Go's ReadHeaderTimeout does."""
+        """Use one timeout for reading all headers of a request, as Go's ReadHeaderTimeout does."""
         if not (self.line_mode and (self._receivedHeaderSize or self._buffer)):
             super().resetTimeout()  # type: ignore[no-untyped-call]
 
@@ -75,7 +75,10 @@ class GatewayChannel(http.HTTPChannel):
             super().dataReceived(data)  # type: ignore[no-untyped-call]
 
     def headerReceived(self, line: bytes) -> bool:
-        """Validate a header by Go's rules wherever those rules differ from Twisted's."""
+        """Process one request header, and return whether it is valid.
+
+        Where Twisted and Go's HTTP server validate headers differently, this method follows Go.
+        """
         name, _, value = line.partition(b":")
         known, value = name.lower(), value.strip(b" \t")
         if b" " in name:
@@ -125,7 +128,10 @@ class GatewayChannel(http.HTTPChannel):
         self._transferDecoder = self._upgraded = self._requestProducer = None
 
     def requestDone(self, request: http.Request) -> None:
-        """Continue with the next request, or close the connection if the client has half-closed it."""
+        """Move on to the next HTTP request after ``request`` has finished.
+
+        If no request is left and the client has half-closed the connection, close the connection instead.
+        """
         super().requestDone(request)  # type: ignore[no-untyped-call]
         if self._ended and not self._handlingRequest:
             self.loseConnection()

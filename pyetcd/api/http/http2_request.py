@@ -142,8 +142,9 @@ class StreamResponseWriter:
         raise NotImplementedError("HTTP/2 does not support protocol upgrades")
 
     def _send_headers(self, response: Response, length: int | None, *, last: bool) -> None:
-        """Send the response headers in Go's order: the handler's headers in sorted order, and then Content-Type,
-        Content-Length and Date.
+        """Send the response headers in the same order as Go's HTTP server.
+
+        The headers set by the handler come first, sorted by name. Content-Type, Content-Length and Date follow.
         """
         lines: list[tuple[str, str]] = sorted({**response.headers, **self._extra}.items())
         if response.sniffed_type:

@@ -175,7 +175,10 @@ def _lease_error(code: int, error: EtcdError) -> Response:
 
 
 def parse_requested_revision(body: bytes) -> int:
-    """Return the revision in a JSON hash request. Raises ValueError or RecursionError if the body is invalid."""
+    """Return the revision from the JSON body of a peer's HashKV request.
+
+    Raises ValueError or RecursionError if the body is invalid.
+    """
     parsed = json.loads(body)
     revision = parsed.get("revision") if isinstance(parsed, dict) else parsed
     if revision is None:
@@ -226,7 +229,10 @@ class PeerHandlers:
             promote(self._member, id, respond, WaitingRequest(done), strict=self._strict, authorization=token or "")
 
     def _check_root(self, token: str | None) -> None:
-        """Raise an EtcdError unless the forwarded token belongs to a user with the ``root`` role."""
+        """Raise an EtcdError unless ``token`` belongs to a user with the ``root`` role, or authentication is off.
+
+        ``token`` is a client's auth token, forwarded by another member.
+        """
         auth = self._member.auth
         if auth.enabled:
             auth.check_root(None if token is None else caller_for_token(token.encode("latin-1"), auth))
@@ -244,7 +250,7 @@ class PeerHandlers:
             self._member.linearizable(partial(self._send_downgrade_status, done), WaitingRequest(done))
 
     def _send_downgrade_status(self, done: Done, error: EtcdError | None) -> None:
-        """Send a peer the response "true" if a cluster downgrade is in progress, and "false" otherwise.
+        """Tell a peer whether a cluster downgrade is in progress. The response body is "true" or "false".
 
         The caller must first perform a linearizable read, because a joining member needs an up-to-date answer. If that
         read failed, ``error`` is the reason, and the response is an HTTP error.

@@ -128,9 +128,9 @@ def _stream_headers(identity: MemberIdentity) -> bytes:
 
 
 class _DiscardInput:
-    """Ignores the input on a Raft stream, because the peer that reads the stream sends no more data.
+    """An UpgradeReceiver that discards all data received on an outgoing Raft stream.
 
-    Implements UpgradeReceiver.
+    The peer only reads from such a stream, so no incoming data is expected.
     """
 
     def received(self, data: bytes) -> None: ...

@@ -109,7 +109,7 @@ class GatewayRequest(http.Request):
         self.on_lost = self.on_drain = self.on_end = self._upload = self._write_buffer = None
 
     def client_ended(self) -> None:
-        """Notify the handler that the client has half-closed or disconnected."""
+        """Notify the handler that the client has disconnected or has closed its sending side of the connection."""
         if self.on_end is not None:
             self.on_end()
 
@@ -230,8 +230,10 @@ class GatewayRequest(http.Request):
         self.finish()  # type: ignore[no-untyped-call]
 
     def _set_headers(self, response: Response, length: int | None, length_known: bool) -> None:
-        """Set the response headers in Go's order: the handler's headers in sorted order, and then Date, Content-Length,
-        Content-Type and Connection.
+        """Set the response headers in the same order as Go's HTTP server.
+
+        The headers from the handler come first, sorted by name. Date, Content-Length, Content-Type and Connection
+        follow.
         """
         lines = sorted({**response.headers, **self._extra}.items())
         lines.append(("Date", http.datetimeToString().decode()))

@@ -177,7 +177,7 @@ class UpgradeChannel(Protocol):
 
 
 class Upload(Protocol):
-    """Receives, as a stream, a request body that is too large to buffer."""
+    """The interface for receiving a request body in chunks when the body is too large to buffer."""
 
     def feed(self, data: bytes, resume: Callable[[], object]) -> bool:
         """Receive a chunk of the request body. Return False to pause the input until ``resume`` is called."""
@@ -203,7 +203,10 @@ class PrefixHandler(Protocol):
 
 
 def http_error(code: int, text: str, **headers: str) -> Response:
-    """Return the response of Go's http.Error: the text and a newline, with content sniffing disabled."""
+    """Return a plain-text error response, as Go's http.Error does.
+
+    The body is ``text`` followed by a newline. The response has the header ``X-Content-Type-Options: nosniff``.
+    """
     return Response(
         code,
         text.encode() + b"\n",

@@ -1,3 +1,4 @@
-"""The gRPC services, one per module. Each service decodes and validates a request, calls the member and builds the
-response.
+"""The gRPC services, one per module.
+
+Each service decodes and validates a request, passes the request to the ``Member`` object, and builds the response.
 """

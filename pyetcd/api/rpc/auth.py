@@ -52,7 +52,8 @@ PLAIN: Final[dict[bytes, tuple[str, type[Message]]]] = {
 class AuthService:
     """The Auth service, which proposes each request to the Raft log.
 
-    For the three RPCs that contain a password, the service first hashes or compares the password.
+    For UserAdd and UserChangePassword, the service first hashes the new password. For Authenticate, the service first
+    verifies the password.
     """
 
     def __init__(self, guard: Guard, passwords: PasswordWorker, release: Release = CURRENT) -> None:

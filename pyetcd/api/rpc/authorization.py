@@ -97,7 +97,10 @@ class Guard:
         return Caller(name, self.auth.revision)
 
     def check_authenticated(self, call: Call) -> None:
-        """Raise UserEmpty or InvalidAuthToken unless the caller is a known user, or authentication is off."""
+        """If authentication is enabled, check that the caller is a known user.
+
+        Raises UserEmpty or InvalidAuthToken if the check fails.
+        """
         if self.auth.enabled and self.caller(call) is None:
             raise UserEmpty
 
@@ -195,8 +198,9 @@ class Guard:
         self.member.propose(field, request, message, done, caller, call)
 
     def propose_as_root(self, field: str, request: bytes, message: Any, done: Done) -> None:
-        """Propose a request as the root user. The member uses this for its own requests, such as revoking expired
-        leases.
+        """Propose a request as the root user.
+
+        The member uses this method for its own requests, such as revoking expired leases.
         """
         caller = Caller(ROOT, self.auth.revision) if self.auth.enabled else None
         self.member.propose(field, request, message, done, caller)

@@ -150,9 +150,9 @@ class ClusterService:
         return math.inf if member == self.member.id else self.member.peers.active_for(member)
 
     def member_update(self, call: Call, body: bytes) -> None:
-        """Propose new peer URLs for the member that the request names.
+        """Handle a MemberUpdate request by proposing the new peer URLs to Raft.
 
-        If the request names another member, invalid URLs are rejected. If it names this member, any URLs are accepted.
+        The URLs are validated only if the request updates another member. For this member, any URLs are accepted.
         """
         # etcd never validates the URLs. An invalid URL is harmless for the member that serves the request, so pyetcd
         # accepts it too. An invalid URL for any other member crashes etcd, so the check protects the etcd members of a

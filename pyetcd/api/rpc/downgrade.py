@@ -35,7 +35,10 @@ CANCEL: Final = 2
 
 
 class DowngradeService:
-    """The Downgrade RPC with its three actions. Each response contains the current cluster version."""
+    """The Downgrade RPC, which validates, enables or cancels a cluster downgrade.
+
+    Each response contains the current cluster version.
+    """
 
     def __init__(self, member: Member, guard: Guard | None = None) -> None:
         self.member = member

@@ -109,7 +109,8 @@ PLAIN: Final[dict[type[e.EtcdError], tuple[Code, str]]] = {
 def status(error: BaseException) -> tuple[Code, str]:
     """Return the gRPC status code and message for an EtcdError.
 
-    As in etcd, an error that is not listed in PLAIN or TABLE gets the code Unknown and the message ``str(error)``.
+    The error is looked up in the dictionaries ``PLAIN`` and ``TABLE``. As in etcd, an unlisted error gets the status
+    code ``UNKNOWN`` and the message ``str(error)``.
     """
     plain = PLAIN.get(type(error))  # type: ignore[arg-type]
     if plain is not None:

@@ -1,4 +1,4 @@
-"""The grpc.health.v1.Health service. A client queries the health of the entire server with an empty service name."""
+"""The grpc.health.v1.Health service. In a request, an empty service name stands for the entire server."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class HealthService:
         call.reply(all_services.SerializeToString())
 
     def watch(self, call: Call, body: bytes) -> None:
-        """Send the current status, and then every change."""
+        """Handle the health service's Watch RPC by sending the health status now and whenever it changes."""
         r = decode(call, health.HealthCheckRequest, body, STREAM)
         if r is None:
             return

@@ -295,10 +295,9 @@ class KVService:
         self.guard.propose(call, "compaction", body, r, respond)
 
     def _respond_after_physical_compaction(self, call: Call, result: Result) -> None:
-        """Respond to a Compact request that has the ``physical`` option.
+        """Respond to a Compact request with the ``physical`` option once the old revisions have been removed.
 
-        The response waits until the old revisions have been removed. So does the error for a revision that was already
-        compacted. Any other error is sent immediately.
+        An "already compacted" error is also delayed until then. Any other error is sent immediately.
         """
         if isinstance(result, EtcdError) and not isinstance(result, Compacted):
             fail(call, result)

@@ -45,8 +45,9 @@ _REASONS: Final[dict[type[EtcdError], str]] = {
 
 
 def rejection_reason(error: EtcdError) -> str:
-    """Return the reason why a learner was not promoted, in the wording that etcd uses in its metrics and on its peer
-    port.
+    """Return the reason why a learner was not promoted.
+
+    The wording is the same as in etcd's metrics and in etcd's responses to peers.
     """
     return _REASONS.get(type(error)) or status(error)[1]
 

@@ -296,7 +296,7 @@ class KeepAliveSession:
         self._resume()
 
     def _resume(self) -> None:
-        """Process the queued keep-alive requests, now that the oldest request no longer has to wait."""
+        """Process the queued keep-alive requests in order, until the queue is empty or a request has to wait."""
         while self._waiting:
             id, response_prefix = self._waiting[0]
             if not self._renew(id, response_prefix):

@@ -1,4 +1,7 @@
-"""Renews a lease at the leader, for a client or for another member (docs/protocol/lease.md#leasekeepalive)."""
+"""Handles lease renewals on the leader (docs/protocol/lease.md#leasekeepalive).
+
+A renewal either comes directly from a client or is forwarded by another member.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""etcdserverpb.Maintenance: Status, Hash, HashKV, Alarm, Snapshot, Defragment (docs/protocol/maintenance.md)."""
+"""The gRPC service etcdserverpb.Maintenance (docs/protocol/maintenance.md).
+
+This module implements the RPCs Status, Hash, HashKV, Alarm, Snapshot and Defragment.
+"""
 
 from __future__ import annotations
 
@@ -191,7 +194,7 @@ class MaintenanceService:
     def alarm(self, call: Call, body: bytes) -> None:
         """Propose an Alarm request to the Raft log.
 
-        All three actions, including GET, are log entries (docs/protocol/maintenance.md#alarms).
+        Even a GET request, which only lists the alarms, becomes a log entry (docs/protocol/maintenance.md#alarms).
         """
         r = decode(call, rpc.AlarmRequest, body)
         if r is None:

@@ -1,5 +1,6 @@
-"""The KV.RangeStream RPC of etcd 3.7, which streams a key range in chunks that are all read at the same revision
-(docs/protocol/kv.md#rangestream).
+"""The KV.RangeStream RPC of etcd 3.7, which streams a key range in chunks.
+
+All chunks are read at the same revision (docs/protocol/kv.md#rangestream).
 """
 
 from __future__ import annotations

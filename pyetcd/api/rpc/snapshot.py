@@ -1,10 +1,9 @@
-"""Maintenance.Snapshot: streams a point-in-time copy of the state as a bbolt file.
+"""The Maintenance.Snapshot RPC, which streams a point-in-time copy of the database as a bbolt file.
 
-See docs/protocol/maintenance.md#snapshot. The file is generated during the transfer, in steps of half a millisecond
-that alternate with other work, and no faster than the client reads the file. Writes during the transfer are not
-included.
+See docs/protocol/maintenance.md#snapshot. The server generates the file during the transfer, no faster than the client
+reads it. The server pauses every half millisecond to do other work. Writes made during the transfer are not included.
 
-A snapshot of 200,000 revisions of 300 B (92 MB) takes 0.7 s of CPU and 20 MB of memory. etcd takes 0.5 s of CPU.
+A 92 MB snapshot (200,000 revisions, 300 bytes each) takes 0.7 s of CPU and 20 MB of memory. etcd takes 0.5 s of CPU.
 """
 
 from __future__ import annotations

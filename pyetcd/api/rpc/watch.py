@@ -84,7 +84,10 @@ class WatchService:
                 session.fail(code, text)
 
     def _failed(self, streams: Collection[ResponseStream], error: Exception) -> None:
-        """End the streams whose events cannot be built or sent, so that clients reconnect instead of missing events."""
+        """Close the watch streams in ``streams`` after an error in building or sending their events.
+
+        The clients then reconnect instead of silently missing events.
+        """
         for stream in streams:
             stream.sink.abandon(*INTERNAL_ERROR)
         self.member.loop.failed(error, None)

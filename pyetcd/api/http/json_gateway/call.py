@@ -201,7 +201,7 @@ class GatewayCall(Call):
             self._run_callback()
 
     def discard(self) -> bool:
-        """End the call before it reaches the service. Return whether the call was still open."""
+        """End the RPC without passing it to the gRPC service. Return False if the RPC had already ended."""
         was_open, self.open = self.open, False
         self._stop_timer()
         return was_open

@@ -33,9 +33,7 @@ class _Message:
         """The field whose list of messages is being read."""
 
     def body(self) -> bytes:
-        """Return the encoded message, with its fields in ascending order of field number, as protobuf-go writes
-        them.
-        """
+        """Return the encoded message. As in protobuf-go, the fields are sorted by field number."""
         self.parts.sort(key=_number)
         return b"".join([part for _, part in self.parts])
 

@@ -1,4 +1,7 @@
-"""Turns requests under ``/v3/`` into method calls, and validates them in the same order as grpc-gateway."""
+"""Converts HTTP requests under ``/v3/`` to gRPC calls.
+
+The validation checks on a request run in the same order as in grpc-gateway.
+"""
 
 from __future__ import annotations
 
@@ -33,8 +36,9 @@ _SHORTEST_TIMER, _LONGEST_TIMER = 1e-6, 1e9
 
 
 class JSONGateway:
-    """The HTTP handler for ``/v3/``. ``router`` provides the gRPC methods, and ``max_receive`` is the message size
-    limit in bytes.
+    """The HTTP handler for ``/v3/``.
+
+    ``router`` provides the gRPC methods, and ``max_receive`` is the message size limit in bytes.
     """
 
     def __init__(

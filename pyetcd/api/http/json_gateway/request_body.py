@@ -52,8 +52,10 @@ class RequestBody:
 
 
 class SingleBody(RequestBody):
-    """The body of a request with a single message. The message is the first JSON value, or an empty message if the body
-    is empty. Any bytes after the value are ignored.
+    """The HTTP body of a JSON gateway request that carries a single message.
+
+    The first JSON value in the body is the message, and any bytes after that value are ignored. An empty body is
+    treated as an empty message.
     """
 
     _found = _ended = False

@@ -58,8 +58,9 @@ class Scanner:
         self._ended = True
 
     def next(self) -> bytes | None:
-        """Return the next value without surrounding whitespace, or None if more bytes are needed or the input has
-        ended.
+        """Return the next JSON value without surrounding whitespace.
+
+        Return None if more bytes are needed or if the input has ended.
 
         Raises JSONSyntaxError if the input is not valid JSON, or if the input ends in the middle of a value. After an
         error, every call raises the same error.

@@ -1,5 +1,6 @@
-"""Converts JSON values to protobuf messages. Very complex values are converted on a thread, so that they do not block
-the event loop.
+"""Converts JSON values to protobuf messages.
+
+Very complex values are converted on a worker thread, so that the conversion does not block the event loop.
 """
 
 from __future__ import annotations

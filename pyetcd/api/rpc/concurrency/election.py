@@ -1,5 +1,7 @@
-"""The v3electionpb.Election service, in which the candidate with the oldest key under ``name/`` is the leader
-(docs/protocol/concurrency.md#election).
+"""The gRPC service for leader elections among clients, v3electionpb.Election.
+
+Each participating client creates a key with the prefix ``<election name>/``. The client with the oldest key is the
+leader (docs/protocol/concurrency.md#election).
 """
 
 from __future__ import annotations
@@ -106,7 +108,7 @@ class ElectionService:
     def _with_leader(
         self, call: Call, r: election.ProclaimRequest | election.ResignRequest, on_done: Callable[[], object]
     ) -> None:
-        """Make sure that the Proclaim or Resign request ``r`` has a leader with a lease, and then call ``on_done``.
+        """Check the ``leader`` field of the Proclaim or Resign request ``r``, and then call ``on_done``.
 
         If ``r.leader`` is missing, the request fails and the callback does not run. If ``r.leader`` has no lease ID,
         the method grants a lease and stores its ID in ``r.leader``. This matches etcd, which opens a client session
@@ -157,7 +159,7 @@ class Campaign:
         self._header = b""
 
     def start(self) -> None:
-        """Put the caller's key in the queue of candidates, or find the caller's existing key."""
+        """Enter the election by creating a key for the client. If that key already exists, read it instead."""
         key = self._leader.key
         put = rpc.PutRequest(key=key, value=self._value, lease=self._leader.lease)
         get = rpc.RequestOp(request_range=rpc.RangeRequest(key=key))

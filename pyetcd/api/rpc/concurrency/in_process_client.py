@@ -1,9 +1,9 @@
 """An in-process client for the Lock and Election services (docs/protocol/concurrency.md).
 
-etcd implements both services by running its own client library inside the member. This module reproduces the effects:
+etcd implements both services by running its own client library inside the member. This module behaves the same way:
 
-- The services write the same log entries as an external client would, and they read and wait in the same way.
-- If an internal request fails, the caller receives the error's text with the gRPC code Unknown.
+- The services write the same log entries as an external client. They also read keys and wait like an external client.
+- If an internal request fails, the caller receives the error message with the gRPC status code ``UNKNOWN``.
 - Every operation runs as the user who sent the Lock or Election request.
 """
 
@@ -40,7 +40,10 @@ OnApplied = Callable[[ApplyResult], object]
 
 
 def waiter_key(prefix: bytes, lease: int) -> bytes:
-    """Return the key that a client with the lease ID ``lease`` puts in the queue of a lock or an election."""
+    """Return the key that represents a waiting client in a lock or an election.
+
+    ``lease`` is the ID of the client's lease.
+    """
     return prefix + b"%x" % lease
 
 
@@ -94,8 +97,9 @@ class InternalClient:
         self.waiting: dict[Call, Callable[[], object]] = {}
 
     def end_all(self, code: Code, text: str) -> None:
-        """End every waiting Lock or Election request. The callers' keys stay in their queues until their leases
-        expire.
+        """Fail every waiting Lock or Election request with the gRPC status ``code`` and the message ``text``.
+
+        Each waiting client has a key in the queue of the lock or election. That key remains until its lease expires.
         """
         for call, stop in list(self.waiting.items()):
             stop()
@@ -104,7 +108,7 @@ class InternalClient:
     # -- writing ------------------------------------------------------------------------------------------------
 
     def with_lease(self, call: Call, lease: int, on_done: Callable[[int], object]) -> None:
-        """Call ``on_done(lease_id)``. The ID is ``lease``, or the ID of a newly granted lease if ``lease`` is 0."""
+        """Pass the lease ID ``lease`` to ``on_done``. If ``lease`` is 0, grant a new lease and pass the new ID."""
         if lease:
             on_done(lease)
             return
@@ -176,7 +180,10 @@ class InternalClient:
 
 
 def fail_request(call: Call, error: EtcdError | str) -> None:
-    """Fail a Lock or Election request.  As in etcd, every error except an exceeded deadline has the code Unknown."""
+    """Fail a Lock or Election request with ``error``.
+
+    As in etcd, the gRPC status is ``DEADLINE_EXCEEDED`` for an exceeded deadline and ``UNKNOWN`` for any other error.
+    """
     code = Code.DEADLINE_EXCEEDED if isinstance(error, DeadlineExceeded) else Code.UNKNOWN
     call.fail(code, error if isinstance(error, str) else status(error)[1])
 

@@ -1,5 +1,6 @@
-"""The v3lockpb.Lock service, in which the oldest key under ``name/`` holds the lock
-(docs/protocol/concurrency.md#lock).
+"""The gRPC service for distributed locks, v3lockpb.Lock (docs/protocol/concurrency.md#lock).
+
+Each client creates a key with the prefix ``<lock name>/``. The client with the oldest key holds the lock.
 """
 
 from __future__ import annotations
@@ -27,8 +28,10 @@ SESSION_EXPIRED: Final = "mutex: session is expired"
 
 
 class LockService:
-    """The Lock service. The Lock RPC waits until the caller holds the lock, and the Unlock RPC deletes whichever key
-    the request names.
+    """The Lock service.
+
+    The Lock RPC waits until the caller holds the lock. The Unlock RPC deletes the key given in the request, even if
+    that key is not a lock key.
     """
 
     def __init__(self, client: InternalClient) -> None:
@@ -49,7 +52,10 @@ class LockService:
             self.client.with_lease(call, r.lease, lambda lease: LockAttempt(self.client, call, r.name, lease).start())
 
     def unlock(self, call: Call, body: bytes) -> None:
-        """Delete a key. This succeeds even if the key does not exist."""
+        """Release a lock by deleting its key.
+
+        The request succeeds even if the key does not exist.
+        """
         r = decode(call, lock.UnlockRequest, body)
         if r is not None:
             self.client.delete(call, r.key, lambda applied: call.reply(self.member.header(applied.revision)))

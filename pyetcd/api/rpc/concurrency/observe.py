@@ -46,7 +46,7 @@ class LeaderObserver:
         self._find_leader()
 
     def stop(self) -> None:
-        """Stop observing."""
+        """Stop watching the election for a new leader or a new value."""
         self._client.waiting.pop(self.call, None)
         self.call.on_cancel = self.call.on_drain = None
         self._close_watch()
