@@ -51,7 +51,10 @@ def reexecute(argv: Sequence[str]) -> NoReturn:
 
 
 def _write_to_pipe(argv: Sequence[str]) -> int:
-    """Write the arguments to a pipe, and return the descriptor from which the re-executed program reads them."""
+    """Write ``argv`` to a new pipe, and return the file descriptor of the pipe's read end.
+
+    After the process re-executes itself to hide secrets from ``ps``, it reads the original arguments from the pipe.
+    """
     content = os.fsencode("\0".join(argv))
     read_fd, write_fd = os.pipe()
     os.set_blocking(write_fd, False)

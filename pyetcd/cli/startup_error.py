@@ -43,10 +43,11 @@ def describe_usage_error(problem: UsageError) -> str:
 
 
 def is_mistyped_command(argument: str) -> bool:
-    """Return whether to report an unexpected first argument as an unknown command, instead of as etcd's JSON error.
+    """Return whether an unexpected first command-line argument should be reported as an unknown command.
 
-    If standard error is a terminal, the result is always True, because a person reads the error. Otherwise, a script
-    may expect etcd's output, so the result is True only if the argument resembles a pyetcd command.
+    The alternative is to print the same JSON error as etcd, which a script may expect. The result is True if the
+    argument resembles a pyetcd command. The result is also True if standard error is a terminal, because a person then
+    reads the error.
     """
     from pyetcd.command_line.parser import did_you_mean
 

@@ -116,7 +116,10 @@ def _recover_objects(args: argparse.Namespace) -> int:
 
 
 def _read_keys(args: argparse.Namespace, is_selected: Callable[[bytes], bool]) -> ArchivedKeys:
-    """Read the selected keys at the requested time. Only those keys are kept in memory."""
+    """Read the selected keys from the archive, as they were at the requested time or revision.
+
+    Only the selected keys are kept in memory.
+    """
 
     def read(archive: Archive) -> ArchivedKeys:
         with open_requested(archive, args) as restore_point:

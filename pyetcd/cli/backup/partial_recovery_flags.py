@@ -97,7 +97,7 @@ def add_recover(group: CommandParser) -> CommandParser:
 
 
 def usage_problem(args: argparse.Namespace) -> str:
-    """Return why the options cannot be combined, or "" if they can."""
+    """Return an error message if the command-line options conflict, or "" if they do not."""
     for_keys, for_objects = (
         [f"--{name.replace('_', '-')}" for name in names if getattr(args, name) is not None]
         for names in (KEY_OPTIONS, OBJECT_OPTIONS)

@@ -1,4 +1,4 @@
-"""Resolves ``--at`` and ``--revision`` to a restore point, and prepares its data for the server."""
+"""Finds the restore point for ``--at`` or ``--revision``, and loads its data from the backup archive."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def _latest(archive: Archive) -> ResolvedRevision:
 
 
 def describe_early_end(archive: Archive) -> str:
-    """Return the warning for an archive that lacks the latest changes that the backup wrote."""
+    """Return a warning that the most recently backed-up changes are missing from the archive."""
     return (
         "the latest changes are missing from the archive, although the backup had reached revision "
         f"{archive.catalog.manifest.revisions[-1].last}. This is normal if the archive was copied while the "

@@ -151,9 +151,10 @@ def choose_ports(settings: Settings, state_file: StateFile | None, endpoints: Se
 
 
 def _source_ports(endpoints: Iterable[str]) -> Iterator[int]:
-    """Yield the client port and the usual peer port of each source endpoint on this machine.
+    """Yield the ports that the source cluster uses on this machine.
 
-    The new member must avoid these ports even while the source is down.
+    For each local endpoint, these are the client port and the next higher port, which is usually the peer port.
+    The new member must avoid these ports even while the source cluster is down.
     """
     for endpoint in endpoints:
         host, _, port = normalize_endpoint(endpoint).rpartition(":")
@@ -182,9 +183,10 @@ def _is_free(port: int) -> bool:
 
 @contextmanager
 def reserve_ports(ports: Iterable[int]) -> Iterator[None]:
-    """Bind the ports during the ``with`` block, so that other migrations do not choose them during the initial copy.
+    """Keep the ports bound inside the ``with`` block.
 
-    The sockets do not listen, so a client that connects to one of these ports is refused.
+    This prevents other migrations from choosing the same ports while this migration copies its data. The sockets do not
+    listen, so connections to the ports are refused.
     """
     with ExitStack() as sockets:
         for port in ports:

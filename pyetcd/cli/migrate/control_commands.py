@@ -102,10 +102,10 @@ def _cutover(args: argparse.Namespace, data_dir: Path) -> int:
 
 
 def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
-    """Run ``cutover --force``, which makes the new member the primary although the source cluster is unavailable.
+    """Run ``cutover --force``, which lets the new member take over from an unavailable source cluster.
 
-    The function first prints which of the source's writes the new member may lack. The function works whether or not
-    the migration process is running.
+    The function first reports which writes may not have been replicated to the new member. The function works whether
+    or not the migration process is running.
     """
     from pyetcd.cli.migrate.offline_cutover import promote_stopped_mirror
 

@@ -12,7 +12,10 @@ UI_HELP = "Serve a web UI and Prometheus metrics at this address (default: off).
 
 
 def build_migrate_parser() -> CommandParser:
-    """Return the parser of ``pyetcd migrate``, without ``replace``, which has its own parser (replacement_flags.py)."""
+    """Return the argument parser of ``pyetcd migrate``.
+
+    The ``replace`` subcommand is not included, because it has its own parser in replacement_flags.py.
+    """
     parser = CommandParser(
         "pyetcd migrate",
         """Migrate a running etcd cluster to pyetcd, and keep its revisions, leases and users.

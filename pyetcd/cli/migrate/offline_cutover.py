@@ -27,19 +27,19 @@ CONNECT_SECONDS = 3.0
 def promote_stopped_mirror(
     data_dir: Path, announce: Callable[[dict[str, Any]], object], *, dry_run: bool
 ) -> dict[str, Any]:
-    """Force a cutover to the stopped pyetcd member in ``data_dir``, so that the member becomes the primary.
+    """Force a cutover, so that the stopped pyetcd member in ``data_dir`` takes over from the source cluster.
 
-    Return a report that says which of the source cluster's writes the member may lack. Before the cutover, the function
-    passes the planned steps and that report to the callback ``announce``. If ``dry_run`` is true, the function only
-    returns the planned steps and the report.
+    Return a report of the writes that may not have reached the member. Before the cutover, the function calls
+    ``announce`` with the planned steps and the report. If ``dry_run`` is true, the function only returns the planned
+    steps and the report.
 
     Raises MigrateError in these cases:
 
     - ``data_dir`` has no migration, or another process is using the directory.
     - The member cannot be started, or stops before the cutover has finished.
-    - The member has no complete copy of the data, the member is already the primary, or a server still listens at a
-      source endpoint. A dry run does not raise an error for these problems. It returns them in the ``obstacles`` field,
-      without the report.
+    - The member has no complete copy of the data, the member has already taken over, or a server still listens at an
+      endpoint of the source cluster. A dry run does not raise an error for these three problems. It returns them in the
+      ``obstacles`` field, without the report.
     """
     if not StateFile(data_dir).path.exists():
         raise MigrateError(f"no migration found in {data_dir}")

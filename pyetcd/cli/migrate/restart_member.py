@@ -21,7 +21,10 @@ FLAG = "--data-dir="
 
 
 def restart(command: Sequence[str]) -> int:
-    """Replace this process with the member's command. The function returns only if the command cannot be executed."""
+    """Stop the running member, and replace this process with ``command``, which starts the member again.
+
+    The function returns an exit status only if the restart fails.
+    """
     path = next((arg.removeprefix(FLAG) for arg in command if arg.startswith(FLAG)), "")
     if not os.path.isdir(path):
         print(

@@ -1,4 +1,4 @@
-"""The ``pyetcd migrate start`` command, which copies the source cluster and then serves the copy as its mirror."""
+"""The ``pyetcd migrate start`` command, which copies the source cluster and serves a live replica of it."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ FIRST_CONTACT_SECONDS = 10.0  # How long a person waits for a source that has ne
 
 
 def start(args: argparse.Namespace, server_flags: Sequence[str]) -> int:
-    """Run the migration. Once the member has started, the process exits without returning from this function."""
+    """Start the new pyetcd member, and run the migration.
+
+    If the member starts successfully, this function never returns. It exits the process when the member stops.
+    """
     human_readable = not args.json and (args.once or sys.stderr.isatty())
     with terminal_output.exit_on_interrupt(terminal_output.RESUME if human_readable else ""):
         gc.disable()  # As in serve.py, garbage collection is disabled until the database is loaded.
@@ -257,7 +260,10 @@ class StartCommand:
             return verify_and_detach(self._migration)
 
     def _report_copy(self) -> int:
-        """Print whether a one-time copy (``--once``) is complete and matches the source. Return the exit status."""
+        """Print the result of a one-time copy (``--once``), and return the exit status.
+
+        The output says whether the copy is complete and matches the source cluster.
+        """
         try:
             summary = self._summary(self._copy_once.result())
         except MigrateError as error:

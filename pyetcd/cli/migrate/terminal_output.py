@@ -26,7 +26,10 @@ SHOW_CURSOR = "\r\x1b[K\x1b[?25h"  # Clears the progress bar, which hides the cu
 
 
 def print_paragraphs(*parts: str) -> None:
-    """Print paragraphs, and ignore write errors so that a closed terminal or pipe does not stop the member."""
+    """Print paragraphs to standard output.
+
+    Output errors are ignored, so that a closed terminal or pipe does not stop the migration.
+    """
     with suppress(OSError):
         print(f"{paragraphs(*parts)}\n", flush=True)
 

@@ -1,4 +1,7 @@
-"""Reads every file of an archive, and compares restored revisions with the hashes that the cluster reported."""
+"""Verifies a backup archive by reading every file and restoring some of its revisions.
+
+The hash of each restored revision is compared with the hash that the cluster reported during the backup.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +30,11 @@ MAX_HASHES = 5
 
 
 class RecordedHash(NamedTuple):
-    """A HashKV result that the cluster reported during the backup.
+    """A hash of the data at one revision, which the cluster's HashKV RPC returned during the backup.
 
     Attributes:
-        timeline: The number of the timeline that contains the hashed revision. A timeline is one sequence of revisions,
-            and an archive can hold several timelines (see backup/file_names.py).
+        timeline: The number of the timeline that contains the revision. A timeline is one sequence of revisions, and an
+            archive can hold several timelines (see backup/file_names.py).
         source_hash: The HashKV result.
     """
 
@@ -85,10 +88,10 @@ def _check_indexes(archive: Archive) -> Iterator[str]:
 
 
 def is_comparable(archive: Archive, source_hash: SourceHash, timeline: int = 0) -> bool:
-    """Return whether the archive has all the revisions that are needed to recompute one of the cluster's hashes.
+    """Return whether the archive has all the revisions that are needed to recompute ``source_hash``.
 
-    ``source_hash`` is a HashKV result from the cluster. If ``timeline`` is 0, the function uses the newest timeline
-    (sequence of revisions) that has the hashed revision.
+    ``source_hash`` is a HashKV result from the backed-up cluster. If ``timeline`` is 0, the function uses the newest
+    timeline (sequence of revisions) that contains ``source_hash.revision``.
     """
     try:
         return archive.catalog.plan_restore(source_hash.revision, timeline).base.compacted <= source_hash.compacted
@@ -136,7 +139,10 @@ def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], obje
 
 
 def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]:
-    """Recompute each of the cluster's hashes from the archive. Yield a message for each mismatch or failed restore."""
+    """Check that the data restored from the archive matches each hash recorded from the source cluster.
+
+    Yield a message for each mismatch or failed restore.
+    """
     for timeline, source_hash in hashes:
         try:
             restored = restored_hash(archive, source_hash, timeline)
