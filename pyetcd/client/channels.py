@@ -52,7 +52,7 @@ class Tls(NamedTuple):
         return channel_credentials(self.ca, self.certificate, self.key)
 
     def options(self) -> list[tuple[str, int | str]]:
-        """Return the gRPC channel options that apply ``server_name``."""
+        """Return the gRPC channel options for checking the server's certificate against ``server_name``, if set."""
         return [("grpc.ssl_target_name_override", self.server_name)] if self.server_name else []
 
 
@@ -91,7 +91,9 @@ class Places:
         return list(self._endpoints)
 
     def connect(self, target: str, library: Any = grpc) -> Any:
-        """Return a new channel from ``library``, which is ``grpc`` or ``grpc.aio``.
+        """Open a gRPC channel to ``target``.
+
+        ``library`` is the module to use, either ``grpc`` or ``grpc.aio``.
 
         Raises OSError if a TLS file cannot be read, and ValueError if a certificate or key is invalid.
         """
@@ -134,5 +136,5 @@ def metadata(target: Target) -> Iterable[tuple[str, str]]:
 
 
 def client_closed_error() -> ClientClosed:
-    """Return the error that requests raise after ``close``."""
+    """Return the exception to raise when a request is made on a closed client."""
     return ClientClosed("the client is closed")

@@ -168,7 +168,11 @@ class AsyncWatch(AsyncResource):
         return self
 
     async def __anext__(self) -> Change:
-        """Wait for the next change. Raises EtcdError, such as Compacted if undelivered changes were compacted."""
+        """Wait for the next change, and return it.
+
+        Raises an EtcdError if the watch fails. For example, ``Compacted`` means that a compaction removed changes
+        before they were delivered.
+        """
         await self
         change = await self._watching.next()
         if change is None:
@@ -226,9 +230,9 @@ class AsyncLease(AsyncReusable):
 
     @property
     def lost(self) -> asyncio.Event:
-        """An event that is set when a lease that is being kept alive is lost.
+        """An event that is set if the client loses this lease while keeping it alive.
 
-        The lease is lost if no server can be reached in time, if it is revoked externally, or if the client is closed.
+        The lease is lost if no server can be reached in time, if someone else revokes it, or if the client is closed.
         """
         self._session.check_not_forked()
         return self._lost
@@ -245,7 +249,10 @@ class AsyncLease(AsyncReusable):
 
     @property
     def remaining(self) -> float:
-        """The seconds until the lease expires unless it is renewed, or 0 if it has ended. No request is sent."""
+        """The lease's remaining TTL in seconds, or 0 if the lease has ended.
+
+        The value is computed locally, without a request to the server.
+        """
         return self.left
 
     @property
@@ -308,15 +315,15 @@ class AsyncLock:
         """Acquire the lock.
 
         Args:
-            blocking: If false, do not wait for another holder.
-            timeout: Maximum number of seconds to wait, or -1 to wait indefinitely. If None, the ``wait`` argument of
-                ``lock`` or ``campaign`` applies.
+            blocking: If false, return False instead of waiting when the lock is already held.
+            timeout: Maximum number of seconds to wait, or -1 to wait indefinitely. If None, use the ``wait`` value that
+                was passed to ``AsyncClient.lock`` or ``AsyncClient.campaign``.
 
         Returns:
             True if the lock was acquired. False if the timeout expired, or if ``close`` interrupted the wait.
 
         Raises:
-            ValueError: If ``timeout`` is set although ``blocking`` is false, or if it is negative and not -1.
+            ValueError: If ``timeout`` is set although ``blocking`` is false, or if ``timeout`` is negative and not -1.
         """
         try:
             await self._locking.acquire(resolve_timeout(blocking, timeout, self._wait))
@@ -413,14 +420,14 @@ class AsyncOffice(AsyncLock):
     """
 
     async def proclaim(self, value: Text) -> None:
-        """Change the leader's value without a new election.
+        """Change the value that this client publishes as the elected leader, without a new election.
 
         Args:
             value: Value that ``AsyncClient.leader`` and ``AsyncClient.observe`` return from now on.
 
         Raises:
-            NotHeld: If this candidate has never been elected.
-            LeaseLost: If this candidate is no longer the leader.
+            NotHeld: If this object has never won the election.
+            LeaseLost: If this object is no longer the leader.
         """
         await self._locking.holder.proclaim(value)
 

@@ -1,4 +1,4 @@
-"""Serialize the asyncio tasks that share a lock object."""
+"""Ensures that only one asyncio task at a time holds a shared lock object."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Validate user arguments early. Errors from protobuf and grpcio would refer to those libraries' own types."""
+"""Validate the arguments of client methods before they reach protobuf or grpcio.
+
+Error messages from those libraries would mention internal types that the caller does not know.
+"""
 
 from __future__ import annotations
 

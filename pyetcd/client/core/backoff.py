@@ -1,6 +1,7 @@
-"""Retry backoff that the requests of a client share.
+"""Coordinates the retry delays of all requests from one client.
 
-While no member responds, the requests wait for a single background probe instead of retrying individually.
+While no member responds, the requests do not retry individually. They wait until a single background task finds a
+member that responds.
 """
 
 from __future__ import annotations
@@ -26,10 +27,10 @@ def backoff_delays(random: Callable[[], float], max_delay: float = MAX_DELAY) ->
 
 
 class Outage:
-    """Lets a client's requests wait together while no member responds.
+    """Pauses a client's requests during a cluster outage, until a member responds again.
 
-    Instead of each request retrying separately, one background task probes the members. The task calls ``probe``, an
-    async function that returns whether any member is usable.
+    One background task probes the members, so that the requests do not have to retry separately. The task calls
+    ``probe``, an async function that returns whether any member is usable.
     """
 
     def __init__(self, transport: Transport, probe: Callable[[], Awaitable[bool]]) -> None:

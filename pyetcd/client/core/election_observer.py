@@ -12,9 +12,9 @@ from .watching import ResumingWatch
 
 
 class LeaderWatch:
-    """Reports the current leader, and then each change of the leader or its value.
+    """Reports the current leader of an election, and then each change of the leader or the leader's value.
 
-    None means that there is no leader.
+    The leader is reported as None while the election has no leader.
     """
 
     def __init__(self, space: Namespace, name: Text) -> None:
@@ -26,14 +26,14 @@ class LeaderWatch:
         self._closed = False
 
     async def open(self) -> None:
-        """Read the current leader, and prepare a watch for all changes after that read.
+        """Look up the election's current leader, and prepare to watch for later changes of leader.
 
-        Raises EtcdError if the server rejects the read, or if no member responds within the client's timeout.
+        Raises EtcdError if the server rejects the request, or if no member responds within the client's timeout.
         """
         self._last_reported = await self._read()
 
     def close(self) -> None:
-        """Stop watching, and interrupt a waiting ``next``."""
+        """Stop watching the election, and interrupt any blocked call to the ``next`` method."""
         self._closed = True
         if self._watching is not None:
             self._watching.close()
@@ -63,7 +63,10 @@ class LeaderWatch:
                 return (leader,)
 
     async def _wait_for_change(self, watching: ResumingWatch) -> Item | None:
-        """Wait until any candidate's key changes. Return the current leader's item, or None if there is no leader."""
+        """Wait for the next watch event on the election's keys.
+
+        Return the current leader's key and value as an Item, or None if there is no leader.
+        """
         try:
             change = await watching.next()
         except errors.Compacted:

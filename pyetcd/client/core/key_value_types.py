@@ -1,4 +1,4 @@
-"""The key-value items and change events that the client returns."""
+"""The client's result types for key-value pairs and watch events."""
 
 from __future__ import annotations
 

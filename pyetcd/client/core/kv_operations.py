@@ -1,4 +1,4 @@
-"""The key-value operations that consist of single requests and responses instead of streams, such as get and put."""
+"""The client's non-streaming key-value operations, such as get and put."""
 
 from __future__ import annotations
 
@@ -237,7 +237,7 @@ class Store:
             name: Name of the election.
 
         Returns:
-            The leader's item, whose value is the proclaimed value, or None if there is no leader.
+            An item with the leader's key and the value that the leader published, or None if there is no leader.
         """
         first, end = self._names.prefix_range(to_bytes(name) + b"/")
         oldest = rpc.RangeRequest(

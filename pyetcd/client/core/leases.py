@@ -61,7 +61,7 @@ class ClientLease:
 
     @property
     def left(self) -> float:
-        """The seconds until the lease expires unless it is renewed, or 0 if it has ended."""
+        """The lease's remaining TTL in seconds, or 0 if the lease has ended."""
         return max(0.0, self._expires_at - self._session.transport.now())
 
     async def renew(self, timeout: float | None = None) -> None:
@@ -84,7 +84,10 @@ class ClientLease:
         self._expires_at = sent_at + response.TTL
 
     def keep_alive(self) -> None:
-        """Renew the lease in the background, each time a third of its remaining TTL has passed."""
+        """Keep the lease alive in the background.
+
+        Each renewal is sent after a third of the remaining TTL.
+        """
         if self._task is None:
             self._task = self._session.transport.start(self.renew_until_lost())
 

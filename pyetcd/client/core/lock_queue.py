@@ -1,7 +1,9 @@
-"""The wait queue for locks and elections, using etcd's own algorithm (docs/protocol/concurrency.md#standing-in-line).
+"""The wait queue for locks and elections.
 
-Each candidate puts a leased key under a shared prefix, and the oldest key holds the lock. These locks are therefore
-mutually exclusive with those of ``etcdctl lock``, Go's ``concurrency`` package and etcd's Lock service.
+The queue uses the same algorithm as etcd (docs/protocol/concurrency.md#standing-in-line).
+
+Each waiting client puts a leased key under a shared prefix, and the client with the oldest key holds the lock. These
+locks are therefore compatible with ``etcdctl lock``, Go's ``concurrency`` package and etcd's Lock service.
 """
 
 from __future__ import annotations
@@ -22,9 +24,9 @@ from .watching import ResumingWatch
 
 
 class Candidate:
-    """One contender in the queue for a lock or an election.
+    """One client's attempt to acquire a lock or win an election.
 
-    ``on_lost`` is called if the candidate holds the lock and loses its lease.
+    The callback ``on_lost`` is called if the client loses its lease while holding the lock.
     """
 
     def __init__(self, space: Namespace, name: Text, value: Text, on_lost: Callable[[], None]) -> None:
@@ -39,13 +41,13 @@ class Candidate:
 
     @property
     def holds_lock(self) -> bool:
-        """Whether this candidate has acquired the lock and has neither lost nor released it."""
+        """Whether this object has acquired the lock and still holds the lock."""
         return not self._closed and not self._grant.lost and self._grant.left > 0
 
     async def open(self, ttl: int, wait: float | None) -> None:
-        """Acquire the lock: join the queue, and wait until this candidate is first.
+        """Acquire the lock by joining its queue of waiters and waiting to reach the front.
 
-        ``ttl`` is the TTL of the candidate's lease. ``wait`` is the timeout in seconds, or None to wait indefinitely.
+        ``ttl`` is the TTL of this waiter's lease. ``wait`` is the timeout in seconds, or None to wait indefinitely.
 
         Raises NotAcquired if the wait times out or ``close`` is called, and another EtcdError if a request fails.
         """
@@ -57,9 +59,9 @@ class Candidate:
             self._on_lost()
 
     async def _try_acquire(self, ttl: int, deadline: float | None) -> bool:
-        """Join the queue with a new lease, and wait until this candidate is first in the queue.
+        """Join the lock's queue of waiters with a new lease, and wait to reach the front.
 
-        Return True once the candidate holds the lock, or False if the lease is lost during the wait.
+        Return True once the lock is acquired, or False if the lease is lost during the wait.
         """
         self._grant = ClientLease(self._session)
         try:
@@ -85,9 +87,9 @@ class Candidate:
             raise NotAcquired("the lock or election campaign was closed while the client was waiting for its turn")
 
     async def close(self) -> None:
-        """Leave the queue or release the lock.
+        """Stop waiting for the lock, or release the lock if it is already held.
 
-        A waiting ``open`` call is interrupted, even if it runs on another thread.
+        If a call to ``open()`` is waiting for the lock, that call is interrupted, even on another thread.
         """
         if self._session.is_inherited:  # the parent process owns this resource
             return
@@ -97,9 +99,9 @@ class Candidate:
         await self._grant.close()
 
     async def proclaim(self, value: Text) -> None:
-        """Change the value of the candidate's key, which observers of the election see as the leader's value.
+        """Set the value that observers of the election see for the current leader.
 
-        Raises EtcdError, such as LeaseLost if the candidate is no longer the leader.
+        Raises EtcdError on failure. For example, the error is LeaseLost if this client is no longer the leader.
         """
         put = rpc.PutRequest(key=self._names.encode(self.key), value=to_bytes(value), lease=self._grant.id)
         request = rpc.TxnRequest(compare=[self.held_condition()(self._names)], success=[rpc.RequestOp(request_put=put)])
@@ -107,7 +109,7 @@ class Candidate:
             raise LeaseLost("election: not leader")
 
     async def _enqueue(self) -> int:
-        """Join the queue by creating the candidate's key, and return the key's create revision.
+        """Join the queue for a lock or election by creating a key, and return the key's create revision.
 
         If an interrupted earlier attempt has already created the key, the existing key is used.
         """
@@ -126,17 +128,17 @@ class Candidate:
         )
 
     def held_condition(self) -> Condition:
-        """Return a transaction condition that checks whether this candidate still holds the lock.
+        """Return a transaction condition that is true while the caller still holds the lock.
 
-        The condition checks only that the candidate's key still exists, so the caller must have acquired the lock
+        The condition checks only that the caller's lock key still exists, so the caller must have acquired the lock
         first.
         """
         return create_revision(self.key) == self.token
 
     async def _predecessor(self) -> rpc.RangeResponse | None:
-        """Return a Range response that contains the key directly ahead of this candidate in the queue.
+        """Return a Range response with the key directly ahead of this client's key in the lock or election queue.
 
-        Return None if this candidate is first in the queue. Raises LeaseLost if this candidate's key was deleted.
+        Return None if this client is first in the queue. Raises LeaseLost if this client's key was deleted.
         """
         first, end = self._names.prefix_range(self._name)
         older = rpc.RangeRequest(

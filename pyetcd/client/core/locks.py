@@ -87,9 +87,9 @@ class ReusableLock(Generic[E]):
 
     @property
     def holder(self) -> Candidate:
-        """The Candidate that most recently acquired the lock for this object. In an election, this is the leader.
+        """The ``Candidate`` (an entry in the lock's queue) through which this object last acquired the lock.
 
-        Raises NotHeld if this object has never acquired the lock.
+        In an election, this entry represents the leader. Raises NotHeld if this object has never acquired the lock.
         """
         self._space.session.check_not_forked()
         if self._latest is None:
@@ -172,7 +172,7 @@ class ReusableLock(Generic[E]):
             raise LeaseLost("the lock was lost before it was released")
 
     async def close(self) -> None:
-        """Release the lock, and interrupt every caller that is waiting for it through this object."""
+        """Release the lock, and interrupt any pending attempts to acquire the lock with this object."""
         self._unused.warn()
         self._close_count += 1
         if self._waiting_candidate is not None:

@@ -64,7 +64,11 @@ class PrefixCache(Generic[V]):
         self._retries = backoff_delays(space.session.transport.random, MAX_BACKOFF_SECONDS)
 
     async def open(self) -> None:
-        """Read all keys. Raises EtcdError, or any exception from ``load``."""
+        """Fill the cache from the server, and start watching for changes.
+
+        Raises EtcdError if the read fails. Exceptions from the user's decoding function ``load`` also propagate, except
+        for SkipValue, which only skips the key.
+        """
         found, revision = await self._read()
         for key, item in found.items():
             try:
@@ -130,9 +134,9 @@ class PrefixCache(Generic[V]):
                 await self._space.session.transport.pause(next(self._retries))
 
     async def _read_again(self) -> None:
-        """Read all keys again, and update the cache wherever it differs from the result.
+        """Read all keys from the server again, and update the cache to match.
 
-        This is necessary if the server has compacted changes that the watch had not delivered yet.
+        This is necessary if a compaction removed events before the cache's watch received them.
         """
         try:
             found, revision = await self._read()
@@ -146,7 +150,7 @@ class PrefixCache(Generic[V]):
         self._watch(revision)
 
     async def _apply(self, changes: Iterable[tuple[str, Item]]) -> None:
-        """Apply the changes atomically, and then call the callbacks."""
+        """Apply the changes to the cache atomically, and then run the cache's change callbacks."""
         self._retries = backoff_delays(self._space.session.transport.random, MAX_BACKOFF_SECONDS)
         data = dict(self.data)
         notifications: list[tuple[str, V | None]] = []

@@ -37,9 +37,9 @@ class Instance:
 
 
 def parse_instance(value: bytes) -> Instance:
-    """Parse the stored record of a service instance.
+    """Parse an etcd value that describes a registered service instance.
 
-    Raises SkipValue for a value that no etcd client would recognize as such a record.
+    Raises SkipValue if the value is not in any format that etcd clients use for service registration.
     """
     try:
         fields = json.loads(value)
@@ -102,7 +102,7 @@ class RegisteredKey:
             raise
 
     async def _keep_registered(self) -> None:
-        """Keep the key registered until ``close``, which another thread may call at any time."""
+        """Keep the key registered until ``close`` is called. Another thread may call ``close`` at any time."""
         transport = self._session.transport
         retries = backoff_delays(transport.random, MAX_BACKOFF_SECONDS)
         while True:

@@ -61,7 +61,7 @@ class ResumingWatch:
             self._stream.cancel()
 
     def close(self) -> None:
-        """Cancel the watch, and interrupt a waiting ``next``."""
+        """Cancel the watch, and interrupt any call to ``next()`` that is waiting for events."""
         self._closed = True
         if self._stream is not None:
             self._stream.cancel()
@@ -185,7 +185,7 @@ class ResumingWatch:
 
 
 def compacted_error(response: rpc.WatchResponse) -> errors.Compacted:
-    """Return the Compacted error for a watch whose undelivered changes were compacted.
+    """Return the Compacted error for a watch that missed events because of a compaction.
 
     The error has the same message that etcd sends for a read of a compacted revision.
     """

@@ -144,7 +144,11 @@ class Watch(Resource):
         return self
 
     def __next__(self) -> Change:
-        """Wait for the next change. Raises EtcdError, such as Compacted if undelivered changes were compacted."""
+        """Wait for the next change, and return it.
+
+        Raises EtcdError if the watch fails. For example, the error is Compacted if a compaction removed changes before
+        the watch received them.
+        """
         change = run(self._watching.next())
         if change is None:
             raise StopIteration
@@ -264,15 +268,15 @@ class Lock(Resource):
         """Acquire the lock.
 
         Args:
-            blocking: If false, do not wait for another holder.
-            timeout: Maximum number of seconds to wait, or -1 to wait indefinitely. If None, the ``wait`` argument of
-                ``lock`` or ``campaign`` applies.
+            blocking: If false, return False instead of waiting when the lock is already held.
+            timeout: Maximum number of seconds to wait, or -1 to wait indefinitely. If None, use the ``wait`` value that
+                was passed to ``Client.lock`` or ``Client.campaign``.
 
         Returns:
             True if the lock was acquired. False if the timeout expired, or if ``close`` interrupted the wait.
 
         Raises:
-            ValueError: If ``timeout`` is set although ``blocking`` is false, or if it is negative and not -1.
+            ValueError: If ``timeout`` is set although ``blocking`` is false, or if ``timeout`` is negative and not -1.
         """
         try:
             run(self._locking.acquire(resolve_timeout(blocking, timeout, self._wait)))
@@ -314,7 +318,7 @@ class Lock(Resource):
         return self._locking.holder.held_condition()
 
     def close(self) -> None:
-        """Release the lock if it is held, and interrupt the threads that are waiting for it through this object."""
+        """Release the lock if it is held, and interrupt any threads that are waiting to acquire this Lock object."""
         run(self._locking.close())
 
     def __enter__(self) -> Self:
@@ -390,7 +394,7 @@ class Registration(Reusable):
         run(ended.close())
 
     def close(self) -> None:
-        """Deregister the instance."""
+        """Deregister this service instance."""
         super().close()
 
 

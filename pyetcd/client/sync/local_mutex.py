@@ -1,4 +1,4 @@
-"""Serialize the threads that share a lock object."""
+"""A mutex that lets only one thread at a time use a shared distributed lock object."""
 
 from __future__ import annotations
 
