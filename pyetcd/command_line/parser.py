@@ -81,7 +81,7 @@ class CommandParser(argparse.ArgumentParser):
         self.summaries[name] = summary
 
     def selected_by(self, arguments: Sequence[str]) -> CommandParser:
-        """Return the parser of the innermost subcommand that the leading arguments name."""
+        """Return the parser for the subcommand at the start of ``arguments``, such as ``backup run``."""
         if arguments and arguments[0] in self.commands:
             return self.commands[arguments[0]].selected_by(arguments[1:])
         return self

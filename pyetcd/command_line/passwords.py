@@ -93,7 +93,7 @@ def _with_environment(user: str, password: str, environ: Mapping[str, str]) -> t
 
 
 def read_password(path: str) -> str:
-    """Return the password in a file, without the trailing newlines or the byte order mark that editors add.
+    """Read a password from a file. Remove any trailing newlines or byte order mark added by an editor.
 
     Raises:
         CredentialsError: If the file is not valid UTF-8, is empty, or has more than one line.
