@@ -33,7 +33,7 @@ class ConfChange(NamedTuple):
 
 
 def encode_conf_change(change: ConfChange) -> bytes:
-    """Encode a change as etcd does: the request ID if it is set, the type, the node ID and the context."""
+    """Encode a membership change as etcd does, with its request ID (if set), type, node ID and context."""
     parts = [b"\x08", varint(change.id)] if change.id else []
     parts += (b"\x10", varint(change.type), b"\x18", varint(change.node_id))
     if change.context:

@@ -62,7 +62,7 @@ class Engine(Protocol):
 
     @property
     def has_forwarded(self) -> bool:
-        """True if proposals that other members have forwarded to this member are waiting to be appended to the log."""
+        """True if any proposals forwarded by other members are still waiting to be appended to this member's log."""
 
     def propose(self, batch: Sequence[tuple[bytes, object]]) -> None:
         """Append one entry for each ``(data, request)`` pair. Raises NoLeader if no leader can accept them."""
@@ -127,7 +127,10 @@ class Engine(Protocol):
         """Discard the log up to ``index``. Members that need the discarded entries receive a snapshot."""
 
     def ready(self) -> Ready | None:
-        """Return the next batch of entries and messages to write, apply and send, or None if there is no work."""
+        """Return Raft's pending work: entries to save, entries to apply and messages to send.
+
+        Return None if there is no work.
+        """
 
     def persisted(self, ready: Ready) -> None:
         """Record that ``ready`` and all earlier batches are on disk.

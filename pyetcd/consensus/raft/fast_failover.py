@@ -25,7 +25,9 @@ class EarlyElection:
         self._every = self._term = self._ticks = 0
 
     def begin(self, position: int, voters: int, term: int) -> None:
-        """Schedule the elections that this member starts. The voters start elections one after another, in rotation.
+        """Schedule this member's attempts to start an election after the leader's process has exited.
+
+        The voters make their attempts one after another, in a fixed rotation.
 
         Args:
             position: The number of voters that come before this member in the rotation.

@@ -71,10 +71,10 @@ class InFlightProposals:
         self.possibly_lost, self._term = set(self._requests), term
 
     def pop_lost(self, term: int) -> list[object]:
-        """Remove and return the requests that can never be committed, because the leader that received them has exited.
+        """Remove and return the proposals that were lost when the previous leader's process exited.
 
-        ``term`` is the term of the latest committed entry. The result is empty until ``term`` is higher than the term
-        of the leader that exited. Before then, the next leader could still commit the requests.
+        ``term`` is the term of the latest committed entry. The result is empty until ``term`` is higher than the
+        previous leader's term. Before then, the new leader could still commit the proposals.
         """
         # Once an entry of a later term is committed, no further entry of the exited leader's term can be committed.
         if term <= self._term:
@@ -182,7 +182,10 @@ class ReadIndexBatcher:
             del self._batches[context]
 
     def tick(self) -> list[bytes]:
-        """Advance the clock by one Raft tick. Return a new request ID for each ReadIndex request to send again."""
+        """Advance the clock by one Raft tick.
+
+        Return a new request ID for each ReadIndex request that is due for a retry.
+        """
         self._now += 1
         retries: list[bytes] = []
         for batch in dict.fromkeys(self._batches.values()):

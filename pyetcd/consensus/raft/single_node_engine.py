@@ -87,7 +87,7 @@ class SingleNodeEngine:
         self._term_start = 0  # index of this leader's first entry
 
     def _check(self, hard_state: HardState, entries: Sequence[Entry]) -> None:
-        """Raise ValueError unless the log runs without a gap from the applied index to the commit index."""
+        """Raise ValueError if the Raft log has a gap after the applied index, or ends before the commit index."""
         for expected, entry in enumerate(entries, start=self.applied_index + 1):
             if entry.index != expected:
                 raise ValueError(

@@ -1,4 +1,4 @@
-"""The HTTP headers of peer requests, and the checks that reject a request because of them.
+"""Builds and validates the HTTP headers of requests between members.
 
 The rules are in docs/protocol/peers.md#headers-and-versions. Header names are compared in lower case, because Go
 changes the capitalization of some names.
@@ -78,7 +78,7 @@ class MemberIdentity(NamedTuple):
 
 
 def supports_streams(headers: Mapping[str, str]) -> bool:
-    """Return whether the member that sent these response headers has a version that supports Raft message streams.
+    """Return whether a peer supports Raft message streams, based on the version in its response headers.
 
     Raises ValueError if the version header is malformed.
     """

@@ -112,7 +112,7 @@ class Peer:
             del self._writers[writer.kind]
 
     def send_heartbeats(self) -> None:
-        """Send a heartbeat on each stream."""
+        """Send a heartbeat on each outgoing stream to this peer."""
         for writer in tuple(self._writers.values()):
             writer.send_heartbeat()
 

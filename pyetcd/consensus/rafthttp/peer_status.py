@@ -9,7 +9,7 @@ from pyetcd.log_interface import LineLog
 
 
 class TransferCounters:
-    """Counts the snapshot transfers in one direction."""
+    """Counts either the snapshots sent or the snapshots received, and records how long the transfers take."""
 
     def __init__(self) -> None:
         self.in_flight = self.successes = self.failures = 0

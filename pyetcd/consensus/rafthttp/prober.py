@@ -19,7 +19,7 @@ _DRIFT = 1.0
 
 
 class Prober:
-    """Measures the round-trip time to a peer and the drift of its clock."""
+    """Measures the round-trip time to a peer, and the difference between the peer's clock and the local clock."""
 
     def __init__(self, context: TransportContext, status: PeerStatus, urls: Urls) -> None:
         self._context = context

@@ -9,7 +9,7 @@ Decoder = Generator[int, bytes, None]
 
 
 class ReadBuffer:
-    """Buffers a byte stream and passes a decoder exactly the number of bytes that the decoder requests."""
+    """Buffers incoming bytes for a decoder, and delivers them in exactly the sizes that the decoder requests."""
 
     __slots__ = ("_arrived", "_pieces", "_send", "_wanted")
 

@@ -40,7 +40,7 @@ class SnapshotBody:
     def feed(self, data: bytes) -> None:
         """Process the next bytes of the request body.
 
-        Raises ValueError if the Raft message at its start is too large.
+        The body starts with a Raft message. Raises ValueError if that message is too large.
         """
         if self._write is not None:
             self._write(data)

@@ -128,7 +128,10 @@ class StreamResponseReader(Protocol):
 
 
 class StreamReader:
-    """Keeps one Raft message stream from a peer open. ``kind`` is ``msgapp`` or ``message``."""
+    """Reads one stream of Raft messages from a peer, and reconnects if the stream ends.
+
+    ``kind`` is the type of the stream: "msgapp" for append messages only, or "message" for any Raft message.
+    """
 
     def __init__(
         self, context: TransportContext, kind: str, status: PeerStatus, urls: Urls, exit_detector: PeerExitDetector

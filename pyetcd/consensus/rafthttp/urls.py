@@ -13,7 +13,10 @@ class Urls:
         self._at = 0
 
     def replace(self, urls: Sequence[str]) -> bool:
-        """Replace the URLs. Return False if they are unchanged."""
+        """Replace a peer's URLs with ``urls``.
+
+        Return False if the new URLs are the same as the old URLs.
+        """
         if tuple(urls) == self._urls:
             return False
         self._urls = tuple(urls)
