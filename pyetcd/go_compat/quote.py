@@ -27,7 +27,7 @@ def _escaped(char: str, quote: str) -> str:
 
 
 def quoted(raw: bytes) -> str:
-    """Return bytes as Go's %q prints them."""
+    """Return ``raw`` as a quoted string, in the same format as Go's ``%q``."""
     return '"' + "".join(_escaped(char, '"') for char in raw.decode("utf-8", "surrogateescape")) + '"'
 
 

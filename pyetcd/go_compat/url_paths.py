@@ -36,7 +36,10 @@ def split_target(target: str) -> tuple[str, str]:
 
 
 def authority(target: str) -> str:
-    """Return the host in a request target that is an absolute URL. That host takes precedence over the Host header."""
+    """Return the host in the HTTP request target ``target``, or "" if the target is not an absolute URL.
+
+    A host in the request target takes precedence over the Host header.
+    """
     absolute = re.match(r"[A-Za-z][A-Za-z0-9+.-]*://([^/?]*)", target)
     return absolute[1] if absolute else ""
 
@@ -65,7 +68,10 @@ def unescape(path: str) -> str:
 
 
 def segments(path: str) -> tuple[str, ...]:
-    """Split a cleaned path into segments and unescape each segment. An escaped slash is not a separator."""
+    """Split a normalized URL path into segments, and unescape each segment.
+
+    An escaped slash is not a separator.
+    """
     return tuple(unescape(part) for part in path.split("/")[1:])
 
 
