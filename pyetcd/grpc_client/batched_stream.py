@@ -98,7 +98,7 @@ class BatchedStream:
     def _receive(self) -> bytes:
         """Wait until data arrives, pause briefly so that more data can accumulate, and return the bytes received.
 
-        The method skips the pause if the previous read returned a large amount of data.
+        The method skips the pause if it received a large amount of data the last time it was called.
 
         Raises OSError if the connection is closed or fails, or if the server does not respond to a ping.
         """

@@ -1,4 +1,7 @@
-"""gRPC channels that pick up renewed TLS files, because grpcio reads a channel's credentials only once."""
+"""gRPC channels that can be reopened after their TLS certificates are renewed.
+
+Reopening is necessary because grpcio reads a channel's credentials only once.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +61,7 @@ class ReloadingChannels:
     def _read_files(self) -> tuple[bytes, ...]:
         """Return the contents of the CA file, the certificate file and the key file.
 
-        The item is empty for anything that is not a regular file. In particular, this method does not read a pipe,
-        because a pipe can be read only once.
+        If a path is unset or is not a regular file, empty bytes are returned in its place. In particular, this method
+        does not read a pipe, because a pipe can be read only once.
         """
         return tuple(Path(each).read_bytes() if each and Path(each).is_file() else b"" for each in self._files)

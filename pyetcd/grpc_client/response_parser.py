@@ -53,10 +53,10 @@ class CallEnded(grpc.RpcError):  # type: ignore[misc]  # grpcio has no types
 
 
 class ResponseParser:
-    """Parses the server's side of a connection that carries a single RPC.
+    """Parses the HTTP/2 frames that a gRPC server sends on a connection with a single RPC.
 
-    ``replies`` holds the frames to send to the server. ``final_status`` is None until the RPC ends, and then holds the
-    gRPC status code and message.
+    ``replies`` holds the frames to send back to the server. ``final_status`` is None until the RPC ends, and then holds
+    the gRPC status code and message.
     """
 
     def __init__(self) -> None:
