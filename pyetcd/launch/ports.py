@@ -1,4 +1,7 @@
-"""Find free ports that stay reserved while a server is stopped and started again."""
+"""Find and reserve free ports.
+
+A port stays reserved even while its server is restarting.
+"""
 
 from __future__ import annotations
 
