@@ -137,7 +137,7 @@ class Applier:
     def has_waiting_revoke(self, lease: int) -> bool:
         """Return whether a revocation of this lease has been committed but not yet fully applied.
 
-        Such a revocation is either still queued or being applied in time slices.
+        The revocation may still be queued, or may be in progress over several event loop iterations.
         """
         if self.busy and lease == self._sliced_revoke:
             return True
@@ -332,9 +332,9 @@ class Applier:
             self._member.schedule_work(self._next_slices)
 
     def _continue_later(self, entries: list[Entry], entry: Entry, slices: Iterator[None]) -> None:
-        """Postpone the entries that follow ``entry`` in ``entries`` until the remaining work for ``entry`` is done.
+        """Save the unfinished work for ``entry``, and queue the rest of ``entries`` until that work is done.
 
-        ``slices`` is an iterator that performs one short step of that work each time it is advanced.
+        ``slices`` is an iterator that performs one short step of the work each time it is advanced.
         """
         self._queued = entries[entry.index - entries[0].index + 1 :]
         self._slices = slices
@@ -366,7 +366,10 @@ class Applier:
         self._apply_queued()
 
     def _run_slices(self) -> bool:
-        """Apply as much of a large entry as fits in one event loop iteration. Return True if no work remains."""
+        """Continue applying a large Raft log entry, and return True if the entry is now fully applied.
+
+        Each call does a limited amount of work, so that the event loop is not blocked.
+        """
         assert self._slices is not None
         half = self._now() + MAX_APPLY_SECONDS / 2
         for _ in range(MAX_SLICES):

@@ -1,4 +1,4 @@
-"""Automatic compaction, which polls a schedule and proposes a compaction at the revision that the schedule returns."""
+"""Compacts the key-value history automatically, at the times and revisions that a ``Schedule`` chooses."""
 
 from __future__ import annotations
 

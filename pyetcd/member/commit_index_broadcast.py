@@ -55,9 +55,8 @@ class CommitBroadcaster:
     def proposed(self) -> None:
         """Record that this member has just submitted proposals to Raft.
 
-        If the previous commit was less than MAX_DELAY seconds ago, a client is probably writing in a loop. The
-        broadcaster may then delay its next commit notification, so that the append message of the client's next write
-        can carry the commit index.
+        If the previous commit was less than MAX_DELAY seconds ago, a client is probably writing in a loop. The leader
+        may then delay sending the new commit index to the followers, and send it together with the client's next write.
         """
         self._is_followed = self._loop.now() < self._committed_at + MAX_DELAY
 

@@ -18,7 +18,7 @@ EAGER_STEPS: Final = 3  # steps that run immediately; each takes at most 1 to 2 
 
 
 class CompactionJob(Protocol):
-    """The interface of the background work that removes the revisions that one compaction has made obsolete.
+    """The interface of a background job that removes obsolete revisions for one compaction.
 
     mvcc.Compaction implements this interface.
     """

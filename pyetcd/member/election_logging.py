@@ -20,7 +20,7 @@ class ElectionLog:
         self._id = f"{member_id:x}"
 
     def observe(self, engine: Engine) -> None:
-        """Log what has changed since the last call."""
+        """Log any change in this member's Raft role, term or leader since the last call."""
         role, term, leader = engine.role, engine.term, engine.leader
         if role is Role.CANDIDATE and self._role is not Role.CANDIDATE:
             self._log.info(f"{self._id} is starting a new election at term {self.term}")

@@ -51,10 +51,10 @@ No follower starts an election within that time. Any value up to 1 is safe.
 
 
 class LeadingMember(Protocol):
-    """The interface that Leadership needs from its member."""
+    """The attributes and methods of a cluster member that the ``Leadership`` class uses."""
 
     def wake(self) -> None:
-        """Schedule an event loop iteration in which the engine sends its messages."""
+        """Schedule an event loop iteration in which the Raft engine sends its pending messages."""
 
     def propose_as_leader(self, field: str, request: bytes, message: Any, done: Done) -> None:
         """Propose a request that only this leader may append to the log.
@@ -161,16 +161,20 @@ class Leadership:
         self.awaits_applier = bool(self._waiters) if self.is_primary else self.term != 0
 
     def leader_refuses_connections(self) -> None:
-        """Record that the leader refuses connections, so an election will start before the election timeout has passed.
+        """Record that the leader is refusing connections, which triggers an early election.
 
-        Refused connections usually mean that the leader's process has exited. However, a firewall can also refuse
-        connections, so the old leader may still be renewing leases. If this member wins the early election, it
-        therefore also extends every lease by the part of the election timeout that was skipped.
+        Refused connections usually mean that the leader's process has exited, so the election starts without waiting
+        for the election timeout. However, a firewall can also refuse connections, and the old leader may still be
+        renewing leases. If this member wins the election, this member therefore extends every lease by the skipped
+        part of the election timeout.
         """
         self._regular_election_at = self._loop.now() + self._limits.election_timeout
 
     def engine_changed(self) -> None:
-        """Record that the single node has become a multi-node cluster, so a quorum must now confirm the leadership."""
+        """Require a quorum to confirm this member's leadership.
+
+        This method is called when a single node becomes a multi-node cluster.
+        """
         self.confirmed_until = -inf
 
     def _is_ready_to_lead(self, applied_term: int) -> bool:
@@ -191,7 +195,7 @@ class Leadership:
             self.on_promoted()
 
     def _lease_extension(self) -> float:
-        """Return the number of seconds that a new leader adds to every lease.
+        """Return the number of seconds that a new leader adds to the remaining TTL of every lease.
 
         The extra time is needed because the previous leader may still be acknowledging renewals. If that leader runs
         upstream etcd, it keeps renewing leases for two election timeouts after it is cut off from the cluster.
@@ -214,18 +218,18 @@ class Leadership:
     # -- lease expiry -----------------------------------------------------------------------------------------------
 
     def start_expiry(self) -> None:
-        """Enable lease expiry. From now on, this member revokes expired leases whenever it is the primary lessor.
+        """Allow this member to revoke expired leases whenever it is the leader.
 
-        The primary lessor is a leader that has applied an entry of its own term.
+        A new leader begins revoking leases only after it has applied an entry of its own term.
         """
         if self.is_primary and not self._expires_leases:
             self._revoker.start()
         self._expires_leases = True
 
     def stop_expiry(self) -> None:
-        """Disable lease expiry, so that this member no longer revokes expired leases.
+        """Stop this member from revoking expired leases.
 
-        Call this method when the server stops, or when another cluster takes over the client writes from this cluster.
+        Call this method when the server stops, or when a migration moves client writes to another cluster.
         """
         self._expires_leases = False
         self._revoker.stop()
@@ -246,10 +250,10 @@ class Leadership:
     # -- confirmation by a quorum -----------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Ask a quorum to confirm this member's leadership again if the last confirmation will expire soon.
+        """Reconfirm this member's leadership with a quorum before the previous confirmation expires.
 
-        Clients that renew their leases then do not have to wait for a quorum. The member must call this method at every
-        heartbeat.
+        Reconfirming in advance means that lease renewals do not have to wait for a quorum. The member must call this
+        method at every heartbeat.
         """
         now = self._loop.now()
         if self.is_primary and now >= self._next_refresh and len(self._lessor):

@@ -1,4 +1,6 @@
-"""Revokes expired leases and saves the remaining TTL of long leases, both through Raft (docs/protocol/lease.md).
+"""Revokes expired leases and checkpoints the remaining TTL of long-lived leases.
+
+Both operations go through Raft (docs/protocol/lease.md).
 
 A client that renewed in time must not lose its lease because this process was busy or paused. The renewal may still be
 unread in a socket when the lease's deadline passes. Deadlines are therefore not compared with the current time. They

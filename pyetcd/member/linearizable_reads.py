@@ -53,9 +53,10 @@ class PendingReads:
     """The pending linearizable reads, in order of arrival."""
 
     def __init__(self, consensus: Consensus, loop: Loop, timeout: float, log: LineLog = NO_LOG) -> None:
-        """Create an empty queue of reads. ``timeout`` limits the wait for the leader's response, in seconds.
+        """Create an empty queue of linearizable reads.
 
-        The wait for entries to be applied has no limit.
+        ``timeout`` is the maximum number of seconds that a read waits for the leader's ReadIndex response. The read
+        then waits, without a timeout, until this member has applied the log up to that index.
         """
         self.failed = 0  # reads that failed because the leader changed
         self.slow = 0  # reads that timed out
@@ -72,8 +73,9 @@ class PendingReads:
         return sum(read.action is not None for read in (*self._unconfirmed, *self.confirmed_reads))
 
     def add(self, action: Action, call: WaitingCall | None = None) -> None:
-        """Queue a linearizable read. ``action`` receives None when the read may be served, or else an error.
+        """Queue a linearizable read.
 
+        The callback ``action`` is called with None once the read can be served, or with an error if the read fails.
         ``call`` is the waiting RPC, if any.
         """
         if self._final_error is not None:

@@ -220,7 +220,7 @@ class Member:
         self.pending.changes.append((encode_conf_change(change._replace(id=self.next_request_id())), proposal))
 
     def raise_no_space(self) -> None:
-        """Raise the NOSPACE alarm for this member.
+        """Activate the NOSPACE alarm for this member.
 
         All members then reject writes, even members that have a larger quota.
         """
@@ -478,7 +478,7 @@ class Member:
             self._has_responses = True
 
     def _installed(self, ready: Ready, error: BaseException | None) -> None:
-        """Continue with a Ready batch after the attempt to install its snapshot from the leader.
+        """Handle the result of installing the leader's snapshot, which arrived in the Raft batch ``ready``.
 
         If ``error`` is None, write the rest of the batch to the WAL. Otherwise, report the error as a crash.
         """

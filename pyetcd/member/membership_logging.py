@@ -20,7 +20,10 @@ CHANGE_NAMES: Final[dict[int, str]] = {
 
 
 def log_applied(log: LineLog, own_id: int, membership: Membership, change: ConfChange, old: MemberInfo | None) -> None:
-    """Log a change that has just been applied.  ``old`` is the affected member before the change."""
+    """Log a membership change that has just been applied.
+
+    ``old`` describes the affected member before the change, or is None if the member was just added.
+    """
     own: dict[str, object] = {"cluster-id": f"{membership.cluster_id:x}", "local-member-id": f"{own_id:x}"}
     new = membership.members.get(change.node_id)
     if new is None:

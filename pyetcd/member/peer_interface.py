@@ -41,7 +41,10 @@ class PeerAccess(Protocol):
         """Return the seconds for which ``member`` has been reachable, or 0 if it is unreachable."""
 
     def install(self, snapshot: bytes, done: Callable[[BaseException | None], object]) -> object:
-        """Replace the local state with the database that arrived together with the raftpb.Snapshot ``snapshot``."""
+        """Replace this member's state with the database that was received in a Raft snapshot.
+
+        ``snapshot`` is the encoded raftpb.Snapshot message that arrived with the database.
+        """
 
     def post_to_leader(
         self, path: str, body: bytes, on_response: OnPeerResponse, headers: Mapping[str, str] | None = None

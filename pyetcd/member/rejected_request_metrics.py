@@ -1,6 +1,6 @@
 """Counts rejected learner promotions and rejected snapshots for the metrics.
 
-As in etcd, each counter appears in the metrics only after its first rejection.
+As in etcd, a counter appears in the metrics only once its value is above zero.
 """
 
 from __future__ import annotations
