@@ -55,7 +55,7 @@ def _gate_value(name: str, separator: str, value: str) -> bool:
 
 
 def enabled(gates: dict[str, bool], name: str) -> bool:
-    """Return whether a gate is enabled, explicitly or by default."""
+    """Return whether the feature gate ``name`` is enabled, either in ``gates`` or by default."""
     return gates.get(name, DEFAULTS[name])
 
 
@@ -71,5 +71,5 @@ def stages(gates: dict[str, bool]) -> dict[str, tuple[bool, str]]:
 
 
 def format_gates(gates: dict[str, bool]) -> str:
-    """Format the gates that were set, as the startup log message shows them."""
+    """Format the explicitly set feature gates as comma-separated ``name=value`` pairs, for the startup log."""
     return ",".join(sorted(f"{name}={'true' if on else 'false'}" for name, on in gates.items()))

@@ -1,4 +1,4 @@
-"""Computes member and cluster IDs, parses the initial cluster, and checks that it matches this member.
+"""Parses --initial-cluster, checks it against this member's settings, and computes member and cluster IDs.
 
 For how the IDs are computed, see docs/protocol/membership.md#identity.
 """

@@ -14,7 +14,7 @@ _HOST_ESCAPE = re.compile(r"%(?:25|[89a-fA-F][0-9a-fA-F])")  # in a host, % is t
 
 
 class Url(NamedTuple):
-    """A URL, normalized as Go prints it."""
+    """A URL in the normalized form that Go uses when it prints URLs."""
 
     scheme: str
     host: str  # with the port, as written: "127.0.0.1:2379", "[::1]:2379"

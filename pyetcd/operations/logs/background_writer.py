@@ -87,7 +87,10 @@ class BackgroundFile:
             return self._dropped, self._reason
 
     def close(self, timeout: float) -> None:
-        """Wait up to ``timeout`` seconds for the remaining lines to be written. Count the rest as dropped."""
+        """Wait up to ``timeout`` seconds for the queued lines to be written.
+
+        Any lines that are still queued after the timeout are counted as dropped.
+        """
         self.flush()
         with self._changed:
             self._is_closing = True

@@ -1,4 +1,4 @@
-"""Guards callbacks that only write log messages, so that their exceptions cannot stop a member or fail a request."""
+"""Catches exceptions in logging callbacks, so that a logging error cannot stop a member or fail a request."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Collectors for the member's overall status, its health checks, and the metrics that are always zero in pyetcd."""
+"""Metrics collectors for the member's overall status and health checks.
+
+This module also provides the etcd metrics that are always zero in pyetcd.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,7 @@ class ServerSource(Protocol):
 
     @property
     def slow_reads(self) -> int:
-        """The number of reads that the leader did not confirm in time."""
+        """The number of linearizable reads that timed out while waiting for the leader's ReadIndex response."""
 
     @property
     def applied_index(self) -> int: ...

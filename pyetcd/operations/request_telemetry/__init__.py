@@ -1,1 +1,1 @@
-"""Log messages and traces for individual requests."""
+"""The logging and tracing of individual requests."""
