@@ -51,9 +51,9 @@ class AuthPoller:
     def status(self, *, fresh: bool = False) -> AuthStatus | None:
         """Return the cluster's authentication status, or None if the status is unknown.
 
-        If ``fresh`` is false, the result may come from a cache and be out of date by up to POLL_SECONDS. That limit
-        rises to BUSY_POLL_SECONDS while all new Raft log entries appear to be key writes, which cannot change the
-        status.
+        If ``fresh`` is false, the result may come from a cache and be out of date by up to POLL_SECONDS. If all new
+        Raft log entries appear to be writes to keys, the limit is BUSY_POLL_SECONDS instead. Such writes cannot change
+        the authentication status.
 
         Raises grpc.RpcError or ClusterError if the cluster cannot be queried.
         """

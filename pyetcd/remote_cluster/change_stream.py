@@ -20,9 +20,9 @@ EVERYTHING = b"\0"
 
 
 class WatchCompacted(Exception):
-    """The source has compacted revisions that the watch has not received.
+    """The error raised when a cluster compacts revisions before the watch has received them.
 
-    ``compact_revision`` is the oldest revision that the source still has.
+    ``compact_revision`` is the oldest revision that the cluster still has.
     """
 
     def __init__(self, compact_revision: int) -> None:
@@ -42,7 +42,7 @@ class ChangeSink(Protocol):
         """
 
     def ends_with(self, events: Iterable[Any]) -> bool:
-        """Return whether ``events`` match the events that the buffer already has for its newest revision.
+        """Return whether ``events`` match the buffered events of the newest revision.
 
         A reopened watch delivers that revision again, so a mismatch means that the cluster's history has changed.
         """
@@ -63,7 +63,7 @@ class RestoreGuard(Protocol):
     is_confirmed: threading.Event
 
     def check(self) -> None:
-        """Raise TimelineChanged if the cluster was restored."""
+        """Raise TimelineChanged if the cluster was restored from a backup."""
 
 
 class ChangeStream:
@@ -181,7 +181,7 @@ class ChangeStream:
         return [event for event in events if event.kv.mod_revision < end]
 
     def _check_not_compacted(self, endpoint: str) -> None:
-        """Raise ClusterUnavailable if the member at ``endpoint`` has compacted the last revision in the buffer.
+        """Raise ClusterUnavailable if the watch's last received revision has been compacted at ``endpoint``.
 
         The check is needed because a compaction can make a lagging watch lose events without any error.
         """

@@ -266,7 +266,10 @@ class ClusterClient:
             self._channels.reload(endpoint)
 
     def unauthenticated_header(self) -> rpc.ResponseHeader | None:
-        """Return a response header from the current endpoint without authenticating, or None if the request fails."""
+        """Send an unauthenticated request to the current endpoint, and return the response's header.
+
+        Return None if the request fails.
+        """
         # Use a watch, because etcd sends a header even when it rejects the watch, and adds no entry to the Raft log.
         create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"\0")).SerializeToString()
         method = self._channels[self.endpoint].stream_stream(WATCH)
@@ -357,7 +360,10 @@ class ClusterClient:
         return kine.END_OF_KEYS if self.is_kine else b"\0"
 
     def http_response(self, path: str, endpoint: str = "") -> GetResponse | None:
-        """Send an HTTP GET request without a login, and return the response or None if there is no response."""
+        """Send an unauthenticated HTTP GET request.
+
+        Return the response, or None if the server does not respond.
+        """
         return self.access.http_get(self._addresses[endpoint or self.endpoint], path)
 
     def http_get(self, path: str, endpoint: str = "") -> bytes | None:
@@ -400,6 +406,9 @@ def is_compacted(error: grpc.RpcError) -> bool:
 
 
 def is_unimplemented(error: grpc.RpcError) -> bool:
-    """Return whether the cluster does not implement the RPC. kine reports this with the code UNKNOWN."""
+    """Return whether ``error`` means that the server does not implement the requested RPC.
+
+    The etcd-compatible server kine reports such an error with ``StatusCode.UNKNOWN`` instead of ``UNIMPLEMENTED``.
+    """
     is_unsupported = error.code() is grpc.StatusCode.UNKNOWN and error_message(error).endswith(" is not supported")
     return is_unsupported or error.code() is grpc.StatusCode.UNIMPLEMENTED

@@ -60,7 +60,7 @@ class ClusterFingerprint:
             del self.current[list(self.current)[MAX_CHANGES // 2]]
 
     def retire(self, key: bytes) -> None:
-        """Treat the recorded mod revision of ``key`` as history, and no longer as the key's current mod revision."""
+        """Mark the saved mod revision of ``key`` as outdated by moving it from ``self.current`` to ``self.past``."""
         if key in self.current:
             self.past.pop(key, None)
             self.past[key] = self.current.pop(key)
@@ -68,9 +68,10 @@ class ClusterFingerprint:
                 del self.past[next(iter(self.past))]
 
     def replace(self, current: ModRevisions) -> None:
-        """Replace the current mod revisions with ``current``, which the caller has just read from the cluster.
+        """Replace the saved ``mod_revision`` values of the keys that identify the cluster.
 
-        The mod revisions that are no longer current are kept as history in ``self.past``.
+        ``current`` has the values that the caller has just read from the cluster. Outdated values move to
+        ``self.past``.
         """
         for key in [key for key, revision in self.current.items() if current.get(key) != revision]:
             self.retire(key)
@@ -87,7 +88,7 @@ def read_mod_revision(cluster: ClusterClient, key: bytes, revision: int = 0) -> 
 
 
 def has_change(cluster: ClusterClient, key: bytes, revision: int) -> bool | None:
-    """Return whether ``revision`` modified ``key`` in the cluster, or None if that revision is compacted."""
+    """Return whether ``key`` was written at ``revision``, or None if the cluster has compacted that revision."""
     now = read_mod_revision(cluster, key)
     if 0 < now <= revision:
         return now == revision

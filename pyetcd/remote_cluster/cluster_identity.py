@@ -123,10 +123,10 @@ class ClusterIdentity:
             self._verified.clear()
 
     def txn_guard(self) -> rpc.Compare:
-        """Return a comparison that makes a transaction fail if the transaction reaches the wrong cluster.
+        """Return a transaction condition (Compare) that guards against writing to the wrong cluster.
 
-        The comparison checks that one key still has its last known mod revision. Another cluster is very unlikely to
-        have the same key at the same mod revision.
+        The condition requires a previously seen key to still have the same mod revision. Another cluster is very
+        unlikely to have the same key at the same mod revision.
         """
         # Use the newest change, because a cluster that was restored from a backup also has the older changes.
         with self._lock:
@@ -137,9 +137,10 @@ class ClusterIdentity:
         return change
 
     def record_guard_failure(self) -> None:
-        """Mark all endpoints as unverified, and stop using the key that ``txn_guard()`` currently compares.
+        """Mark all endpoints as unverified after a transaction has failed to confirm the cluster's identity.
 
-        Call this method when the comparison from ``txn_guard()`` was false in a transaction.
+        A transaction confirms the identity with the comparison from ``txn_guard()``, which tests one key. Call this
+        method if that comparison was false. Later comparisons no longer use that key.
         """
         # Another client may have modified the key and may keep doing so. Use a different key from now on.
         with self._lock:
@@ -303,7 +304,9 @@ class ClusterIdentity:
         return header
 
     def _has_known_change(self, cluster: ClusterClient, endpoint: str, header: rpc.ResponseHeader) -> bool:
-        """Return whether the history of ``cluster`` contains a key change that was seen in the expected cluster.
+        """Return whether the revision history of ``cluster`` matches the history of the expected cluster.
+
+        The method searches the history for writes that this process saw earlier in the expected cluster.
 
         Args:
             cluster: The client for the endpoint to check.
@@ -311,11 +314,11 @@ class ClusterIdentity:
             header: The endpoint's response header, for the error message.
 
         Returns:
-            True if the history contains at least one such change. False if no change could be checked, for example
+            True if the history contains at least one of those writes. False if no write could be checked, for example
             because the revisions are compacted.
 
         Raises:
-            WrongCluster: If the history of ``cluster`` lacks a change that it should contain.
+            WrongCluster: If an expected write is missing from the history.
         """
         recognized = False
         for key, revision in self._latest_first():
@@ -332,9 +335,9 @@ class ClusterIdentity:
         return recognized
 
     def _is_empty(self, cluster: ClusterClient) -> bool:
-        """Return True if ``cluster`` has no keys and the fingerprint of the expected cluster is also empty.
+        """Return True if ``cluster`` has no keys and no identifying data is saved for the expected cluster.
 
-        The identity check accepts such a cluster, because the cluster has no data that a write could damage.
+        Such a cluster is accepted as the expected cluster, because it has no data that a write could damage.
         """
         everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True)
         return not (self.fingerprint or cluster.range(everything).kvs)
@@ -382,10 +385,10 @@ class ClusterIdentity:
             self.cluster_id, self.revision = page.header.cluster_id, max(page.header.revision, *written.values(), 0)
 
     def refresh(self) -> None:
-        """Read the current mod revisions of the keys that identify the cluster, and save those revisions on disk.
+        """Update the cluster's fingerprint, and save the fingerprint in the state file.
 
-        The caller must call this method periodically. Once a key is overwritten and its history is compacted, the saved
-        revision can no longer identify the cluster.
+        The fingerprint identifies the cluster by a few keys and their mod revisions. Call this method periodically. A
+        saved revision can no longer be checked once its key has been overwritten and the history has been compacted.
         """
         self.update_fingerprint(self.client.for_endpoint(self.client.endpoint))
         self.state_file.save(**self.as_dict())
@@ -403,7 +406,7 @@ class ClusterIdentity:
             return {self.name: {**known, **foreign}}
 
     def reset(self) -> None:
-        """Discard the identity of the expected cluster, so that a different cluster can be used."""
+        """Forget which cluster the endpoints belong to, so that a different cluster can be used."""
         self.mark_unverified()
         self._read({})
         self.state_file.save(**{self.name: None})

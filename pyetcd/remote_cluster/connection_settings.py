@@ -83,7 +83,7 @@ class AccessSettings:
             return None
 
     def diagnose(self, endpoints: Sequence[Endpoint]) -> list[str]:
-        """Return for each endpoint the likely reason why it does not respond."""
+        """Diagnose unresponsive endpoints, and return the likely cause of the failure for each endpoint."""
         with ThreadPoolExecutor() as pool:
             return list(pool.map(self._diagnose, endpoints))
 

@@ -44,10 +44,16 @@ class IdentityCheck(Protocol):
         """
 
     def mark_unverified(self, endpoint: str = "") -> None:
-        """Mark this endpoint, or all endpoints, as unverified, because a different cluster may now use the address."""
+        """Mark ``endpoint`` as unverified, because a different cluster may now use its address.
+
+        If ``endpoint`` is empty, all endpoints are marked.
+        """
 
     def txn_guard(self) -> rpc.Compare | None:
-        """Return a comparison that makes a transaction fail in the wrong cluster, or None if any cluster will do."""
+        """Return a transaction condition that is true only in the expected cluster.
+
+        Return None if the transaction may be sent to any cluster.
+        """
 
     def record_guard_failure(self) -> None:
         """Record that the comparison from ``txn_guard()`` was false, so the cluster must be verified again."""

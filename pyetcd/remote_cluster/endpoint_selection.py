@@ -1,4 +1,4 @@
-"""Choose the first endpoint that a command connects to, or explain why no endpoint can be used."""
+"""Choose the endpoint for a command's initial connection, or explain why no endpoint is usable."""
 
 from __future__ import annotations
 
@@ -23,14 +23,13 @@ ProbeResult: TypeAlias = rpc.StatusResponse | grpc.RpcError
 
 
 def connect(source: ClusterClient, seconds: float = 15.0, *, without_quorum: bool = False) -> None:
-    """Make the client ``source`` use the first of its endpoints that is a voting member and has a leader.
+    """Connect the client ``source`` to the first endpoint whose member is a voter and reports a leader.
 
     If ``without_quorum`` is true and no leader appears after a short wait, use the voting member with the highest
     applied index instead.
 
     Raises:
-        ClusterUnavailable: If no endpoint is usable after ``seconds`` seconds of retries. The message gives the likely
-            cause.
+        ClusterUnavailable: If no endpoint is usable after retrying for ``seconds``. The message gives the likely cause.
         grpc.RpcError: If the cluster rejects the login.
     """
     began = time.monotonic()
@@ -96,9 +95,9 @@ def _probe(source: ClusterClient, endpoint: str) -> ProbeResult:
 
 
 def choose_endpoint(source: ClusterClient, probes: dict[str, ProbeResult], *, without_quorum: bool = False) -> bool:
-    """Switch ``source`` to the best of the probed endpoints. Return False if none of them can be used.
+    """Switch the client ``source`` to the best endpoint in ``probes``. Return False if no endpoint is usable.
 
-    The first choice is a voting member that has a leader. The second choice is a server that rejected the Status
+    The first choice is a voting member that reports a leader. The second choice is a server that rejected the Status
     request, because that server may still serve other requests. If ``without_quorum`` is true, the last resort is the
     voting member with the highest applied index.
     """

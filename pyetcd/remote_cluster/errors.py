@@ -27,7 +27,7 @@ class Diverged(ClusterError):
 
 
 class TimelineChanged(Exception):
-    """The source was restored from an older backup, so it now reuses revision numbers for different changes."""
+    """The source cluster was restored from an older backup, so its new writes reuse earlier revision numbers."""
 
 
 class WrongCluster(ClusterError):

@@ -21,7 +21,10 @@ def is_kine(status: rpc.StatusResponse) -> bool:
 
 
 def adapt_range(request: rpc.RangeRequest) -> rpc.RangeRequest:
-    """Rewrite a RangeRequest for kine, so that kine returns what etcd would return for the original request."""
+    """Adapt a RangeRequest for kine, an etcd-compatible server that stores its data in a SQL database.
+
+    kine responds to the adapted request as etcd would respond to the original request.
+    """
     adapted = rpc.RangeRequest.FromString(request.SerializeToString())
     adapted.serializable = False
     if request.key == b"\0" and not request.range_end:  # For a missing key, kine's revision can be out of date.
@@ -36,7 +39,10 @@ def adapt_range(request: rpc.RangeRequest) -> rpc.RangeRequest:
 
 
 def clean_range(body: bytes) -> bytes:
-    """Remove kine's internal key ``compact_rev_key``, which etcd would not return, from an encoded RangeResponse."""
+    """Remove the key ``compact_rev_key`` from an encoded RangeResponse.
+
+    That key is internal to kine, an etcd-compatible server. etcd would not return the key.
+    """
     if COMPACT_KEY not in body:
         return body
     response = rpc.RangeResponse.FromString(body)

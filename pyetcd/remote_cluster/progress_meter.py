@@ -8,9 +8,9 @@ from typing import Any
 
 
 class Progress:
-    """Counts completed work and throttles it.
+    """Tracks the progress of a data transfer, and limits the transfer rate.
 
-    ``max_rate`` is in units (bytes or keys) per second, or 0 for no limit.
+    ``max_rate`` is in bytes or keys per second, or 0 for no limit.
     """
 
     def __init__(self, max_rate: float = 0.0) -> None:

@@ -134,7 +134,10 @@ class ErrorTracker:
                 )
 
     def stall_reason(self, component: str) -> str:
-        """Return the reason why ``component`` is stalled (has failed and has not recovered), or "" if it is not."""
+        """Return the reason why ``component`` is stalled, or "" if the component is not stalled.
+
+        A component is stalled from the time it fails until it recovers.
+        """
         return str(self._stalled.get(component, {}).get("why", ""))
 
     def stalls(self) -> list[dict[str, Any]]:

@@ -42,7 +42,7 @@ class ExternalWrites:
     def record_write(self, cluster: ClusterClient, operations: Iterable[rpc.RequestOp], revision: int) -> set[bytes]:
         """Record that this process has committed a transaction with ``operations`` at ``revision``.
 
-        Return the keys of other clients that the transaction overwrote or deleted.
+        The transaction may have overwritten or deleted keys that other clients wrote. Return those keys.
         """
         if revision > self.last_own_revision + 1:
             self.keys |= written_between(cluster, self.last_own_revision + 1, revision)
