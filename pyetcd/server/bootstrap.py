@@ -228,11 +228,10 @@ def _reopen(
 ) -> tuple[WalContents, Engine, Sequence[MemberInfo]]:
     """Read the WAL of a restarting member, and create the member's Raft engine.
 
-    This function does not apply the entries after the index ``applied``. After startup, the engine delivers those
-    entries to the member, which applies them.
+    This function does not apply the entries after the index ``applied``. The member applies them after startup.
 
-    Return ``(WAL contents, engine, members)``. ``members`` is normally empty. If the first run exited before it wrote a
-    log entry, the member is created again, and the result comes from ``_create``.
+    Return ``(WAL contents, engine, members)``. ``members`` is normally empty. If the member exited before writing its
+    first log entry, the function bootstraps the member again with ``_create`` and returns that result.
     """
 
     def repaired(torn: TornTail) -> None:

@@ -41,7 +41,7 @@ class StateBackend(Backend, Protocol):
     def commit_timings(self) -> Histogram: ...
 
     def size(self) -> int:
-        """Return the size in bytes that etcd's database file would have."""
+        """Return the size in bytes that etcd's database file would have for the same data."""
 
     def size_in_use(self) -> int:
         """Return how many bytes of etcd's database file would be in use if etcd stored the same data."""

@@ -74,7 +74,7 @@ class Services(NamedTuple):
         self.leases.end_all(Code.UNAVAILABLE, text)
 
     def close(self) -> None:
-        """Stop the threads. This blocks until their current jobs have finished."""
+        """Stop the background threads of the gRPC services, and wait for their current jobs to finish."""
         self.observers.close()
         self.passwords.close()
         self.json_reader.close()

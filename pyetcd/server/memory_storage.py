@@ -42,7 +42,10 @@ class MemoryWal:
 
 
 class MemoryState(MemoryBackend):
-    """An in-memory backend that reports the size that etcd's database file would have."""
+    """An in-memory backend.
+
+    Its reported size is an estimate of etcd's database file size for the same data.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -64,11 +67,11 @@ class MemoryState(MemoryBackend):
         self._account.grow()
 
     def size(self) -> int:
-        """Return the size in bytes that the database file would have."""
+        """Estimate how many bytes the in-memory data would occupy in a database file."""
         return self._account.high_water
 
     def size_in_use(self) -> int:
-        """Return the number of bytes that would be in use in etcd's database file."""
+        """Estimate how many bytes of its database file etcd would use for the same data."""
         return self._account.in_use
 
     def compact_files(self) -> None:

@@ -120,7 +120,8 @@ def _replay(machine: StateMachine, backend: RocksBackend, contents: WalContents,
 def _apply(machine: StateMachine, backend: RocksBackend, entry: Entry) -> None:
     """Apply one log entry to the state machine.
 
-    A compaction is only marked as scheduled. The server that later starts on the snapshot removes the old revisions.
+    If the entry is a compaction, this function only schedules the compaction. The old revisions are removed later, when
+    a server is restored from the saved snapshot.
     """
     if entry.type == EntryType.CONF_CHANGE:
         if not isinstance(machine.apply_conf_change(decode_conf_change(entry.data)), EtcdError):

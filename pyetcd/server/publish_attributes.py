@@ -45,7 +45,7 @@ class Publisher:
         self._propose_attributes()
 
     def stop(self) -> None:
-        """Cancel the publication of the member's attributes if it is still in progress."""
+        """Stop announcing this member's name and client URLs to the cluster, if that work is still in progress."""
         self._end(Stopped())
 
     def _end(self, error: EtcdError | None) -> None:
@@ -54,7 +54,10 @@ class Publisher:
             done(error)
 
     def _propose_attributes(self) -> None:
-        """Propose the member's name and client URLs. If the local member list lacks this member, retry later."""
+        """Publish this member's name and client URLs through Raft.
+
+        If this member is not in its own member list yet, retry later.
+        """
         # A joining member may receive no log entries until the leader's snapshot arrives, so it must not propose before
         # then. If the snapshot already included the proposal, the member would never see the proposal as a log entry,
         # and would wait for it until the timeout.

@@ -108,7 +108,10 @@ class MemberStatus:
             yield alarm_name(rpc.AlarmMember.FromString(row).alarm)
 
     def raft_status(self) -> dict[str, object]:
-        """Return the Raft status (debug.expvar.RaftSource). Only the leader knows the progress of the other members."""
+        """Return this member's Raft status. Only the leader reports the replication progress of the members.
+
+        This method implements the interface ``debug.expvar.RaftSource``.
+        """
         member, engine = self.member, self.member.engine
         matched = engine.matched() if member.is_leader else {}
         return {

@@ -24,7 +24,7 @@ class StorageUsage:
         self._backend = backend
 
     def rows(self) -> Callable[[str], Iterator[tuple[bytes, bytes]]]:
-        """Return a function that reads the rows of each database bucket as they were when this method was called."""
+        """Take a snapshot of the database, and return a function that reads a bucket's rows from that snapshot."""
         return self._backend.snapshot().rows
 
     def defragment_at_start(self, threshold: int, log: Logger) -> None:

@@ -36,10 +36,9 @@ from pyetcd.state.mvcc.hashes import HashResult
 class CorruptionChecks:
     """Runs the corruption checks of a member.
 
-    The caller must call run_initial_check() before the member serves clients, and start() when the member begins to
-    serve.
+    Call ``run_initial_check()`` before the member serves clients. Call ``start()`` when the member begins to serve.
 
-    A single node has no peers to compare with, so it omits the constructor's ``request_hashes`` argument.
+    ``request_hashes`` is a function that fetches the peers' hashes for comparison. Omit it for a single-node cluster.
     """
 
     def __init__(self, member: Member, config: Config, log: Logger, request_hashes: RequestHashes = no_peers) -> None:
@@ -100,10 +99,10 @@ class CorruptionChecks:
         )
 
     def _hash_again(self, first: HashResult, done: Callable[[], None], peers: PeerHashes) -> None:
-        """Finish the periodic check: hash the store a second time, and compare the result with the peers' reports.
+        """Finish the periodic corruption check by hashing the store again and comparing the members' hashes.
 
         Args:
-            first: This member's hash from before it queried the peers.
+            first: The hash that this member computed before it queried its peers.
             done: A callback that runs when the check has ended.
             peers: The hashes that the other members reported.
         """

@@ -144,7 +144,7 @@ def _missing_wal_error(wal: str, state: str) -> str:
 
 
 def missing_wal_message(wal: str, state: str, applied: int) -> str:
-    """Return the error message for a database that has applied entries but has no WAL."""
+    """Return the error message for a data directory that has a non-empty database but no WAL."""
     return (
         f"no WAL found in {wal}, but the database in {state} is at entry {applied}. Check --wal-dir, or move the WAL "
         "files back to that location. If a restore was interrupted, repeat the restore. To start with an empty "
@@ -169,9 +169,9 @@ def _has_unknown_files(directory: str, leftovers: re.Pattern[str]) -> bool:
 
 
 def _with_migration(found: DirClassification) -> DirClassification:
-    """Refine the classification of a data directory by reading the migration's state file.
+    """Return the data directory classification ``found``, updated to reflect any migration in that directory.
 
-    migrate/state_file.py and migrate/states.py define the contents of that file.
+    The function reads the migration's state file (see migrate/state_file.py and migrate/states.py).
     """
     if found.kind is DirKind.EMPTY and os.path.exists(os.path.join(found.path, REPLACEMENT)):
         return found._replace(kind=DirKind.REPLACEMENT)

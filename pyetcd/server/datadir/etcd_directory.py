@@ -253,10 +253,10 @@ def checked_rows(reader: BboltReader, bucket: Bucket) -> Iterator[list[Row]]:
 
 
 def check_revisions(path: str, row_keys: Sequence[bytes], bodies: Sequence[bytes], prefix_size: int = 0) -> None:
-    """Raise CorruptBboltFile for ``path`` if a row of the ``key`` bucket is not a valid record of a put or a deletion.
+    """Raise CorruptBboltFile unless every given row of the ``key`` bucket is a valid put or deletion.
 
-    ``row_keys`` are the keys of the rows, and ``bodies`` are their values. The first ``prefix_size`` bytes of each row
-    key are a prefix that is ignored.
+    ``path`` names the database file in the error message. ``row_keys`` are the keys of the rows, and ``bodies`` are
+    their values. The first ``prefix_size`` bytes of each row key are ignored.
     """
     if not _are_puts(row_keys, bodies, prefix_size):
         for raw, body in zip(row_keys, bodies, strict=True):

@@ -24,10 +24,12 @@ def with_data_dir(config: Config, log: Logger) -> Config:
 
 
 def lock_and_check(config: Config, log: Logger) -> int:
-    """Lock the data directory, and check that a server can start on the directory's contents.
+    """Lock the data directory, and check that the server can start from this directory.
 
-    Closing the returned file descriptor releases the lock. If the directory is in use, is unusable or contains data
-    that a normal start cannot serve, log the reason and raise FatalExit.
+    Return a file descriptor. Closing the descriptor releases the lock.
+
+    If the directory is in use, is unusable or is unsuitable for a normal server start, log the reason and raise
+    FatalExit.
     """
     kind = identify(config.data_dir, log)
     if kind == "proxy":
@@ -58,7 +60,7 @@ def lock_and_check(config: Config, log: Logger) -> int:
 def _check_contents(config: Config, log: Logger) -> None:
     """Reject a data directory whose contents are not suitable for a normal server start.
 
-    For example, the directory of a mirror is rejected, because a mirror must be started with ``pyetcd migrate start``.
+    For example, a member that still replicates from another cluster must be started with ``pyetcd migrate start``.
     """
     # identify() cannot detect such contents because, like etcd, it looks only at the names of the subdirectories.
     found = classify_directory(config.data_dir, config.wal_dir)

@@ -1,4 +1,4 @@
-"""Locks and reads the data directory of a stopped member of pyetcd or etcd, without modifying the directory."""
+"""Locks and reads the data directory of a stopped pyetcd or etcd member, without modifying the directory."""
 
 from __future__ import annotations
 

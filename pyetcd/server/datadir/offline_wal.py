@@ -32,7 +32,7 @@ class OfflineWal:
         self._finish()
 
     def record_snapshot(self, snapshot: SnapshotRecord, directory: str) -> None:
-        """Record a snapshot at ``snapshot.index``: first a .snap file in ``directory``, and then a WAL record."""
+        """Save a Raft snapshot's metadata, first as a .snap file in ``directory`` and then as a WAL record."""
         self._wal.save_snapshot(snapshot, lambda: write_snap(directory, snapshot, self._files), self._errors.append)
         self._finish()
 

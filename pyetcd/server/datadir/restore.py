@@ -179,9 +179,10 @@ def _store_members(backend: RocksBackend, cluster_id: int, members: list[MemberI
 
 
 def _write_wal(directory: DataDirectory, files: FileOps, member_id: int, membership: Membership) -> None:
-    """Create the WAL of the restored member, with one log entry to add each member of the new cluster.
+    """Create the WAL of the restored member.
 
-    The entries are marked as committed, and a Raft snapshot record marks them as applied.
+    The WAL gets one "add member" entry for each member of the new cluster. The entries are marked as committed, and a
+    Raft snapshot record marks them as applied.
     """
     members = membership.sorted()
     record = metadata.Metadata(NodeID=member_id, ClusterID=membership.cluster_id)

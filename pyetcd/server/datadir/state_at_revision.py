@@ -274,7 +274,10 @@ def publish_snapshot(rows: Callable[[str], Iterator[Row]], target: Path) -> None
 
 
 def _publish(scratch: Path, target: Path) -> None:
-    """Give a complete file its final name. Unlike a plain rename, this function never replaces an existing file."""
+    """Make the finished file ``scratch`` available as ``target``.
+
+    Raises FileExistsError if ``target`` exists.
+    """
     try:
         os.link(scratch, target)
     except FileExistsError:

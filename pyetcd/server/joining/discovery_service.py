@@ -121,7 +121,7 @@ class DiscoveryService:
     def _check(self, key: str) -> tuple[int, dict[str, str]]:
         """Return ``(size, members)``: the expected number of members, and the members that have registered so far.
 
-        ``key`` is this member's registration key. Raises ConfigError if the cluster is full without this member.
+        ``key`` is this member's registration key. Raises ConfigError if other members have already filled the cluster.
         """
         size, members = self._size(), self._members()
         if len(members) >= size and key not in list(members)[:size]:
@@ -142,7 +142,10 @@ class DiscoveryService:
         return size
 
     def _members(self) -> dict[str, str]:
-        """Map the key of each registration to the member's ``name=URL`` entry, in order of registration."""
+        """Return the members that have registered with the discovery service, in order of registration.
+
+        The result maps each member's etcd key to a string of the form ``name=URL``.
+        """
         prefix = f"{self._prefix}/members"
         request = rpc.RangeRequest(key=prefix.encode(), range_end=prefix[:-1].encode() + b"t")
         rows = self._request("KV/Range", request, rpc.RangeResponse).kvs

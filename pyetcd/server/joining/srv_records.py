@@ -26,7 +26,7 @@ _SERVICES = (("https", "etcd-server-ssl"), ("http", "etcd-server"))
 
 
 class NotFound(Exception):
-    """The DNS lookup failed. The message matches Go's."""
+    """The DNS lookup failed. The error message has the same wording as in Go."""
 
 
 def find_members(config: Config, log: Logger) -> tuple[list[str], str]:
@@ -131,9 +131,9 @@ def _lookup_one(name: str, resolvers: ResolverConfig) -> list[tuple[str, int]]:
 
 
 def _records(response: dns.message.Message) -> list[tuple[str, int]]:
-    """Return the SRV targets in a DNS response, or an empty list if the name does not exist.
+    """Return the SRV targets in a DNS response, or an empty list if the queried name does not exist.
 
-    Raises OSError if another server should be tried.
+    Raises OSError if the query failed and the caller should try another DNS server.
     """
     if response.rcode() == dns.rcode.NXDOMAIN:
         return []

@@ -70,7 +70,10 @@ class Forwarding:
         call.on_cancel = cancel
 
     def send_renewal(self, path: str, message: bytes, on_response: OnResponse) -> None:
-        """Forward one request of a keep-alive stream. ``on_response`` is called on the event loop."""
+        """Forward one lease keep-alive request to the source cluster.
+
+        The callback ``on_response`` runs on the event loop.
+        """
         self.source.send(path, message, partial(self._loop.from_thread, on_response))
 
     def stream(self, call: Call, path: bytes) -> ForwardedKeepAlive:
@@ -128,7 +131,10 @@ class Forwarding:
 
 
 class ForwardedKeepAlive:
-    """A forwarded keep-alive stream. Each renewal is sent as a separate request, one at a time and in order."""
+    """A lease keep-alive stream that this member forwards to the source cluster of a migration.
+
+    Each renewal is forwarded as a separate request, one at a time and in order.
+    """
 
     def __init__(self, forwarding: Forwarding, call: Call, path: str) -> None:
         self._forwarding = forwarding

@@ -25,7 +25,7 @@ OnRevision = Callable[[int, str], object]
 
 
 class SourceCluster(Protocol):
-    """The interface through which a mirror asks the source cluster for its current revision."""
+    """The interface for querying the current revision of a migration's source cluster."""
 
     def request_revision(self, on_revision: OnRevision) -> None:
         """Ask the source cluster for a revision that includes every write acknowledged so far.

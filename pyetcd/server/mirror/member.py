@@ -1,7 +1,7 @@
 """A member that replicates another cluster until the cutover of a migration.
 
-At the cutover, this member becomes the primary, which means that it accepts the client writes. Before the cutover, an
-interceptor (the write gate) rejects, delays or forwards client writes.
+Before the cutover, an interceptor (the write gate) rejects, delays or forwards client writes. After the cutover, this
+member accepts client writes, and is called the primary.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class MirrorRole:
         self.gate.forwarder = self.forwarding = forwarding
 
     def become_primary(self) -> None:
-        """Become the primary: accept writes, and start lease expiry and auto-compaction.
+        """Start accepting client writes on this member, and enable lease expiry and auto-compaction.
 
         Repeated calls have no further effect.
         """

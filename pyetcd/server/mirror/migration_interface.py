@@ -48,7 +48,10 @@ class MirrorControl:
         self._is_detached = False
 
     def detach(self) -> None:
-        """Make all further calls raise Stopped, because the member is about to close its database."""
+        """Detach from the member before it closes its database.
+
+        Later calls to this object raise Stopped.
+        """
         self._is_detached = True
 
     def _check_attached(self) -> None:
@@ -74,7 +77,7 @@ class MirrorControl:
 
     @property
     def revision(self) -> int:
-        """The current revision of the mirror's store."""
+        """The current revision of this member's key-value store."""
         return self._member.store.revision
 
     @property

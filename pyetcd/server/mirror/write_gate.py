@@ -74,10 +74,13 @@ class Forwarder(Protocol):
         """Forward a request, and respond to ``call`` with the source cluster's response."""
 
     def stream(self, call: Call, path: bytes) -> Inbound:
-        """Forward a stream, and relay the source cluster's responses."""
+        """Forward a streaming RPC to the source cluster, and relay the responses to the client."""
 
     def read(self, call: Call, action: Callable[[], object]) -> None:
-        """Run ``action`` once this member has replicated the source cluster's writes that preceded ``call``."""
+        """Run ``action`` once this member has caught up with the source cluster.
+
+        The member must have every write that the source cluster acknowledged before the RPC ``call`` arrived.
+        """
 
 
 def _raise(error: Exception, _call: WaitingCall | None) -> None:
@@ -123,7 +126,7 @@ class WriteGate:
             self._retry_held(len(self._waiting))
 
     def release_held(self, count: int) -> None:
-        """Release up to ``count`` held writes, oldest first."""
+        """Let up to ``count`` of the waiting write requests proceed, oldest first."""
         policy, self.policy = self.policy, WritePolicy.OPEN
         self._retry_held(count)
         self.policy = policy
@@ -186,7 +189,8 @@ class _RejectedStream:
 def txn_is_read_only(message: bytes) -> bool:
     """Return whether an encoded transaction is read-only.
 
-    An invalid message counts as read-only, so that the write gate passes it to the KV service, which rejects it.
+    An invalid message counts as read-only, so that it is not blocked as a write. The KV service then rejects the
+    message.
     """
     try:
         return is_read_only(parse_txn(rpc.TxnRequest, message))

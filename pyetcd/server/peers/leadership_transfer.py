@@ -21,7 +21,10 @@ class LeadershipTransfer:
         self._done: Callable[[], object] | None = None  # set during the transfer
 
     def begin(self, done: Callable[[], object]) -> None:
-        """Start the transfer. ``done`` is called when the transfer succeeds, fails, is skipped or times out."""
+        """Start transferring leadership to another member.
+
+        ``done`` is called when the transfer succeeds, fails, is skipped or times out.
+        """
         member, log, own = self._member, self._log, self._own
         leader = {"current-leader-member-id": f"{member.leader:x}"}
         voters = [id for id, info in member.membership.members.items() if not info.is_learner and id != member.id]

@@ -1,4 +1,7 @@
-"""Ends the streams that require a leader when there has been no leader for too long (docs/protocol/watch.md)."""
+"""Ends watch and keepalive streams if the cluster has had no leader for too long (docs/protocol/watch.md).
+
+This applies only to streams that the client opened with the ``hasleader`` header.
+"""
 
 from __future__ import annotations
 

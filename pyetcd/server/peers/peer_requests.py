@@ -66,7 +66,10 @@ class PeerClient:
                 attempt.cancel()
 
     def request_versions(self, on_response: OnVersions) -> None:
-        """Call ``on_response`` with the etcd versions that the peers run, or with None if any peer does not respond."""
+        """Ask all peers for their etcd versions, and pass the versions to the callback ``on_response``.
+
+        The callback receives None if any peer does not respond.
+        """
         self._begin(self._request_versions(on_response))
 
     def request_hashes(self, revision: int, on_response: Callable[[PeerHashes], object]) -> None:

@@ -143,10 +143,11 @@ def _cluster_engine() -> type[ClusterEngine]:
 
 
 def is_only_voter(own_id: int, membership: Membership, entries: Sequence[Entry], commit: int) -> bool:
-    """Return whether this member is the only voter, both before and after its uncommitted log entries are applied.
+    """Return whether this member is the only voter, both before and after its uncommitted entries are applied.
 
-    The only voter can run without the native Raft extension, even if its log mentions other members. Examples are a
-    learner, a member whose MemberAdd request was rejected, and members that --force-new-cluster has removed.
+    If so, this member can run without the native Raft extension, even if its log mentions other members. For example,
+    the log can mention a learner, a member from a rejected MemberAdd request, or members removed by
+    --force-new-cluster.
 
     Args:
         own_id: This member's ID.

@@ -40,7 +40,10 @@ class RaftLogRetention:
         self._arrived: dict[int, float] = {}  # the time at which each peer received its last snapshot
 
     def snapshot_started(self, member: int, now: float) -> None:
-        """Record the start of a snapshot transfer to ``member``, and postpone log truncation while it catches up."""
+        """Record the start of a snapshot transfer to ``member``.
+
+        Truncation of the Raft log is postponed while that member catches up.
+        """
         self._waiting[member] = now + _SENDING_SECONDS
         self._began[member] = now
         self._arrived.pop(member, None)

@@ -1,4 +1,7 @@
-"""Receives and loads the snapshot files from other members, and removes the files of snapshots that Raft ignores."""
+"""Receives and installs snapshots from other members.
+
+If Raft ignores a received snapshot, this module deletes that snapshot's files.
+"""
 
 from __future__ import annotations
 

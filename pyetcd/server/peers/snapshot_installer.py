@@ -39,7 +39,7 @@ from pyetcd.storage.worker_thread import DoneCallback, Worker
 
 
 class LoadedSnapshot(NamedTuple):
-    """The data that has been loaded from a received snapshot, but that the member does not use yet."""
+    """The data from a received snapshot, after it is loaded but before the member starts to use it."""
 
     index: Index  # type: ignore[assignment]  # shadows tuple.index
     unfinished: int | None  # revision of an unfinished compaction
@@ -59,13 +59,13 @@ class SnapshotStorage(Protocol):
         """
 
     def save(self) -> None:
-        """Block until the new state is on disk."""
+        """Block until the data from the installed snapshot is on disk."""
 
     def accept(self) -> None:
         """Make the snapshot the member's current database on disk, so that a restart opens the snapshot's data."""
 
     def activate(self) -> None:
-        """Switch the member's backend to the new state."""
+        """Switch the member's backend to the data from the received snapshot."""
 
 
 @dataclass(frozen=True, slots=True)

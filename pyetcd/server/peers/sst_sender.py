@@ -1,7 +1,7 @@
 """Prepares a Raft snapshot for sending to another pyetcd member.
 
 The snapshot consists of the RocksDB table files and a Raft message. The message gives the index of the last log entry
-whose changes the files contain.
+that was applied to those files.
 """
 
 from __future__ import annotations

@@ -75,8 +75,8 @@ class InheritedAddresses:
     def _try_listen(self, url: Url) -> None:
         """Try to listen on ``url``, which is one of the --inherited-client-urls.
 
-        The attempt fails if the URL's previous owner is still running. This method logs only the first failure, and the
-        next periodic check tries again.
+        The attempt fails if the replaced member is still listening on the URL. This method logs only the first failure.
+        A periodic check calls this method again later.
         """
         try:
             self._open[url] = self._ports.open_client(self._listeners.bind_client(url))

@@ -1,4 +1,4 @@
-"""Raises the open file limit, locks memory and notifies systemd when the server process starts."""
+"""Operating system setup at server startup: the open file limit, memory locking and systemd notification."""
 
 from __future__ import annotations
 
@@ -58,7 +58,10 @@ def lock_memory() -> None:
 
 
 def notify_ready(log: Logger | None = None, environ: Mapping[str, str] = os.environ) -> bool:
-    """Notify the service manager, if there is one, that the server is ready. Return whether it was notified."""
+    """Tell the service manager (systemd), if any, that the server is ready.
+
+    Return whether the message was sent.
+    """
     log = log or Logger()
     log.info("notifying init daemon")
     address = environ.get("NOTIFY_SOCKET", "")

@@ -74,7 +74,7 @@ class AccessLog:
         self._tick()
 
     def close(self) -> None:
-        """Write the remaining lines, but wait only a limited time for the disk. This blocks."""
+        """Write the remaining log lines and close the file, blocking for at most CLOSE_SECONDS."""
         self._file.close(CLOSE_SECONDS)
         self._warn_if_dropped()
 
@@ -141,7 +141,7 @@ class AccessLog:
 
 
 def _keys(path: str, request: bytes) -> str:
-    """Return the JSON fields for the key and the range end of a request, or "" if the request has no key."""
+    """Format a request's ``key`` and ``range_end`` as JSON fields. Return "" if the request has no key."""
     if not path.startswith(_WITH_KEYS):
         return ""
     try:

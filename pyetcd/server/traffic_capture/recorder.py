@@ -49,9 +49,9 @@ class RecordingSink:
         self._collecting = 0
 
     def detach(self) -> None:
-        """Stop writing to the call log, even for requests that are still in flight.
+        """Stop recording RPCs, including the RPCs that are still in flight.
 
-        After this call, another thread may safely use the call log.
+        After this method returns, another thread may safely use the recording's CallLog object.
         """
         self.call = self.message = self.close_stream = self._undecoded = lambda *_: None
 

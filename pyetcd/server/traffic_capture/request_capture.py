@@ -97,10 +97,10 @@ class CapturedCall:
             self._report(NO_STATUS if code == Code.CANCELLED else int(code), _SERVER_ERRORS.get(code, ""))
 
     def _detach(self, code: int, size: int = -1) -> bool:
-        """Stop listening for the end of the request, and return whether its outcome has yet to be captured.
+        """Stop listening for the end of the request.
 
-        If the result is True, the caller must report the outcome to the CaptureSink. False means that the outcome has
-        already been reported.
+        Return True if the caller must still report the request's outcome to the CaptureSink. Return False if the
+        outcome has already been reported.
         """
         was_waiting = self._call.observed is self
         self._call.observed = None
@@ -179,7 +179,7 @@ class CapturedStream(CapturedCall):
         self._number = sink.open_stream(origin, self._began)
 
     def received(self, body: bytes) -> None:
-        """Report a message from the client to the sink, unless the stream has already ended."""
+        """Record a message from the client, unless the stream has already ended."""
         if self._call.observed is self:
             self._sink.message(self._number, monotonic(), body, False)
 
@@ -206,7 +206,7 @@ class CapturedStream(CapturedCall):
 
 
 class CapturedInbound:
-    """A wrapper around the handler of a bidirectional stream that captures each message from the client."""
+    """Records each client message on a bidirectional stream, and then passes the message to the handler."""
 
     __slots__ = ("_handler", "_stream")
 

@@ -40,7 +40,10 @@ def check_leases(backend: Backend, history: RowHistory, part: Part) -> None:
 
 
 def check_auth(backend: Backend, part: Part) -> None:
-    """Check the users, the roles and the granted roles. If authentication is enabled, a root user must exist."""
+    """Check the stored users and roles, and check that every role granted to a user exists.
+
+    If authentication is enabled, a root user must also exist.
+    """
     roles = {key.decode() for key, value in backend.scan(Bucket.AUTH_ROLES, b"", None) if _role(key, value, part)}
     users = {}
     for key, value in backend.scan(Bucket.AUTH_USERS, b"", None):
