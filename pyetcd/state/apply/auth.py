@@ -129,7 +129,7 @@ class HasRevision(Protocol):
 
 
 class AuthApplier:
-    """Applies the entries of the Auth service."""
+    """Applies the Raft log entries that contain requests to the Auth service."""
 
     def __init__(self, auth: AuthStore, store: HasRevision) -> None:
         self.auth = auth

@@ -25,7 +25,9 @@ _TOO_LONG: Final = 1 << 62
 
 
 class CompareAndPut:
-    """A transaction that puts a key if its mod revision matches, and otherwise gets the key.
+    """A compare-and-swap transaction on one key.
+
+    If the key has the expected mod revision, the transaction writes the key. Otherwise, the transaction reads the key.
 
     An instance can be used in place of a TxnRequest. Its properties ``compare``, ``success`` and ``failure`` decode the
     original request on each access.

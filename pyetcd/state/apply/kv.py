@@ -132,7 +132,9 @@ class KVApplier:
             self.lessor.detach(lease, key)
 
     def revoke(self, lease_id: int) -> ApplyResult:
-        """Revoke a lease and delete its keys in ascending order, as one revision.
+        """Revoke a lease and delete its keys in ascending key order.
+
+        All the deletions share one revision.
 
         Raises LeaseNotFound if the lease does not exist.
         """

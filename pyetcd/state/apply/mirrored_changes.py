@@ -1,6 +1,6 @@
 """Applies the transactions, leases, users and roles that are replicated from another cluster.
 
-Alarms, the quota and permissions do not apply to these entries, because the other cluster has already accepted them.
+These changes bypass the alarm, quota and permission checks, because the other cluster has already accepted the changes.
 """
 
 from __future__ import annotations
@@ -57,7 +57,10 @@ class MirrorApplier:
         return self._finish(r, changes, diverged)
 
     def _apply_steps(self, r: MirrorRequest, now: float, work: SlicedWork) -> Iterator[ApplyResult | None]:
-        """Apply a large transaction from the mirrored cluster, yielding periodically so that other requests can run."""
+        """Apply a large transaction that was replicated from the source cluster.
+
+        This generator yields periodically so that other requests can run.
+        """
         draft = RevisionDraft(self.store)
         changes: list[Change] = []
         diverged: list[bytes] = []

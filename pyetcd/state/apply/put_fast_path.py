@@ -1,7 +1,8 @@
-"""A fast path that parses a put with only a key, a value and an optional lease directly from its bytes.
+"""A fast path for parsing simple put requests without the protobuf decoder.
 
-The result has the same attributes as the PutRequest, and the tests compare the two. Parsing and applying such a put
-takes 6.3 µs, compared with 9.7 µs for a decoded message (`make micro`).
+A simple put has only a key, a value and an optional lease. The parsed object has the same attributes as a decoded
+PutRequest, and the tests check that their values match. Parsing and applying a simple put takes 6.3 µs, compared with
+9.7 µs with the protobuf decoder (`make micro`).
 """
 
 from __future__ import annotations

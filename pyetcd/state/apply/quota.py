@@ -77,9 +77,10 @@ def put_cost(r: Put) -> int:
 
 
 def txn_cost(r: Txn) -> int:
-    """Return the bytes that a TxnRequest counts against the quota: the cost of the puts in its more expensive branch.
+    """Return the number of bytes that a TxnRequest counts against the storage quota.
 
-    The function is iterative, because transactions may be nested 5,000 levels deep.
+    The function adds up the cost of the puts in each branch, and returns the larger of the two sums. It avoids
+    recursion, because transactions may be nested 5,000 levels deep.
     """
     outer = [_TxnCost(r, 0)]
     while True:

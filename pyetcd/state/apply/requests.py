@@ -1,6 +1,6 @@
 """The interfaces of put requests and transaction requests.
 
-Both the protobuf messages and the objects that the hand-written fast-path parsers return implement these interfaces.
+Two kinds of objects implement these interfaces: protobuf messages, and the results of pyetcd's own faster parsers.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ class ApplyResult:
 
 
 class MembershipResult(ApplyResult):
-    """The result of a membership change, with the members after the change in ascending order of ID."""
+    """The result of a membership change. ``members`` is the new member list, in ascending order of ID."""
 
     __slots__ = ("members",)
 
@@ -81,9 +81,9 @@ class SlicedWork:
     __slots__ = ("cleanup", "steps", "within_quota")
 
     def __init__(self, work: Callable[[SlicedWork], Iterator[ApplyResult | None]]) -> None:
-        """Create the generator that applies the request by calling the function ``work``.
+        """Call ``work(self)`` to create ``self.steps``, the generator that applies a request in short steps.
 
-        The function receives this object, so that the generator can append cleanup iterators to ``self.cleanup``.
+        ``work`` receives this object so that the generator can append cleanup iterators to ``self.cleanup``.
         """
         self.cleanup: list[Iterator[None]] = []
         self.within_quota = True

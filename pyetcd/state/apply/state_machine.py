@@ -211,7 +211,10 @@ class StateMachine:
 
 
 def has_put(r: Txn) -> bool:
-    """Return whether either branch contains a Put. As in etcd, nested transactions are included."""
+    """Return whether a transaction's ``success`` or ``failure`` branch contains a Put.
+
+    As in etcd, a Put in a nested transaction also counts.
+    """
     for op in (*r.success, *r.failure):
         kind = op.WhichOneof("request")
         if kind == "request_put" or (kind == "request_txn" and has_put(op.request_txn)):

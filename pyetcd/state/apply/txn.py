@@ -87,15 +87,18 @@ class TxnBudget:
         self.left = MAX_SINGLE_STEP_COST
 
     def add(self, keys: int) -> None:
-        """Charge the budget for a number of keys or operations. Raises NeedsSlices if the budget is exceeded."""
+        """Count ``keys`` more keys or operations against the transaction's work limit.
+
+        Raises NeedsSlices if the limit is exceeded, which means that the transaction is too large to apply in one step.
+        """
         self.left -= keys
         if self.left < 0:
             raise NeedsSlices
 
     def add_range(self, store: Store, r: rpc.RangeRequest | rpc.DeleteRangeRequest | rpc.Compare) -> None:
-        """Count the keys in the range of the request ``r`` against the budget. The request must have a range_end.
+        """Add the number of keys in the range of the request ``r`` to the transaction's estimated work.
 
-        Raises NeedsSlices if the budget is exceeded.
+        The request must have a range_end. Raises NeedsSlices if the transaction is now too large to apply in one step.
         """
         self.add(store.live.count_between(r.key, exclusive_end(r.key, r.range_end)))
 
@@ -123,7 +126,10 @@ def nested_txns(r: Txn, succeeded: bool) -> list[rpc.TxnRequest]:
 
 
 def compare(store: Store, c: rpc.Compare, budget: TxnBudget | None = None) -> bool:
-    """Return whether one compare is true. With a range_end, the compare must be true for every key in the range."""
+    """Return whether the transaction condition ``c`` is true.
+
+    If ``c`` has a ``range_end``, the condition must be true for every key in the range.
+    """
     if c.range_end and budget is not None:
         budget.add_range(store, c)
     found = compared_entries(store, c)
@@ -131,9 +137,10 @@ def compare(store: Store, c: rpc.Compare, budget: TxnBudget | None = None) -> bo
 
 
 def compared_entries(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
-    """Return the encoded KeyValues of the keys that the compare ``c`` tests, as a list of chunks.
+    """Return the encoded KeyValue messages in the key range of the transaction condition ``c``.
 
-    No chunk is empty, so the result is empty if no key exists. Later writes to the store do not change the result.
+    The result is a list of nonempty chunks, so the list is empty if the range has no keys. Later writes to the store do
+    not change the result.
     """
     if c.range_end:
         return [chunk for chunk in store.range(Query(key=c.key, end=c.range_end)).kvs.chunks if chunk]
@@ -177,10 +184,10 @@ def compare_all(c: rpc.Compare, found: Sequence[bytes]) -> bool:
 
 
 def operand(c: rpc.Compare) -> int | bytes:
-    """Return the right-hand side of the compare ``c``, such as the 3 in ``version(key) > 3``.
+    """Return the right-hand side of the comparison ``c``, such as the 3 in ``version(key) > 3``.
 
-    If the request has no operand for its target, the result is zero or empty. For example, a compare that targets the
-    version but supplies a value has the operand 0.
+    ``c.target`` selects the field that holds this operand. If that field is unset, the result is zero or empty. For
+    example, the result is 0 if the target is VERSION but the client has set ``c.value`` instead of ``c.version``.
     """
     name = _TARGET_FIELDS.get(c.target)
     if name is None:

@@ -28,7 +28,10 @@ class _Node:
 
 
 class GrantTree:
-    """A red-black tree of granted key ranges (Cormen et al., chapter 13), built in the order of the grants."""
+    """A red-black tree of the key ranges that a user has permission to access.
+
+    The ranges are inserted in the given order. The algorithm is from Cormen et al., chapter 13.
+    """
 
     def __init__(self, intervals: Iterable[Interval]) -> None:
         self._root: _Node | None = None

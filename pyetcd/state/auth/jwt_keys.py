@@ -25,7 +25,10 @@ class BadTokenOptions(ValueError):
 
 
 class Signer:
-    """Signs and verifies tokens with one method and one key. Without a private key, tokens can only be verified."""
+    """Signs and verifies JWTs with a fixed algorithm and key.
+
+    Signing requires the private key.
+    """
 
     def __init__(self, method: str, private: Any, public: Any) -> None:
         from jwt.algorithms import get_default_algorithms

@@ -25,11 +25,11 @@ _MASK64: Final = (1 << 64) - 1
 
 
 class JWTTokens:
-    """Issues and verifies JSON Web Tokens with one key and one method.
+    """Issues and verifies JSON Web Tokens with a single signing key and signing algorithm.
 
     Args:
         ttl: Seconds for which a token is valid.
-        wall_clock: Returns the current Unix time.
+        wall_clock: A function that returns the current Unix time.
     """
 
     def __init__(self, method: str, signer: Signer, ttl: float, wall_clock: Callable[[], float]) -> None:

@@ -50,10 +50,10 @@ class TokenProvider(Protocol):
         """
 
     def find(self, token: bytes, revision: int) -> Caller | None:
-        """Return the identity (a Caller) that a token belongs to, or None if the token is invalid or expired.
+        """Return the identity (a ``Caller``) of a token's user, or None if the token is invalid or expired.
 
-        Pass the current auth revision as ``revision``. A simple token stores no auth revision, so its Caller reports
-        the current auth revision.
+        ``revision`` is the current auth revision. With ``--auth-token=simple``, tokens store no auth revision, so the
+        returned identity uses ``revision`` instead.
         """
 
     def invalidate_user(self, username: str) -> None:

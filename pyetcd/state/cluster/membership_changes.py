@@ -35,7 +35,10 @@ def removal(member_id: int) -> ConfChange:
 
 
 def update(member_id: int, peer_urls: tuple[str, ...]) -> ConfChange:
-    """Return the change that updates a member's peer URLs. The URLs are not validated here."""
+    """Return the Raft configuration change that sets a member's peer URLs.
+
+    This function does not validate them.
+    """
     return ConfChange(ConfChangeType.UPDATE_NODE, member_id, MemberInfo(member_id, peer_urls).to_json())
 
 

@@ -22,7 +22,7 @@ HEALTHY_SECONDS: Final = 5.0
 
 
 def quorum(voters: int) -> int:
-    """Return the size of a quorum of ``voters`` voters."""
+    """Return the quorum size for a cluster with the given number of voting members."""
     return voters // 2 + 1
 
 

@@ -24,7 +24,7 @@ class DueQueue:
         self._due: dict[int, float] = {}
 
     def schedule(self, id: int, due: float) -> None:
-        """Schedule a check of ``id`` at ``due``, replacing any earlier schedule."""
+        """Set the time at which ``id`` is next due for a check, replacing any previously set time."""
         self._due[id] = due
         heappush(self._heap, (due, id))
         if len(self._heap) > 64 + 2 * len(self._due):
@@ -38,7 +38,7 @@ class DueQueue:
         self._due.clear()
 
     def pop_due(self, now: float) -> int | None:
-        """Remove and return the ID that is due first, or return None if nothing is due at ``now``."""
+        """Remove and return the lease ID with the earliest due time, or return None if no lease is due by ``now``."""
         heap, live = self._heap, self._due
         while heap and heap[0][0] <= now:
             due, id = heappop(heap)

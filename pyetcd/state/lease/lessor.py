@@ -152,7 +152,7 @@ class Lessor:
             self._schedule_checkpoint(lease, now)
 
     def mirror(self, id: int, ttl: int, now: float) -> None:
-        """Copy a lease from another cluster. Grant the lease ``id`` if it does not exist, or else set its TTL."""
+        """Copy a lease from another cluster. If the lease ``id`` already exists, only update its TTL."""
         lease = self._leases.get(id)
         if lease is None:
             self.grant(id, ttl, now)
@@ -181,9 +181,11 @@ class Lessor:
         return list(lease.keys) if lease is not None else []
 
     def keys_view(self, id: int) -> Collection[bytes]:
-        """Return the keys that are attached to the lease ``id``. An unknown lease has no keys.
+        """Return the keys that are attached to the lease ``id``.
 
-        The result is the lease's own collection and not a copy, so use the result only until the lease changes.
+        An unknown lease has no keys.
+
+        The result is not a copy, so do not use the result after the lease has changed.
         """
         lease = self._leases.get(id)
         return lease.keys if lease is not None else ()

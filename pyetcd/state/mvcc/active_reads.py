@@ -1,4 +1,4 @@
-"""Tracks in-progress reads of old revisions, so that compactions do not remove the revisions that these reads need."""
+"""Tracks reads of old revisions, so that compaction does not remove a revision while it is being read."""
 
 from __future__ import annotations
 

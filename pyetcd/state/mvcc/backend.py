@@ -114,7 +114,7 @@ class Backend(Protocol):
         """Commit all writes since the previous commit as one atomic batch."""
 
     def commit_eventually(self) -> None:
-        """Commit the pending changes. If they are few and small, the backend may leave them all for a later commit."""
+        """Request a commit, which the backend may postpone if only a few small changes are pending."""
 
     def begin_staged_batch(self, start: bytes) -> StagedBatch:
         """Begin a batch of new revisions that is too large for one write.

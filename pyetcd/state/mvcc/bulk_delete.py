@@ -61,7 +61,10 @@ class Deletions(Sequence[Change]):
 
 
 def changed_keys(changes: Sequence[Change]) -> Sequence[bytes]:
-    """Return the key of each change. If ``changes`` is a Deletions sequence, no Change objects are created."""
+    """Return the key of each change.
+
+    If ``changes`` is a ``Deletions`` object, its key list is returned directly to avoid creating ``Change`` objects.
+    """
     return changes.keys if type(changes) is Deletions else [change.key for change in changes]
 
 
@@ -94,7 +97,10 @@ def erase_steps(index: Index, key: bytes, end: bytes, sub: int, deleted: Deletio
 
 
 def erase_keys(index: Index, keys: Iterable[bytes], main: int) -> Deletions:
-    """Delete existing keys, given in any order, as one revision. The changes are returned in ascending key order."""
+    """Delete ``keys`` in a single revision, and return the deletions in ascending key order.
+
+    The keys must exist, but they do not need to be sorted.
+    """
     deleted = Deletions(main)
     for _ in erase_keys_steps(index, keys, deleted):
         pass

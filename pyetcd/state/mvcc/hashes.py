@@ -88,7 +88,10 @@ class Hasher:
         self._skip = skip
 
     def feed(self, entries: Entries) -> None:
-        """Add backend entries to the checksum. The entries must not be newer than the hashed revision."""
+        """Add the database rows in ``entries`` to the HashKV checksum.
+
+        This method does not filter out newer rows. To hash the store as of revision N, pass only rows up to revision N.
+        """
         if entries and entries[0][0] < self._lower:
             entries = [entry for entry in entries if self._is_included(entry[0])]
         self.crc = google_crc32c.extend(self.crc, b"".join(chain.from_iterable(entries)))
@@ -205,7 +208,10 @@ def any_key_existed(index: Index, revision: int) -> Generator[None, None, bool]:
 
 
 def any_unchanged_since(index: Index, revision: int) -> Generator[None, None, bool]:
-    """Return whether any key that exists now has been unchanged since ``revision``, yielding periodically."""
+    """Check whether any existing key was last modified at or before ``revision``.
+
+    This generator yields None periodically so that other work can run, and finally returns True or False.
+    """
     bound, live, first = packed_after(revision), index.live, b""
     while True:
         i, _ = live.position(first)

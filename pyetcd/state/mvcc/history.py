@@ -96,7 +96,7 @@ class History:
     # -- writing
 
     def supersede(self, key: bytes, rev: int) -> None:
-        """Record that ``rev``, which was the current revision of ``key``, has been superseded."""
+        """Add ``rev`` to the past revisions of ``key``, because the key now has a newer revision."""
         part = self.revs.parts[hash(key) & MASK]
         revs = part.get(key)
         if revs is None:

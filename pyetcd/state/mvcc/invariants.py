@@ -12,7 +12,7 @@ from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, from_key, to_key
 
 
 def check(index: Index) -> None:
-    """Assert every invariant."""
+    """Assert that the MVCC index satisfies all of its invariants."""
     index.live.check()
     index.history.deleted_keys.check()
     assert index.revision >= 1 and index.compact_revision <= index.revision
@@ -44,9 +44,9 @@ def _check_history(index: Index) -> None:
 
 
 def _check_changes(index: Index) -> None:
-    """Assert that the history's ``changed_revs`` and ``changed_keys`` are ordered and complete.
+    """Assert that the lists ``changed_revs`` and ``changed_keys`` in ``index.history`` are valid.
 
-    The two lists must contain every change from the compact revision on.
+    The lists must be in revision order, and must contain every change at or after the compact revision.
     """
     history = index.history
     assert len(history.changed_keys) == len(history.changed_revs)

@@ -155,7 +155,10 @@ class KeyTree:
     # -- writing (Store.write replaces an existing entry in place, without these methods)
 
     def copy_on_write(self) -> KeyTree:
-        """Return a copy-on-write copy. The original must not be modified while the copy is in use."""
+        """Return a copy of the tree that shares data with the original (copy-on-write).
+
+        The original must not be modified while the copy is in use.
+        """
         draft = KeyTree()
         draft.firsts, draft.leaves = self.firsts.copy(), self.leaves.copy()
         draft.counts, draft.sizes = self.counts.copy(), self.sizes.copy()
@@ -273,7 +276,10 @@ class KeyTree:
         del self.leaves[i:stop], self.firsts[i:stop], self.counts[i:stop], self.sizes[i:stop]
 
     def _merge_if_sparse(self, i: int) -> None:
-        """Merge leaf ``i`` with a neighbor if it has few keys, so that many deletions do not leave one leaf per key."""
+        """If leaf ``i`` has few keys, merge it with a neighboring leaf that has enough room.
+
+        Without merging, deletions could leave many nearly empty leaves in the tree.
+        """
         counts = self.counts
         if counts[i] >= SPARSE or len(counts) == 1:
             return
@@ -306,7 +312,7 @@ class KeyTree:
     # -- checking
 
     def check(self) -> None:
-        """Assert every invariant."""
+        """Assert that the tree is consistent, including the order of the keys and the size of each leaf."""
         assert self.firsts[0] == b"" and self.leaves
         assert len(self.firsts) == len(self.leaves) == len(self.counts) == len(self.sizes)
         previous = None

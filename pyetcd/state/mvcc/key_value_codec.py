@@ -128,9 +128,10 @@ def encode_next_version(framed: bytes, key_size: int, main: int, value: bytes, l
 
 
 def encode_first_version(key: bytes, main: int, value: bytes, lease: int) -> bytes:
-    """Encode the KeyValue of a new key, with version 1 and with ``main`` as its create revision and mod revision.
+    """Encode the KeyValue message for version 1 of a key.
 
-    This takes 0.5 µs, compared with 1.1 µs to encode the fields one at a time (`make micro`).
+    The argument ``main`` is both the create revision and the mod revision. This function takes 0.5 µs, compared with
+    1.1 µs to encode the fields one at a time (`make micro`).
     """
     revision = varint(main)
     size = len(key)
@@ -163,9 +164,9 @@ def key_of(framed: bytes) -> bytes:
 
 
 def _numbers(framed: bytes) -> tuple[int, int, int, int]:
-    """Return the create revision, mod revision and version of a length-delimited KeyValue, and the offset after them.
+    """Parse a length-delimited KeyValue, and return ``(create_revision, mod_revision, version, offset)``.
 
-    The KeyValue must not be a tombstone.
+    ``offset`` is the position just after the version field. The KeyValue must not be a tombstone.
     """
     start = 2 if framed[1] < 0x80 else _body_start(framed)
     size, at = read_varint(framed, start + 1)

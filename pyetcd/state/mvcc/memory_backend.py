@@ -135,7 +135,7 @@ class MemoryBackend:
         return _MemoryStagedBatch(self)
 
     def flush(self) -> None:
-        """Commit, and make every commit so far survive any crash."""
+        """Commit the pending writes, and mark all commits as durable so that they survive a simulated crash."""
         self.commit()
         self._unflushed.clear()
 

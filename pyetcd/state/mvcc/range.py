@@ -264,9 +264,10 @@ def _fetch_entries(index: Index, batches: Iterator[list[Entry]], max_entries: in
 
 
 def count_steps(index: Index, key: bytes, end: bytes | None, revision: int, current: int) -> Generator[None, None, int]:
-    """Return the number of keys that existed in [key, end) at ``revision``, yielding periodically.
+    """Count the keys that existed in [key, end) at ``revision``.
 
-    Pass the store's current revision as ``current``.
+    This generator yields None periodically so that other work can run, and finally returns the count. Pass the store's
+    current revision as ``current``.
     """
     history = index.history
     total = index.live.count_between(key, end)

@@ -101,7 +101,7 @@ class _Loader:
             self.feed([raw for raw, _ in rows], [body for _, body in rows])
 
     def _all_new(self, keys: list[bytes], backend_keys: Sequence[bytes]) -> bool:
-        """Return whether every row in a batch puts a key that no earlier row has used.
+        """Return whether every row in a batch is a put of a new key, which has not appeared in any earlier row.
 
         For each row, ``keys`` has the key that the client wrote, and ``backend_keys`` has the encoded revision.
         """

@@ -37,7 +37,7 @@ class Rope:
             yield from _chunk_pieces(chunk)
 
     def join(self) -> bytes:
-        """Return all bytes as one object."""
+        """Concatenate all chunks into a single bytes object."""
         return b"".join([b"".join(chunk) for chunk in self.chunks])
 
     def entries(self) -> list[bytes]:

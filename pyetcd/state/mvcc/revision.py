@@ -67,9 +67,9 @@ def from_key(key: bytes) -> int:
 
 
 def main_key(main: int) -> bytes:
-    """Return the 17-byte key of the revision ``main`` with sub-revision 0.
+    """Encode the revision ``main``, with sub-revision 0, as a 17-byte database key.
 
-    Such keys are used as scan bounds and as values in the ``meta`` bucket.
+    The result is used as the start or end of a database scan, and to store a revision in the ``meta`` bucket.
     """
     return main.to_bytes(8, "big") + SUB_ZERO
 

@@ -1,4 +1,7 @@
-"""A sorted set for keys that clients have deleted, which range queries at old revisions must still find."""
+"""A sorted set of keys.
+
+The store keeps deleted keys in this set, so that a range query at an older revision can still find them.
+"""
 
 from __future__ import annotations
 
@@ -37,9 +40,9 @@ class SortedKeys:
         return draft
 
     def _unshare_chunk(self, i: int) -> list[bytes]:
-        """Return chunk ``i`` for writing.
+        """Return chunk ``i`` as a list that is safe to modify.
 
-        If the chunk is shared with another set, replace the chunk with a copy first.
+        If another SortedKeys object shares the chunk, replace the chunk with a copy first.
         """
         chunk = self.chunks[i]
         if self.shared_chunks is not None and id(chunk) in self.shared_chunks:
@@ -84,7 +87,7 @@ class SortedKeys:
             self.add(key)
 
     def _replace(self, i: int, k: int, keys: list[bytes]) -> None:
-        """Replace the chunks ``i`` to ``k`` - 1 with ``keys``."""
+        """Replace the chunks in the slice ``[i:k]`` with ``keys``."""
         starts = range(0, len(keys), MAX_CHUNK_KEYS // 2)
         self.chunks[i:k] = [keys[s : s + MAX_CHUNK_KEYS // 2] for s in starts]
         self.firsts[i + 1 : k] = [keys[s] for s in starts[1:]]

@@ -69,7 +69,9 @@ class Store(Index):
         return range_at(self, q, self.revision)
 
     def range_steps(self, q: Query) -> Iterator[RangeResult | None]:
-        """Execute a range query incrementally. Yield None periodically, and finally the result.
+        """Run a range query in short steps.
+
+        Yield None between the steps, and yield the result at the end.
 
         The result reflects the state of the store when the iteration began.
         """
@@ -201,9 +203,10 @@ class Store(Index):
 
     @property
     def compaction(self) -> Compaction | None:
-        """The newest compaction if it is still removing old revisions, or else None.
+        """The compaction in progress, or None if the most recent compaction has finished.
 
-        After ``Store.load``, this can be a compaction that the previous process left unfinished.
+        The value is also None if there has been no compaction. After ``Store.load``, the value can be an unfinished
+        compaction from before the restart.
         """
         newest = self._compaction
         return None if newest is None or newest.done else newest
@@ -297,7 +300,7 @@ class WriteTxn:
                 self.changes += changes
 
     def delete_range(self, key: bytes, end: bytes) -> list[Change]:
-        """Delete a key range, and return only the changes of this operation."""
+        """Delete a key range, and return the deletions. The result omits the transaction's earlier changes."""
         changes = list(self._store.erase(key, end, self._begin + 1, len(self.changes)))
         for change in changes:
             self._add(change)
@@ -308,7 +311,10 @@ class WriteTxn:
         self.changes.append(change)
 
     def add_all(self, changes: Iterable[Change]) -> None:
-        """Append to this transaction's list of changes. The caller must already have applied them to the store."""
+        """Add ``changes`` to this transaction.
+
+        The caller must already have applied the changes to the store.
+        """
         for change in changes:
             self._add(change)
 

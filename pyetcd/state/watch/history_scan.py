@@ -150,13 +150,13 @@ class HistoryScan:
     # -- a revision in parts ------------------------------------------------------------------------------------
 
     def _continue_large_revision(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
-        """Process the next part of a large revision, which the scan reads in several parts.
+        """Process the next part of a revision that has too many events to read at once.
 
         After the last part, send each watcher one response with the revision's events.
 
         Args:
-            history: The ``(revision, changes)`` pairs that were just read from the store. This method removes the large
-                revision from the front of the list, and leaves the other revisions to the caller.
+            history: The ``(revision, changes)`` pairs that were just read from the store. This method removes the pair
+                that it processes from the front of the list, and leaves the other pairs to the caller.
             sub: The sub-revision at which the next read must resume, or 0 if the read ended with a complete revision.
         """
         # The scan's cursor stays at the large revision until that revision is complete.
@@ -242,8 +242,8 @@ class HistoryScan:
     def _send(self, watcher: Watcher) -> None:
         """Send the events that were collected for a watcher.
 
-        If the watcher's stream is full, remove the watcher from the scan instead. The watcher resumes when the client
-        has read its backlog.
+        If the client has too many unread responses, remove the watcher from this history scan instead. The watcher
+        resumes when the client has read those responses.
         """
         batch = self._batches.get(watcher)
         if batch is None or not batch.revisions:
@@ -269,7 +269,10 @@ class HistoryScan:
                 self._registry.mark_synced(watcher)
 
     def _cancel_compacted(self, compact_revision: int) -> None:
-        """Cancel the watchers whose next revision is compacted. Events that were already read are still sent."""
+        """Cancel each watcher that still needs a compacted revision.
+
+        The watcher first receives the events that this scan has already read from the store.
+        """
         self._discard_partial_revision()
         for watcher in list(self._batches):
             self._send(watcher)
@@ -280,9 +283,9 @@ class HistoryScan:
         self._cursor = compact_revision
 
     def _cancel_unreadable(self, error: DamagedState) -> None:
-        """Cancel the watchers that need an unreadable revision.
+        """Cancel the watchers that still need a revision whose stored data is corrupt.
 
-        The scan continues for the watchers that start after that revision.
+        Watchers that start after that revision continue to receive past events.
         """
         self._discard_partial_revision()
         for watcher in list(self._batches):

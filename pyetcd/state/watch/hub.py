@@ -36,7 +36,7 @@ class ChangeListener(Protocol):
     def changed(self, revision: int, changes: Sequence[Change]) -> None: ...
 
     def changed_in_slices(self, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-        """Process the changes of a very large revision in short steps.
+        """Process a revision that has very many changes, in short steps.
 
         This generator yields None between the steps, so that other requests can run.
         """
@@ -85,7 +85,7 @@ class WatchHub(WatchRegistry):
             self._deliver(revision, change, (exact,))
 
     def notify_steps(self, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-        """Deliver a very large revision to the watchers, and yield periodically so that other requests can run.
+        """Deliver a revision with many events to the watchers, yielding periodically so that requests can run.
 
         The store must not change until the delivery is complete.
         """
@@ -97,7 +97,7 @@ class WatchHub(WatchRegistry):
             yield from self.listener.changed_in_slices(revision, changes)
 
     def flush(self) -> int:
-        """Send the queued responses with one call per stream, and return the number of responses."""
+        """Send the queued watch responses in one batch per stream, and return the number of responses sent."""
         if not self._touched:
             return 0
         touched, self._touched = self._touched, []
@@ -108,7 +108,7 @@ class WatchHub(WatchRegistry):
         return responses
 
     def _deliver(self, revision: int, change: Change, sets: Sequence[WatcherSet]) -> None:
-        """Queue a response with a single event for each watcher. ``sets`` holds the watchers, grouped into sets."""
+        """Queue a watch response for every watcher in ``sets``, with ``change`` as the only event."""
         header = self.header(revision)
         shared = SharedEvent(change)
         tail = shared.encoded(False)
@@ -205,7 +205,8 @@ class WatchHub(WatchRegistry):
         """Make the watchers catch up after a snapshot from the leader has replaced the store.
 
         The watchers read their missed events from the snapshot's history, so the snapshot must contain a later state of
-        the same cluster. If ``notify_steps`` was still delivering a large revision, the caller must not resume it.
+        the same cluster. If a ``notify_steps`` generator was still delivering events, the caller must not resume that
+        generator.
 
         Args:
             last_revision: The store's last revision before the snapshot was installed.
@@ -227,7 +228,7 @@ class WatchHub(WatchRegistry):
         return last_revision if self.notifying else last_revision + 1
 
     def remove(self, watcher: Watcher) -> None:
-        """Cancel a watcher in any state."""
+        """Cancel a watcher, regardless of its current state."""
         if watcher.state is WatcherState.SYNCED:
             self.synced.remove(watcher)
         elif watcher.state is WatcherState.UNSYNCED:

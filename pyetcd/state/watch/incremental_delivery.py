@@ -23,9 +23,10 @@ SLICE_WORK: Final = 1000
 
 
 def notify_in_slices(registry: WatchRegistry, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-    """Deliver a very large revision to the up-to-date watchers, and yield periodically so that other requests can run.
+    """Deliver a revision with many events to the up-to-date watchers.
 
-    The store must not change until the delivery is complete.
+    This generator yields periodically so that other requests can run. The store must not change until the delivery is
+    complete.
     """
     large: dict[Watcher, LargeResponse] = {}
     for wanted in _events_by_watcher(registry, changes):

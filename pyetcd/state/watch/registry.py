@@ -23,7 +23,7 @@ FRAGMENT_LIMIT: Final = 1572864 + 512 * 1024
 
 
 class WatchedStore(Protocol):
-    """The interface that the watch hub needs from the store."""
+    """The attributes and methods of the MVCC store that are needed to serve watches."""
 
     revision: int
     compact_revision: int

@@ -109,7 +109,10 @@ def fragments(header_and_id: bytes, events: Sequence[bytes], limit: int) -> Iter
 
 
 class SharedEvent:
-    """A change encoded as an event, with and without prev_kv. Each form is built on first use and then shared."""
+    """Caches the encoded watch event for one change, so that all watchers can share the same bytes.
+
+    There are two encodings, one with ``prev_kv`` and one without. Each encoding is built on first use.
+    """
 
     __slots__ = ("_bare", "_with_prev", "change")
 

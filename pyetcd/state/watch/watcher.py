@@ -62,14 +62,14 @@ class ResponseSink(Protocol):
 
     @property
     def backlogged(self) -> bool:
-        """True while the connection that carries this stream has a lot of unsent data, counting all of its streams."""
+        """True while this stream's connection has a large backlog of unsent data, summed over all streams."""
 
     def send(self, body: bytes) -> None: ...
 
     def send_many(self, bodies: list[bytes]) -> None: ...
 
     def send_pieces(self, pieces: list[bytes]) -> None:
-        """Send one response that is given as a list of byte strings, because it is too large to join in one step."""
+        """Send one large response as a list of byte strings, because joining the strings would take too long."""
 
     def abandon(self, code: int, text: str) -> None:
         """Close the stream from the server side with this gRPC status."""

@@ -44,10 +44,10 @@ _IntervalSet = dict[_Interval, None]
 
 
 class IntervalIndex:
-    """An index of watched key ranges.
+    """An index for finding the watched key ranges that contain a given key.
 
-    The start and the end of every watched range divide the keyspace into segments [bounds[i], bounds[i + 1]). For each
-    segment, the index caches which watched ranges cover the segment.
+    The index splits the keyspace into segments wherever a watched range starts or ends. Segment i is
+    ``[bounds[i], bounds[i + 1])``. For each segment, the index caches which watched ranges cover the segment.
     """
 
     __slots__ = ("_by_end", "_by_start", "_cache", "_cache_size", "_intervals", "bounds")
@@ -113,7 +113,10 @@ class IntervalIndex:
             del table[bound]
 
     def _add_bound(self, bound: bytes) -> None:
-        """Split the keyspace at ``bound``, where a watched range starts or ends. Do nothing if the split exists."""
+        """Add ``bound`` to the sorted list of range boundaries, unless it is already in the list.
+
+        ``bound`` is a key at which a watched range starts or ends.
+        """
         bounds = self.bounds
         at = bisect_left(bounds, bound)
         if at < len(bounds) and bounds[at] == bound:
@@ -126,7 +129,7 @@ class IntervalIndex:
         self._cache_size += len(covering or ())
 
     def _remove_unused_bound(self, bound: bytes) -> None:
-        """Remove the segment boundary ``bound`` if no watched range starts or ends at it."""
+        """Remove ``bound`` from the index's list of range boundaries, unless a watched range starts or ends there."""
         if bound not in self._by_start and bound not in self._by_end:
             at = bisect_left(self.bounds, bound)
             del self.bounds[at]
@@ -173,7 +176,7 @@ class IntervalIndex:
 
 
 class WatcherGroup:
-    """A set of watchers that can be searched by key."""
+    """A set of watchers, indexed by the keys that they watch."""
 
     __slots__ = ("_size", "intervals", "keys")
 
