@@ -58,7 +58,7 @@ class FileOps:
         self.sync(fd)
 
     def sync(self, fd: int) -> None:
-        """Block until the data written to ``fd``, and the file size needed to read that data, are on disk."""
+        """Sync the data and the size of the file ``fd`` to disk, and block until the sync is complete."""
         if self.durable:
             with _filename_in_errors(fd):
                 _sync(fd, getattr(os, "fdatasync", os.fsync))

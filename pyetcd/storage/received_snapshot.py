@@ -15,7 +15,7 @@ _MAX_PENDING_BYTES: Final = 4 << 20
 
 
 def database_name(index: int) -> str:
-    """Return the file name of the database of the snapshot at ``index``."""
+    """Return the name of the database file for the snapshot at the Raft log index ``index``."""
     return f"{index:016x}.snap.db"
 
 
@@ -32,10 +32,10 @@ class SnapshotDestination(Protocol):
     def write(self, block: bytes) -> None: ...
 
     def commit(self) -> None:
-        """Block until all data is on disk under its final name."""
+        """Save the received snapshot under its final file name, and block until the snapshot is on disk."""
 
     def discard(self) -> None:
-        """Remove the partial data."""
+        """Delete the partially received snapshot."""
 
 
 class DatabaseFile:

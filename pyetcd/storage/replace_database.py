@@ -39,7 +39,10 @@ def recover_replacement(directory: str, files: FileOps) -> None:
 
 
 def current_database(directory: str) -> str:
-    """Return the database directory that the next start will use. This function changes nothing on disk."""
+    """Return the database directory that the server will use when it next starts.
+
+    Nothing on disk is modified.
+    """
     received = os.path.join(directory, RECEIVED)
     return received if os.path.isdir(received) else os.path.join(directory, DATABASE_DIR)
 

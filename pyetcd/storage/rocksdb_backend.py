@@ -134,10 +134,12 @@ class RocksBackend:
         self._pending.update(zip([prefix + key for key in keys], values, strict=True))
 
     def delete(self, bucket: Bucket, key: bytes, value: bytes | None = None) -> None:
-        """Remove one entry. A missing key is ignored.
+        """Remove one entry.
 
-        If ``value`` is not given, the entry must be read to update the size estimate. The deletion then takes 1.4 µs
-        instead of 0.6 µs (`make micro`).
+        A missing key is ignored.
+
+        Pass the entry's current value as ``value`` if you know it. Otherwise, the method must read the entry to update
+        the estimated database size. The deletion then takes 1.4 µs instead of 0.6 µs (`make micro`).
         """
         if value is not None and bucket in COUNTED_BUCKETS:
             self._account.bytes -= leaf_bytes(len(key) + len(value))
@@ -327,7 +329,9 @@ class RocksBackend:
             raise DiskFailure(resolve_fd_paths(f"cannot flush the database: {error}")) from error
 
     def compact_files(self) -> None:
-        """Rewrite all tables without the deleted rows. This blocks, and may run on any thread.
+        """Rewrite all RocksDB table files to remove the deleted rows.
+
+        This method blocks until it is done, and may run on any thread.
 
         Raises DiskFailure if the database cannot be flushed first. Raises DamagedState if RocksDB reports a failed
         background flush or compaction, for example because of a corrupt block.

@@ -62,7 +62,7 @@ def decode_snap(file: bytes, name: str) -> tuple[SnapshotRecord, bytes]:
 
 
 def write_snap(directory: str, snapshot: SnapshotRecord, files: FileOps, data: bytes = b"") -> None:
-    """Write and sync the file of a snapshot, and sync its directory."""
+    """Write a Raft snapshot to a ``.snap`` file in ``directory``, and sync both the file and the directory."""
     write_encoded(directory, snapshot, files, encode_snap(snapshot, data))
 
 

@@ -171,7 +171,10 @@ class TableReceiver:
 
 
 def incoming_tables(directory: str, index: int) -> str:
-    """Return the directory for the RocksDB table (SST) files of the received snapshot at the log index ``index``."""
+    """Return the directory in which to store the RocksDB table (SST) files of an incoming snapshot.
+
+    ``index`` is the snapshot's Raft log index.
+    """
     return os.path.join(directory, f"{INCOMING}{index:016x}")
 
 
@@ -183,14 +186,17 @@ def move_tables(source: str, target: str, files: FileOps) -> None:
 
 
 def remove_leftovers(directory: str) -> None:
-    """Remove the directories of transfers that a crash interrupted."""
+    """Remove the temporary directories left behind by a crash during a snapshot transfer."""
     for name in os.listdir(directory):
         if name.startswith((SENT, INCOMING)):
             shutil.rmtree(os.path.join(directory, name), ignore_errors=True)
 
 
 def _parse_file_list(data: bytes) -> list[tuple[str, int]]:
-    """Parse the JSON file list of a transfer into ``(name, size)`` pairs. Names that are paths are rejected."""
+    """Parse the JSON list of files in a snapshot transfer, and return ``(name, size)`` pairs.
+
+    The function rejects a file name that includes a directory.
+    """
     try:
         listed = [(str(name), int(size)) for name, size in json.loads(data)]
     except (ValueError, TypeError) as error:

@@ -113,7 +113,7 @@ class RecordEncoder:
         self.crc = crc
 
     def hard_state(self, term: int, vote: int, commit: int) -> bytes:
-        """Encode a hard state record. The result is the same as from record(), but this method is faster."""
+        """Encode a WAL record for the Raft hard state. This is a faster equivalent of calling ``record()``."""
         if (term, vote) != self._voted:
             self._voted = term, vote
             self._before_commit = encode_hard_state(HardState(term, vote, 0))[:-1]
@@ -157,9 +157,9 @@ class RecordDecoder:
         self.offset = 0
 
     def next(self) -> WalRecord | None:
-        """Return the record at ``offset``, and advance to the next record.
+        """Return the WAL record at ``self.offset``, and advance to the next record.
 
-        Return None at the end of the segment's data, or where the zeros of its preallocated space begin.
+        Return None if the decoder has reached the end of the file or the file's zero-filled, preallocated space.
         """
         data, offset = self.data, self.offset
         if offset and (record := self._decode_entry_fast(data, offset)):

@@ -70,7 +70,10 @@ class Segment:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotRecord:
-    """A WAL record that says that a database or snapshot on disk has all changes up to the Raft entry ``index``."""
+    """A WAL record that marks a snapshot.
+
+    All changes up to the Raft index ``index`` are on disk, either in the database or in a snapshot file.
+    """
 
     index: int
     term: int

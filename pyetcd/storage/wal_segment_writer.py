@@ -140,9 +140,10 @@ class SegmentWriter:
         self._prepared_count += 1
 
     def cut(self, size: int, segment: Segment, header: bytes) -> None:
-        """Truncate the current segment to ``size`` bytes and continue in ``segment``, which starts with ``header``.
+        """Truncate the current WAL segment to ``size`` bytes, and start the next segment.
 
-        The new segment gets its final name only after its header is on disk, so every segment has a header.
+        ``segment`` is the next segment, and ``header`` is written at its beginning. The new file gets its final name
+        only after the header is on disk, so every segment has a header.
         """
         fd = self._open[-1][1]
         self.files.truncate(fd, size)

@@ -80,7 +80,10 @@ class SteppedWorker:
         self.jobs: deque[tuple[Job, DoneCallback]] = deque()
 
     def submit(self, job: Job, on_done: DoneCallback) -> None:
-        """Queue ``job`` until ``step`` runs it."""
+        """Add ``job`` to the queue.
+
+        A later call to ``step()`` runs the job.
+        """
         self.jobs.append((job, on_done))
 
     def step(self) -> bool:

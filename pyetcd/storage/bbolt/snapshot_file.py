@@ -38,12 +38,15 @@ class SnapshotStatus:
 
 
 def has_digest(path: str) -> bool:
-    """Return whether the file size indicates a trailing SHA-256 digest."""
+    """Return whether a snapshot file appears to end with a SHA-256 digest, based only on the file's size."""
     return os.path.getsize(path) % _SECTOR == DIGEST_BYTES
 
 
 def check_digest(path: str) -> None:
-    """Raise CorruptBboltFile unless the last 32 bytes are the digest of the preceding bytes."""
+    """Check that the file ends with the 32-byte SHA-256 digest of all preceding bytes.
+
+    Raises CorruptBboltFile if the digest does not match.
+    """
     digest = hashlib.sha256()
     left = os.path.getsize(path) - DIGEST_BYTES
     with open(path, "rb") as file:
@@ -76,7 +79,7 @@ def read_status(path: str) -> SnapshotStatus:
 
 
 class _Keys:
-    """Tracks which keys exist and which revision is the newest while a snapshot's ``key`` bucket is read.
+    """Finds the existing keys and the newest revision of a snapshot from the rows of its ``key`` bucket.
 
     The caller must add the rows in revision order.
     """

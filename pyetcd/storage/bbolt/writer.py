@@ -60,9 +60,9 @@ class BboltImage:
         return self._pages * PAGE_SIZE
 
     def measure(self) -> Iterator[int]:
-        """Count the pages of the file.
+        """Count the pages of the bbolt file.
 
-        Yield the page count of each node, so that the caller can pause between nodes.
+        Yield the page count of each B+tree node, so that the caller can do other work between nodes.
         """
         walk = _NodeWalker(self._names, self._rows)
         for node, _ in walk:
