@@ -172,4 +172,7 @@ class ControlHandler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, format: str, *arguments: Any) -> None:
-        """Disable the request log. A failing test reports its own error."""
+        """Do nothing, so that HTTP requests are not logged.
+
+        A failing test already reports its own error.
+        """

@@ -1,3 +1,4 @@
-"""Fault injection that exposes a test's clients to the failures of a real cluster
-(docs/guides/testing/pytest.md#faults).
+"""Fault injection for testing how clients handle the failures that can occur in a real cluster.
+
+See docs/guides/testing/pytest.md#faults.
 """

@@ -25,7 +25,7 @@ async def advance(embedded: EmbeddedMember, seconds: float) -> list[int]:
 
 
 async def notify_expired(embedded: EmbeddedMember, leases: Collection[int]) -> None:
-    """Notify clients immediately that ``leases`` have expired, instead of at their next renewal."""
+    """Tell clients now that ``leases`` have expired, so that they do not have to wait for a renewal to fail."""
     embedded.renewals.notify_expired(leases)
     # pyetcd clients in this process poll this set while they keep a lease alive.
     expired_leases.ids.update(leases)

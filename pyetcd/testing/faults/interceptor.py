@@ -51,7 +51,7 @@ class FaultInterceptor:
 
 
 def reject_request(error: EtcdError) -> RequestFault:
-    """Return a fault that fails the request with ``error`` without executing it."""
+    """Return a fault that rejects a request with ``error`` before the request is executed."""
 
     def act(start: Start, call: Call, message: tuple[bytes, ...]) -> None:
         fail(call, error)
@@ -73,13 +73,13 @@ def drop_response(reset_connection: Callable[[], object]) -> RequestFault:
 
 
 class _ResetHook:
-    """A hook that resets the connection at the end of a call, so that the client receives no response.
+    """A hook that resets the connection at the end of an RPC, so that the client receives no response.
 
-    The caller must assign the hook to the call's ``observed`` attribute. When the call ends, the transport runs the
-    hook's ``ended`` method.
+    To install the hook, assign it to ``call.observed``. When the RPC ends, the transport runs the hook's ``ended``
+    method.
 
     Args:
-        previous: The hook that this hook replaces, or None. The replaced hook is still told when the call ends.
+        previous: The earlier value of ``call.observed``, which may be None. Its ``ended`` method is still called.
         reset_connection: A function that resets the connection.
     """
 
