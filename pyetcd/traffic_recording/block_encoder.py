@@ -38,7 +38,10 @@ class _Log:
         self._size = 0
 
     def flush(self) -> None:
-        """Pass the buffered records on to be written to disk. The caller should flush a few times per second."""
+        """Queue the buffered records for writing to disk.
+
+        Call this method a few times per second.
+        """
         if self._parts:
             parts, self._parts, self._size = self._parts, [], 0
             self._submit(b"".join(parts))
@@ -73,7 +76,10 @@ class CallLog(_Log):
         code: int = 0,
         error: str = "",
     ) -> None:
-        """Append a completed unary request. ``response`` is recorded only if the gRPC status ``code`` is 0 (OK)."""
+        """Record a completed unary RPC.
+
+        ``response`` is recorded only if the gRPC status ``code`` is 0 (OK).
+        """
         number, is_redacted = self._origins.get(origin) or self._define(origin)
         if is_redacted:
             request = redact(origin.path, request, is_response=False)
@@ -88,7 +94,7 @@ class CallLog(_Log):
             self.flush()
 
     def open_stream(self, origin: Origin, time: float) -> int:
-        """Append the start of a streaming RPC, and return the number of the stream."""
+        """Record the start of a streaming RPC, and return the ID that this log assigns to the stream."""
         self._streams += 1
         if needs_redaction(origin.path):
             self._redacted_streams[self._streams] = origin.path
@@ -102,7 +108,10 @@ class CallLog(_Log):
         self._append(block_format.RESPONSE if is_response else block_format.REQUEST, time, body, stream)
 
     def close_stream(self, stream: int, time: float, code: int, error: str = "") -> None:
-        """Append the end of a stream. No message of the stream may follow."""
+        """Record the end of a streaming RPC.
+
+        The caller must not record any more messages for that stream.
+        """
         error = redact_error(self._redacted_streams.pop(stream, ""), error)
         self._append(block_format.CLOSED, time, error.encode(errors="replace"), stream, code)
 

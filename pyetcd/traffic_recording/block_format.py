@@ -59,7 +59,9 @@ class BlockEncoder:
         return COMPRESSED + zlib.compress(data, 1) if self._compress else STORED + data
 
     def frame(self, packed: bytes) -> bytes:
-        """Encrypt the result of ``pack`` if a key is set, and prepend its size and checksum.
+        """Build a file block from ``packed``, which is the output of the ``pack`` method.
+
+        The data is encrypted if an encryption key is set. The block starts with the data's size and checksum.
 
         The caller must write every returned block in order, because decryption depends on each block's sequence number.
         """

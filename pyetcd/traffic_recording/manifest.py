@@ -25,10 +25,10 @@ class Manifest:
         key_check: A public value that identifies the encryption key, or "" if the recording is not encrypted.
         recorder: The component that made the recording, either "proxy" or "server".
         server_version: The etcd version of the server whose traffic was recorded.
-        revision: The store's revision when the recording started. The recorded key changes begin at ``revision + 1``.
-            The recording's snapshot is at ``revision`` or later.
+        revision: The store's revision when the recording started. Changes to keys are recorded from ``revision + 1``
+            onward. The recording's snapshot is at ``revision`` or later.
         started: The Unix time at which the recording started.
-        clock: The value of the recorder's monotonic clock at ``started``.
+        clock: The value of the recorder's monotonic clock when the recording started.
     """
 
     id: str

@@ -1,4 +1,4 @@
-"""Parse the values of the options that limit a recording."""
+"""Parse the command-line options that set the limits of a traffic recording."""
 
 from __future__ import annotations
 

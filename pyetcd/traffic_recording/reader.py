@@ -111,7 +111,7 @@ class Recording:
 
         Each record is one of the following:
 
-        - The key changes of one revision.
+        - The puts and deletes of one revision.
         - A ``Poll``, with the cluster's leases, compact revision and auth revision.
         - A ``FinalHash`` of the data.
         - An ``End``, which is always the last record.

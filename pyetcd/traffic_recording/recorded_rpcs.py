@@ -10,7 +10,10 @@ from pyetcd.pb import election_pb2, health_pb2, lock_pb2, rpc_pb2
 
 
 class MessageTypes(NamedTuple):
-    """The message classes of an RPC, and whether the RPC streams in either direction."""
+    """The request class and response class of an RPC.
+
+    ``is_streaming`` is true if the client, the server or both send a stream of messages.
+    """
 
     request: Any
     response: Any

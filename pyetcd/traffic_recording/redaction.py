@@ -1,4 +1,4 @@
-"""Remove passwords and tokens from messages before the messages are written."""
+"""Remove passwords and tokens from gRPC messages before the messages are saved in a traffic recording."""
 
 from __future__ import annotations
 
