@@ -80,7 +80,7 @@ class Call(Protocol):
 
     @property
     def backlogged(self) -> bool:
-        """True while this call's connection has more than BACKLOG_BYTES of unsent data, counting all of its calls."""
+        """True while all RPCs on this RPC's connection together have more than BACKLOG_BYTES of unsent data."""
         raise NotImplementedError
 
     def reply(self, body: bytes) -> None:
@@ -123,5 +123,8 @@ class Call(Protocol):
         raise NotImplementedError
 
     def abandon(self, code: int, text: str) -> None:
-        """Abort the call from outside its handler. The client receives the status, and the handler is canceled."""
+        """Abort the RPC from outside its handler, and cancel the handler.
+
+        The client receives the gRPC status ``code`` and the message ``text``.
+        """
         raise NotImplementedError

@@ -86,19 +86,19 @@ class CallObserver:
         return start(call, *message)
 
     def observe(self, call: Call, seconds: float, message: Any) -> None:
-        """Arrange for a call that is already running to be reported when it ends.
+        """Start measuring an RPC that is already running. The measurements are reported when the RPC ends.
 
-        The call began ``seconds`` ago, and ``message`` is its request. The method does nothing if the call is already
+        The RPC began ``seconds`` ago, and ``message`` is its request. The method does nothing if the RPC is already
         being measured.
         """
         if call.observed is None:
             call.observed = ObservedCall(self, call, self.now() - seconds, message)
 
     def record_key_count(self, call: Call, message: Any, count: int, seconds: float) -> None:
-        """Record that a read has found ``count`` keys. Call this method just before sending the response.
+        """Record that a read request has found ``count`` keys. Call this method just before sending the response.
 
-        ``seconds`` is how long the read has taken so far. If the read is slower than ``slow_threshold``, the call is
-        reported when it ends, even if it was not being measured before.
+        ``seconds`` is how long the request has taken so far. If ``seconds`` exceeds ``slow_threshold``, the observer
+        starts tracking the RPC if necessary, so that the RPC is reported when it ends.
         """
         if seconds > self._slow_threshold:
             self.observe(call, seconds, message)

@@ -1,4 +1,4 @@
-"""A connection's timers and termination: deadlines, keepalive, graceful stop and errors."""
+"""Handles the deadlines, keepalive, graceful shutdown and errors of an HTTP/2 connection."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def fail(state: ConnectionState, code: ErrorCode, debug: str) -> None:
 
 
 def lost(state: ConnectionState) -> None:
-    """Cancel every call, because the transport has closed or will be closed without a GOAWAY."""
+    """Cancel every RPC, because the connection has closed or is about to close without a GOAWAY frame."""
     state.closing = True
     _cancel_all(state)
     state.output.frames.clear()

@@ -74,7 +74,10 @@ def on_unknown(state: ConnectionState, _stream: int, _flags: int, _payload: byte
 
 
 def on_priority(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
-    """Handle a PRIORITY frame. Priorities are ignored, but a stream that depends on itself is reset."""
+    """Handle an HTTP/2 PRIORITY frame.
+
+    The priority is ignored. If the frame declares that a stream depends on itself, that stream is reset.
+    """
     charge_rate_limit(state)
     if not stream:
         raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "PRIORITY on stream 0")

@@ -16,7 +16,7 @@ from pyetcd.transport.http2.grpc_method import Code
 
 
 class GrpcStatusError(Exception):
-    """The exception for an invalid request that fails only its own call. The connection stays open.
+    """A request is invalid, so its RPC fails. The connection stays open for other RPCs.
 
     The client receives the gRPC status ``code`` and the message ``text``.
     """

@@ -109,8 +109,8 @@ class Router(Protocol):
         """
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the copy of ``method`` that holds the metrics counters for a call with this ``metadata``.
+        """Return the Method object whose metrics should count a call with the given ``metadata``.
 
-        Each value of the ``client-api-version`` header has its own copy, because the metrics count each value
-        separately.
+        The metrics count calls separately for each value of the ``client-api-version`` header, so the router keeps one
+        copy of ``method`` per value.
         """

@@ -1,6 +1,6 @@
-"""Handles request headers in the general case. The common case has a fast path in connection.py.
+"""Handles the request headers that the fast path in connection.py cannot handle.
 
-This module assembles and validates header blocks, and creates a call for each accepted request.
+This module assembles and validates header blocks, and starts an RPC for each accepted request.
 """
 
 from __future__ import annotations

@@ -237,7 +237,10 @@ class HeaderDecoder:
             entries.appendleft(field)
 
     def _resize(self, block: bytes, position: int) -> int:
-        """Read a dynamic table size update, which must precede all fields. Return its end offset."""
+        """Resize the HPACK dynamic table according to the size update at ``position`` in ``block``.
+
+        Return the offset just after the update. The update must precede all header fields in the block.
+        """
         if block[position] == 0x3F:
             size, position = _integer(block, position, 5)
         else:

@@ -139,8 +139,8 @@ class TokenBucket:
     def spend(self, now: float, work: int = 0, cost: int = 1) -> None:
         """Take ``cost`` tokens from the bucket. Raises HTTP2ConnectionError if not enough tokens are left.
 
-        The argument ``work`` counts all requests and response DATA frames on the connection so far. The bucket gains
-        tokens for each of those, and also over time, so a busy client may send more frames.
+        ``work`` is the number of requests received plus the number of DATA frames sent on the connection so far. The
+        bucket refills over time. It also refills as ``work`` increases, so a busy client may send more frames.
         """
         self._tokens -= cost
         if self._tokens >= 0:

@@ -1,7 +1,7 @@
 """Sends response messages immediately if flow control allows, and otherwise buffers them.
 
-Each event loop iteration sends a limited amount of buffered data, called a burst. The calls take turns adding data to
-each burst, in round-robin order.
+Each event loop iteration sends a limited amount of buffered data, called a burst. If several RPCs have buffered data,
+they share each burst in round-robin order.
 """
 
 from __future__ import annotations
@@ -95,7 +95,11 @@ def send_pieces(output: Output, call: Stream, pieces: Sequence[bytes]) -> None:
 
 
 def send_data(output: Output, call: Stream, data: bytes) -> None:
-    """Send bytes of the response body, immediately if they fit in one frame and no earlier data is buffered."""
+    """Send ``data`` as part of the response body.
+
+    The data is sent immediately if it fits in one frame, flow control allows it, and no earlier data is waiting.
+    Otherwise, the data is buffered.
+    """
     size = len(data)
     send_buffer = call.send_buffer
     if (
@@ -201,10 +205,10 @@ def _pump(output: Output) -> None:
 
 
 def _push(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
-    """Send up to SLICE bytes of one call's buffered response data.
+    """Send up to SLICE bytes of the buffered response data of one RPC (``call``).
 
-    If the call has more data, it moves to the end of ``output.waiting``, so that the other calls can send first. If
-    flow control allows the call to send nothing, the call moves to ``output.stalled`` instead.
+    If data remains, the function moves the RPC to the end of the queue ``output.waiting``, so that other RPCs can send
+    first. If flow control blocks the RPC, the function moves the RPC to ``output.stalled`` instead.
     """
     limit = min(SLICE, output.room, output.initial_window + call.credit)
     if send_buffer and limit <= 0:
@@ -246,7 +250,10 @@ def _push_frames(output: Output, call: Stream, send_buffer: SendBuffer, limit: i
 
 
 def _compress(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
-    """Compress up to COMPRESSION_SLICE bytes for a call, and then move the call to the end of ``output.waiting``."""
+    """Compress up to COMPRESSION_SLICE bytes of an RPC's response.
+
+    The RPC then moves to the end of the queue ``output.waiting``, so that other RPCs can send their responses.
+    """
     before = call.pending
     try:
         more = send_buffer.compress()

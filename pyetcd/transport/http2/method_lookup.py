@@ -215,10 +215,9 @@ class RequestResolver:
         headers.fast_path = usual and (method.kind is not Kind.BIDI or headers.phase is CallPhase.STREAM_IDLE)
 
     def _start_admitted(self, metadata: Metadata, method: Method, call: Call, *message: bytes) -> Inbound | None:
-        """Start a call if the router allows it, and otherwise fail the call with the router's status.
+        """Start an RPC if ``Router.admit`` allows it. Otherwise, fail the RPC with the status from ``admit``.
 
-        The router is asked for every call, because the answer can change, for example when the cluster loses its
-        leader.
+        The decision is not cached, because it can change, for example when the cluster loses its leader.
         """
         rejection = self._router.admit(metadata, method)
         if rejection is None:
@@ -269,7 +268,10 @@ def _content_length(fields: tuple[Field, ...]) -> int | None:
 
 
 def _response_content_type(fields: tuple[Field, ...]) -> bytes | str:
-    """Return the response's content-type as bytes, or an error message if the request's content-type is not gRPC."""
+    """Return the content-type to use in the response to a gRPC request, as bytes.
+
+    If the request does not have a gRPC content-type, return an error message as a str instead.
+    """
     good: bytes | None = None
     bad = b""
     for name, value in fields:

@@ -185,7 +185,7 @@ class Output:
         self._granted = self.room = room if room > 0 and self.writable else 0
 
     def transport_writable(self, writable: bool) -> None:
-        """Pause sending when the transport's write buffer is full, and resume sending when ``writable`` is true."""
+        """Resume sending if ``writable`` is true, or pause sending if the transport's write buffer is full."""
         used = self._granted - self.room
         self._window -= used
         self._burst -= used
@@ -195,13 +195,16 @@ class Output:
             self.notify()
 
     def new_burst(self) -> None:
-        """Reset the limit on DATA bytes per socket write. Call this method after taking the output for one write."""
+        """Reset the budget of DATA frame bytes for the next socket write.
+
+        Call this method each time the buffered output is collected for a socket write.
+        """
         self._window -= self._granted - self.room
         self._burst = BURST
         self._update_room()
 
     def window_update(self, increment: int) -> None:
-        """Apply the peer's WINDOW_UPDATE for the connection."""
+        """Grow the connection's flow-control window by ``increment`` bytes, in response to a WINDOW_UPDATE frame."""
         used = self._granted - self.room
         self._burst -= used
         self._window += increment - used

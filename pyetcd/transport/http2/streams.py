@@ -1,4 +1,7 @@
-"""The request lifecycle that all frame types share: state transitions, starting handlers and ending requests."""
+"""Tracks the states of HTTP/2 streams, starts request handlers and ends requests.
+
+The code for every frame type uses these functions.
+"""
 
 from __future__ import annotations
 

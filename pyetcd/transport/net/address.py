@@ -26,7 +26,10 @@ class Address(NamedTuple):
 
 
 class CannotListen(OSError):
-    """The operating system rejected a listen address. The message matches Go's."""
+    """The server cannot listen on an address.
+
+    The error message has the same text as in a Go program.
+    """
 
 
 def parse_url(url: str) -> Address:

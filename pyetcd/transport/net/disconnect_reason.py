@@ -1,4 +1,4 @@
-"""Describes why a connection was lost, from the reason that Twisted passes to protocols."""
+"""Converts the ``reason`` argument of Twisted's ``connectionLost`` to readable text."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from twisted.internet.error import ConnectionDone
 
 
 def describe_cause(reason: Any) -> str:
-    """Return a short description of the cause, or an empty string if the peer closed the connection cleanly."""
+    """Return a short description of why a connection ended, or "" if the connection was closed cleanly."""
     if reason is None or reason.check(ConnectionDone):
         return ""
     return " ".join(map(str, reason.value.args)) or "connection lost"

@@ -72,7 +72,10 @@ class Session(Protocol):
     def writeConnectionLost(self) -> None: ...
 
     def pauseProducing(self) -> None:
-        """Stop writing because the transport is full. Also stop reading, so that responses do not accumulate."""
+        """Stop writing to the socket, because the transport's write buffer is full.
+
+        Also stop receiving requests, so that unsent responses do not accumulate.
+        """
         self.connection.transport_writable(False)
         self.transport.pauseProducing()
 
@@ -123,7 +126,7 @@ class Session(Protocol):
             self._finish()
 
     def tick(self, now: float) -> None:
-        """Run the connection's due timers."""
+        """Run any timers of the HTTP/2 connection that are due at the time ``now``."""
         self.connection.tick(now)
         if not self._dirty and self._wants_flush():
             self.flush()
@@ -137,7 +140,10 @@ class Session(Protocol):
         self.transport.abortConnection()
 
     def _finish(self) -> None:
-        """Shut down the write half now. Close the connection after LINGER seconds, or when the client closes it."""
+        """Shut down the sending side of the socket.
+
+        The connection closes completely after LINGER seconds, or earlier if the client disconnects.
+        """
         if self._finishing:
             return
         self._finishing = True

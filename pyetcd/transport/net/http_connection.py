@@ -1,4 +1,4 @@
-"""An HTTP/1.1 connection on a port."""
+"""Wraps an HTTP/1.1 connection so that the server can track the connection and close it at shutdown."""
 
 from __future__ import annotations
 

@@ -106,7 +106,7 @@ class Connections:
             connection.abort()
 
     def _abort_remaining(self) -> None:
-        """Abort the remaining connections, and allow them a short time to close before the graceful stop completes."""
+        """Abort the connections that are still open during shutdown, and give them a short time to close."""
         self._cancel_limit = self.loop.later(ABORT_WAIT_SECONDS, self._end)
         self.abort()
 

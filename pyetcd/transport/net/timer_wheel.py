@@ -70,7 +70,7 @@ class TimerWheel:
         self._armed = inf
 
     def _arm(self) -> None:
-        """Set the event loop timer to fire when the earliest scheduled targets are due."""
+        """Set the event loop's timer to the earliest deadline in this timer wheel."""
         timestamp = self._order[0] * GRANULARITY if self._order else inf
         if timestamp >= self._armed:
             return

@@ -191,7 +191,10 @@ class ServerHandshake(Protocol):
         return Session(self._port, peer, new_connection)
 
     def _switch_protocol(self, successor: Protocol | None) -> None:
-        """Pass the connection to ``successor``, or close it if ``successor`` is None."""
+        """Hand the TLS connection to the protocol ``successor``.
+
+        If ``successor`` is None, close the connection.
+        """
         tls = self._tls
         assert tls is not None
         self._done = True

@@ -1,1 +1,4 @@
-"""Certificates, TLS contexts and etcd's handshake checks. The net package handles the connections."""
+"""TLS certificates, TLS contexts, and the checks that etcd performs during a handshake.
+
+The package ``pyetcd.transport.net`` handles the connections themselves.
+"""

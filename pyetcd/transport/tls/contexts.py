@@ -99,7 +99,7 @@ def _no_password() -> str:
 
 
 def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
-    """Load the certificate and the key that this member presents into ``context``.
+    """Load this member's certificate and private key into ``context``.
 
     Raises TLSError if a file is unreadable or invalid, the key is encrypted, or the key does not belong to the
     certificate.

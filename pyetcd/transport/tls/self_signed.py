@@ -1,4 +1,7 @@
-"""Creates a self-signed certificate for --auto-tls and --peer-auto-tls. Later starts reuse the certificate."""
+"""Creates a self-signed certificate for --auto-tls and --peer-auto-tls.
+
+The server reuses the certificate after a restart.
+"""
 
 from __future__ import annotations
 

@@ -41,7 +41,7 @@ class TLSInfo(NamedTuple):
         return bool(self.trusted_ca_file) or self.client_cert_auth
 
     def __str__(self) -> str:
-        """Return the text of the log field ``tls-info``."""
+        """Format these TLS settings for the ``tls-info`` field of a log message."""
         return (
             f"cert = {self.cert_file}, key = {self.key_file}, client-cert={self.client_cert_file}, "
             f"client-key={self.client_key_file}, trusted-ca = {self.trusted_ca_file}, "

@@ -1,4 +1,4 @@
-"""A listening socket of the reactor."""
+"""The listening socket class of pyetcd's asyncio-based Twisted reactor."""
 
 from __future__ import annotations
 

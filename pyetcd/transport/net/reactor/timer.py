@@ -1,4 +1,4 @@
-"""An event loop timer with the interface that Twisted's ``callLater`` returns."""
+"""An event loop timer that has the same interface as the result of Twisted's ``callLater``."""
 
 from __future__ import annotations
 

@@ -131,9 +131,9 @@ class LoopTransport(asyncio.Protocol):
     # -- reading ---------------------------------------------------------------------------------------------------
 
     def _deliver_unread(self) -> None:
-        """Pass the rest of a large socket read to the protocol, a piece at a time.
+        """Deliver the buffered incoming data to the protocol in small pieces.
 
-        One read may contain thousands of requests. To avoid blocking the event loop, the method stops after
+        The data may contain thousands of requests. To avoid blocking the event loop, the method stops after
         TIME_SLICE_SECONDS and leaves any remaining data for the next iteration.
         """
         self._reads_soon = False
