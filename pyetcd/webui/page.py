@@ -38,7 +38,10 @@ def read_asset(package: str, name: str) -> str:
 
 
 def _policy(script: str) -> str:
-    """Return a Content-Security-Policy that allows only the page's own script, no external resources and no framing."""
+    """Return the page's Content-Security-Policy.
+
+    The policy allows only the page's own script. It forbids loading external resources and showing the page in a frame.
+    """
     digest = base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
     return (
         f"default-src 'none'; script-src 'sha256-{digest}'; style-src 'unsafe-inline'; connect-src 'self'; "
