@@ -26,7 +26,10 @@ TARGET = ROOT.parent / "pyetcd" / "pb"
 
 
 def compile_into(directory: Path) -> None:
-    """Run protoc over every file and rewrite the result for the private pool."""
+    """Compile ``protos/etcd/*.proto`` into Python modules in ``directory``.
+
+    The generated code is rewritten to use pyetcd's own protobuf descriptor pool instead of the default pool.
+    """
     names = sorted(str(p.relative_to(ROOT)) for p in (ROOT / "etcd").glob("*.proto"))
     args = ["protoc", f"-I{ROOT}", f"--python_out={directory}", f"--pyi_out={directory}", *names]
     if protoc.main(args) != 0:
@@ -37,7 +40,7 @@ def compile_into(directory: Path) -> None:
 
 
 def adapt(text: str, *, stub: bool) -> str:
-    """Point a generated module at the private pool and make its imports relative."""
+    """Rewrite generated protobuf code to use relative imports and pyetcd's own descriptor pool."""
     text = re.sub(r"^from etcd import ", "from . import ", text, flags=re.M)
     if stub:
         return text

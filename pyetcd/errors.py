@@ -164,7 +164,7 @@ NotSupportedForLearner = LearnerRefuses
 
 
 class NotEnoughStarted(StateConflict):
-    """The membership change was rejected, because too few voting members have started to form a quorum afterward."""
+    """The membership change was rejected, because the cluster would have too few started voters for a quorum."""
 
 
 class UnhealthyCluster(StateConflict):
@@ -186,7 +186,7 @@ class NoSpace(StateConflict):
 class Corrupt(StateConflict):
     """The cluster's CORRUPT alarm is active, typically because the members' data hashes differ.
 
-    Compare ``DamagedState``, which means that one member cannot read its own database.
+    This error differs from ``DamagedState``, which means that one member cannot read its own database.
     """
 
 
@@ -247,7 +247,10 @@ class VerifyOnly(Denied):
 
 
 class InvalidKey(Denied):
-    """The key for signing auth tokens does not match the signing method. The gRPC status code is Unknown."""
+    """The key for signing auth tokens does not match the signing method.
+
+    Clients receive this error with gRPC status code 2 (``UNKNOWN``).
+    """
 
 
 class AuthNotEnabled(StateConflict):
@@ -302,7 +305,7 @@ class Unavailable(EtcdError):
 
 
 class NoLeader(Unavailable):
-    """The member knows of no leader, and the request requires a leader."""
+    """The request requires a leader, but the member does not currently see a leader."""
 
 
 class LeaderChanged(Unavailable):
@@ -310,13 +313,16 @@ class LeaderChanged(Unavailable):
 
 
 class ProposalDropped(Unavailable):
-    """The leader dropped the proposal because it is transferring leadership. The gRPC status code is Unknown."""
+    """The leader dropped the proposal because a leadership transfer is in progress.
+
+    The server reports this error with the gRPC status code ``UNKNOWN``.
+    """
 
 
 class DeadlineExceeded(Unavailable):
     """A proposal timed out before it could be submitted to Raft, because the cluster has no leader.
 
-    The name is that of the gRPC status code that the client receives. ``Timeout`` is the general timeout error.
+    The client receives the gRPC status code ``DEADLINE_EXCEEDED``. For the general timeout error, see ``Timeout``.
     """
 
 

@@ -133,7 +133,10 @@ def etcd_release() -> str:
 
 
 def _bypass_proxy(request: pytest.FixtureRequest) -> None:
-    """Exempt 127.0.0.1 from any proxy in the environment, so that every client in the test can reach the server."""
+    """Set environment variables such as ``no_proxy``, so that clients bypass any HTTP proxy for 127.0.0.1.
+
+    Otherwise, some clients in the test could not reach the server.
+    """
     from pyetcd.launch.proxies import exceptions
 
     changed = pytest.MonkeyPatch()

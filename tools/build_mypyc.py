@@ -33,7 +33,10 @@ def is_current() -> bool:
 
 @cache
 def server_path() -> str:
-    """Return the path of the ``pyetcd`` command to run: the mypyc build if it is up to date, or else pure Python."""
+    """Return the path of the ``pyetcd`` executable.
+
+    The function selects the mypyc build if that build is up to date, and the pure-Python build otherwise.
+    """
     return str(SERVER if is_current() else Path(sys.executable).with_name("pyetcd"))
 
 

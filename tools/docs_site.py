@@ -33,7 +33,7 @@ PLACEHOLDER = re.compile(r"<!-- generated: ([\w-]+) -->")
 
 
 def on_files(files: Any, config: Any) -> None:
-    """Add the pages that are stored outside ``docs/``."""
+    """Add the pages from outside ``docs/`` to the MkDocs site."""
     from mkdocs.structure.files import File  # type: ignore[import-not-found,unused-ignore]
 
     for source, page in PROJECT_PAGES.items():

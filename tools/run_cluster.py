@@ -130,7 +130,7 @@ class ClusterRunner:
             timer.start()
 
     def _print_summary(self) -> None:
-        """Once there is a leader, print the role and address of each running member, and a command to try."""
+        """Wait for a leader, and then print each running member's role and address and a sample etcdctl command."""
         roles: dict[Member, str] = {}
         while not roles or not all(roles.values()):
             time.sleep(POLL_SECONDS)
@@ -145,7 +145,7 @@ class ClusterRunner:
 
 
 def print_line(text: str) -> None:
-    """Print a line with a single write, because several threads print."""
+    """Print a line in a single write call, so that output from different threads is not interleaved."""
     print(f"{text}\n", end="", flush=True)
 
 
