@@ -23,7 +23,7 @@ def add_indexes(storage: Storage, read_rows: RowReader) -> None:
     """Build the missing key indexes of an archive, and delete the indexes of files that no longer exist.
 
     No new index is started after ROUND_SECONDS, so a large backlog takes several calls. ``read_rows`` is a function
-    that reads the changes in a snapshot file.
+    that reads the key revisions that are stored in a snapshot file.
 
     Raises BackupError if the archive cannot be opened, if a listed file disappears, or if this process has lost the
     archive's lock. Raises OSError if a storage operation fails.

@@ -60,7 +60,9 @@ def _parse_route(text: str, access: AccessSettings, has_certificate: bool) -> Ro
     if (address.scheme == "https" or endpoint.secure) and not has_certificate:
         raise RecordingError(f"the route {text} uses TLS, so --cert-file and --key-file are required")
     if address.scheme == "http" and endpoint.secure:
-        raise RecordingError(f"invalid route {text!r}: the member uses TLS, so LISTEN must also use https://")
+        raise RecordingError(
+            f"invalid route {text!r}: the member uses TLS, so the proxy's address (before the =) must also use https://"
+        )
     if endpoint.target.replace("[", "").replace("]", "") == f"{address.host}:{address.port}":
         raise RecordingError(
             f"invalid route {text!r}: both sides of LISTEN=MEMBER are the same address. Use another port for LISTEN"

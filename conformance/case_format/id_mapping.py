@@ -156,7 +156,7 @@ class IdMapping:
         return message
 
     def translate_response(self, body: bytes, message_type: type[Message]) -> bytes:
-        """Return a serialized response with the server's IDs and counters replaced by those in etcd's recordings.
+        """Translate the IDs, revisions and other counters in a serialized response to the test case's values.
 
         If ``body`` cannot be parsed as ``message_type``, return ``body`` unchanged.
         """

@@ -20,7 +20,7 @@ def record(case: Case, target: Target) -> CaseResult:
     """Run a test case on ``target``, and save the responses in the case's file as the expected responses.
 
     The function runs the case a second time, and writes the file only if the responses are the same. Return the result
-    of the second run, or of the first run if that run was skipped or could not finish.
+    of the second run. If the first run was skipped or could not finish, return its result instead.
     """
     fresh = copy.deepcopy(case)
     for step in fresh.steps:

@@ -32,8 +32,8 @@ def check_revisions(cluster: Cluster) -> int:
         listed = ", ".join(f"{each} on {node.name}" for node, each in zip(cluster.nodes, found, strict=True))
         raise Violated(
             CONSISTENT,
-            f"a put was acknowledged at revision {revision}, but not every member has the put at that revision: "
-            f"{listed}",
+            f"a put was acknowledged at revision {revision}, but some members do not return the written key at that "
+            f"revision: {listed}",
         )
     return revision
 

@@ -121,7 +121,7 @@ class Workload:
     def save_history(self) -> int:
         """Save the store's events for the checks at the end of the test round, and return the last saved revision.
 
-        The method writes a marker key, and then reads all events up to that write through a watch.
+        The method writes a marker key, and then uses a watch to read all events up to the marker.
 
         Raises:
             NotReady: If a member has exited, or the cluster does not serve requests before ``Cluster.retry`` times out.

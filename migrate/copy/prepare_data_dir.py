@@ -147,8 +147,8 @@ class DataDirPreparer:
             if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
                 raise
             self.errors.log.warn(
-                "mirror: the --from URLs now lead to a different or unrecognized cluster; restarting the migration "
-                "to copy that cluster",
+                "mirror: cannot confirm that the --from URLs still belong to the original source cluster. The "
+                "migration starts over and copies the cluster that now responds",
                 problem=str(problem),
             )
             self._switch_source()

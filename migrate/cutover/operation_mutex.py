@@ -60,7 +60,7 @@ class OperationLock:
             raise MigrateError("the migration process is shutting down")
 
     def shorten_timeout(self, cluster: ClusterClient) -> None:
-        """Shorten the request timeout of the client ``cluster`` if the process is shutting down."""
+        """Shorten the timeout for requests to ``cluster`` if the process is shutting down."""
         if self.shutdown.is_set():
             cluster.retry_timeout = min(cluster.retry_timeout, SHUTDOWN_TIMEOUT_SECONDS)
 

@@ -72,9 +72,9 @@ class PrimaryLease:
         takes_writes = self.state_file.state is State.REVERSING
         if takes_writes and self.lease_id and self.state_file.get("home") != home and self._is_renewed():
             raise MigrateError(
-                f"the member {self.state_file.get('claim')['name']} is already running and accepting writes. Its data "
-                f"directory and {self.state_file.data_dir} are copies of each other, and only one copy can be in use. "
-                "Stop the running member first"
+                f"the member {self.state_file.get('claim')['name']} is already running and accepting writes. That "
+                f"member uses another copy of the data directory {self.state_file.data_dir}. Stop the running member "
+                "first"
             )
         if self.state_file.path.exists():
             with suppress(OSError):  # without this record, the next start observes the lease for a few seconds

@@ -1,7 +1,7 @@
 """Unblock writes to the source cluster after a killed migration process has left them blocked.
 
-The next ``pyetcd migrate`` command on the same data directory uses this module. The module reads from the state file
-how the writes were blocked.
+The next ``pyetcd migrate`` command on the same data directory uses this module. The state file records how the
+writes were blocked.
 
 The caller must hold the lock on the data directory, which proves that no migration process is running. A running
 migration process unblocks the source itself.

@@ -153,8 +153,8 @@ def reverse_pairs(view: ClusterView, pairs: Sequence[MemberPair]) -> list[Member
 def _reverse_pair(view: ClusterView, pair: MemberPair) -> MemberPair:
     if not pair.old.name:
         raise MigrateError(
-            f"cannot reverse the replacement, because the state file does not record which member {pair.joins.name} "
-            "replaced. Pass one --new NAME=CLIENT_URL,PEER_URL for each member that should join the cluster"
+            "cannot reverse the replacement, because the state file does not name the member that was replaced by "
+            f"{pair.joins.name}. Pass one --new NAME=CLIENT_URL,PEER_URL for each member that should join the cluster"
         )
     new = pair.new_member(view)
     is_there = not pair.has_left(view) and not pair.stays

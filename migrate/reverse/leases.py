@@ -138,8 +138,9 @@ class LeaseReplicator:
     def _revoke_empty(self, leases: list[int]) -> None:
         """Revoke the leases with the IDs in ``leases`` in the destination cluster.
 
-        The caller passes leases that no longer exist in the original cluster. The method skips a lease that still has
-        keys in the destination, because revoking it would delete those keys. Only replication may delete keys.
+        The caller passes leases that no longer exist in the replicated cluster. The method skips a lease that still has
+        keys in the destination, because revoking it would delete those keys. The keys must remain until their deletion
+        is replicated.
         """
         empty = [each.ID for each in describe_leases(self.destination, leases, keys=True) if not each.keys]
         with self._lock:

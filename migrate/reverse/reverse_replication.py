@@ -243,8 +243,8 @@ class ReverseReplicator:
             self.external_writes += max(extra_revisions, 0)
             self.log.warn(
                 "mirror: the revision numbers of the old cluster and this member have diverged. Replication "
-                "continues, and no action is needed. If you roll back, this member automatically copies the old "
-                "cluster's data again",
+                "continues, and no action is needed. A rollback is still possible. After a rollback, this member "
+                "becomes a mirror again and starts with a new full copy",
                 foreign_writes=self.external_writes,
             )
             self._save_position()

@@ -9,8 +9,8 @@ class Layer(IntEnum):
     """The position of a gRPC interceptor in the interceptor chain. A request passes through the layers in this order.
 
     Pass a Layer to ``ServiceRouter.intercept`` to install an interceptor. The comment on each layer names the module
-    that installs its interceptor. A single node normally has only one interceptor, in the ``OBSERVERS`` layer, which
-    times and logs requests.
+    that installs the layer's interceptor. A single node normally has only one interceptor, in the ``OBSERVERS`` layer,
+    which times and logs requests.
     """
 
     LEARNER = auto()  # a learner rejects nearly all requests (server.py)

@@ -160,7 +160,7 @@ def test_service_registration_is_retried_until_it_succeeds() -> None:
 
 
 @pytest.mark.parametrize("moment", ["LeaseKeepAlive", "LeaseGrant"])
-def test_service_is_not_registered_again_after_its_registration_is_closed(moment: str) -> None:
+def test_service_is_not_registered_again_after_the_registration_object_is_closed(moment: str) -> None:
     def close(name: str) -> None:
         if name == moment:
             member.closed = True

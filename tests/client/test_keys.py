@@ -78,7 +78,7 @@ def test_paginated_items_come_from_one_revision(client: Client) -> None:
 
 
 @pytest.mark.parametrize("order", get_args(Order))
-def test_items_are_sorted_in_every_supported_order(client: Client, order: Order) -> None:
+def test_items_are_returned_in_the_requested_sort_order(client: Client, order: Order) -> None:
     """All pages come from one revision, and page boundaries fall between keys of the same transaction."""
     random = Random(order)
     for _ in range(4):

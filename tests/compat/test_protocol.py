@@ -62,7 +62,7 @@ def test_client_program_can_request_a_server_restart(tmp_path: Path) -> None:
     assert (found.lines_for("kv"), len(restarts)) == (("restarted",), 1)
 
 
-def test_client_program_that_fails_hangs_or_is_skipped_is_reported_with_the_reason(tmp_path: Path) -> None:
+def test_result_gives_the_reason_if_a_client_program_fails_or_hangs_or_is_skipped(tmp_path: Path) -> None:
     assert run_script(tmp_path, "print('kv: 1'); raise SystemExit('broken')").failure == "exit status 1 | broken"
     assert run_script(
         tmp_path, "import time; print('kv: 1', flush=True); time.sleep(60)", seconds=1

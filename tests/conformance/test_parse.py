@@ -99,7 +99,7 @@ def test_every_documented_compatibility_pitfall_has_a_conformance_case() -> None
 
 
 @pytest.mark.parametrize("case", load_all(), ids=lambda case: case.name)
-def test_rendering_a_case_reproduces_its_file(case) -> None:  # type: ignore[no-untyped-def]
+def test_parsing_and_serializing_a_case_file_gives_the_original_text(case) -> None:  # type: ignore[no-untyped-def]
     """This shows that the decoded text in the file matches the recorded bytes."""
     assert render(case) == case.path.read_text(encoding="utf-8")
 

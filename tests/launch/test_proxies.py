@@ -23,7 +23,7 @@ LOCAL = "localhost,127.0.0.1,::1"
         ({"http_proxy": "p", "no_proxy": "*"}, {}),
     ],
 )
-def test_localhost_is_added_to_the_proxy_exceptions_when_a_proxy_is_set(
+def test_localhost_is_added_to_the_no_proxy_variable_when_a_proxy_is_set(
     environment: dict[str, str], added: dict[str, str]
 ) -> None:
     assert exceptions(environment) == added

@@ -94,7 +94,7 @@ def test_member_reports_an_election_in_progress_when_the_leader_becomes_unknown(
         assert (world.member.leader, world.member.availability.phase) == (leader, phase)
 
 
-def test_member_rejects_proposals_and_remembers_the_disk_error_if_stopped_after_a_disk_failure() -> None:
+def test_member_rejects_proposals_and_reports_the_error_after_a_disk_failure_and_a_stop() -> None:
     assert bring(Availability(ignore), Phase.READ_ONLY).proposal_error is FULL
     stopping = bring(Availability(ignore), Phase.READ_ONLY)
     stopping.transition(Event.STOPPED)

@@ -74,7 +74,7 @@ def test_reverse_replication_does_not_count_its_own_split_transaction_as_writes_
     assert (status["lockstep"], status.get("foreign_writes", 0)) == (False, direct_writes)
 
 
-def test_failure_to_save_an_overwritten_value_logs_a_warning_with_the_key_and_revision(tmp_path):
+def test_failure_to_back_up_an_overwritten_value_logs_a_warning_with_the_key_and_revision(tmp_path):
     old_cluster, troubles = Mock(), Mock()
     old_cluster.range.return_value = rpc.RangeResponse(kvs=[{"key": b"key", "value": b"direct", "mod_revision": 5}])
     ReplacedKeys(old_cluster, tmp_path / "missing directory", troubles).save_after_overwrite(b"key", 7)

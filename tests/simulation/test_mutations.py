@@ -26,5 +26,5 @@ def test_bug_injection_restores_the_original_methods_when_it_ends(name: str) -> 
 
 
 @pytest.mark.parametrize("name", COMMON)
-def test_simulator_finds_each_easily_triggered_injected_bug_within_20_runs(name: str) -> None:
+def test_simulator_finds_the_simpler_injected_bugs_within_20_runs(name: str) -> None:
     assert COMMON[name] in str(first_detection(name, range(1, 21)))

@@ -17,7 +17,7 @@ MAX_CACHED_ORIGINS: Final = 64
 
 
 class _Direction:
-    """The parser state for the frames that either the client or the server sends.
+    """The parser state for one direction of an HTTP/2 connection.
 
     ``block`` is the header block that has arrived so far. ``flags`` holds the flags of that block's first frame.
     """

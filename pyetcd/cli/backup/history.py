@@ -51,8 +51,8 @@ def show_history(args: argparse.Namespace) -> int:
         return NOT_FOUND
     if args.deleted and not args.json:
         print(
-            f"To read a deleted key, run 'pyetcd backup serve {shlex.quote(args.archive)}' with the options that are "
-            "listed for that key, next to the label 'before:'.",
+            f"To read a deleted key, run 'pyetcd backup serve {shlex.quote(args.archive)}' and add the options that "
+            "are shown after 'before:' for that key.",
             file=sys.stderr,
         )
     return 0

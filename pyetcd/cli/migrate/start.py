@@ -125,8 +125,8 @@ class StartCommand:
             self._restart()
         if closed := leftover_fence_message(self._state_file):
             self._log.error(
-                f"mirror: {closed}. To unblock writes, run this command, which also prints the status: pyetcd migrate "
-                f"status --data-dir {shlex.quote(str(self._choices.data_dir))}"
+                f"mirror: {closed}. The status command unblocks writes before it prints the status, so run: pyetcd "
+                f"migrate status --data-dir {shlex.quote(str(self._choices.data_dir))}"
             )
         if self._options.once and status == 0:
             status = self._report_copy()

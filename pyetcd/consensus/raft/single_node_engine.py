@@ -1,7 +1,7 @@
 """The Raft engine for a cluster with one voter. It assigns the same terms and indexes as etcd.
 
 A single voter needs no messages, because it is its own quorum. The engine only has to order the writes and to assign
-terms and indexes, which clients and tools can see. A new member is in term 2 at index 2 before its first proposal
+terms and indexes, which clients and tools can see. A new cluster is in term 2 at index 2 before its first proposal
 (docs/protocol/membership.md#fresh-cluster-numbers).
 
 The engine passes through three roles:

@@ -65,7 +65,10 @@ def read_resolv_conf(path: str) -> ResolverConfig:
 
 
 def _is_address(fields: Sequence[str]) -> bool:
-    """Return whether the first item of ``fields`` is an IP address. Go ignores name servers that are given by name."""
+    """Return whether the first item of ``fields`` is an IP address.
+
+    Like etcd, pyetcd ignores a DNS server that resolv.conf lists by host name.
+    """
     try:
         return bool(fields and ipaddress.ip_address(fields[0]))
     except ValueError:

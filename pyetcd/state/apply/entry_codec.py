@@ -39,7 +39,10 @@ _match_id: Final[Callable[[bytes, int], re.Match[bytes] | None]] = re.compile(
 
 
 def encode(field: str, request: bytes, request_id: int, caller: Caller | None = None) -> bytes:
-    """Encode an InternalRaftRequest with ``request`` in ``field``. The header has ``request_id`` and ``caller``."""
+    """Wrap ``request`` in an InternalRaftRequest, and return the encoded message.
+
+    ``field`` names the protobuf field for the request, such as "put". The header holds ``request_id`` and ``caller``.
+    """
     if request_id < _IDS_APART:
         ident = _ID_TAG + varint(request_id)
     else:
@@ -77,7 +80,7 @@ def _parse(data: bytes) -> internal.InternalRaftRequest:
 
 
 def decode(data: bytes) -> tuple[str, Any, Caller]:
-    """Decode an entry's payload, and return the request's field name, the request message and the caller.
+    """Decode an entry's payload, and return the request type (such as "put"), the request and the user's identity.
 
     Raises ValueError if the payload contains no request. A healthy member never writes such an entry.
     """

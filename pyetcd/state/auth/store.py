@@ -1,6 +1,6 @@
 """Manages users, roles and their permissions (docs/protocol/auth.md).
 
-records.py stores the records in the backend.
+records.py stores the users and roles in the backend.
 """
 
 from __future__ import annotations

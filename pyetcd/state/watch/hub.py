@@ -169,8 +169,8 @@ class WatchHub(WatchRegistry):
     def _queue_for_watcher(self, watcher: Watcher, revision: int, header: bytes, events: Sequence[SharedEvent]) -> None:
         """Queue a revision's events for a synced watcher, subject to the watcher's filters.
 
-        If the watcher's stream is full, the watcher is paused instead (the VICTIM state). The watcher catches up from
-        the history after the client has read its backlog.
+        If the watcher's stream is full, the watcher is paused instead. etcd calls such a watcher a victim. The
+        watcher catches up from the history after the client has read the buffered responses.
         """
         if revision < watcher.next_revision or watcher.state is not WatcherState.SYNCED:
             return

@@ -134,7 +134,9 @@ def on_settings(state: ConnectionState, stream: int, flags: int, payload: bytes)
 def _parameters(payload: bytes) -> list[tuple[int, int]]:
     """Validate all parameters of a SETTINGS frame, and return them in order."""
     if len(payload) % 6:
-        raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS length is not a multiple of six bytes")
+        raise HTTP2ConnectionError(
+            ErrorCode.FRAME_SIZE_ERROR, "the length of a SETTINGS frame is not a multiple of six bytes"
+        )
     parameters = list(SETTING.iter_unpack(payload))
     for name, value in parameters:
         if name == ENABLE_PUSH and value > 1:

@@ -1,6 +1,6 @@
 """Tracks the states of HTTP/2 streams, starts request handlers and ends requests.
 
-The code for every frame type uses these functions.
+All frame handlers share these functions.
 """
 
 from __future__ import annotations

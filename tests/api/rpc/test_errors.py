@@ -26,7 +26,7 @@ def test_error_messages_have_the_etcdserver_prefix_and_are_distinct() -> None:
     assert len(set(texts)) == len(texts)
 
 
-def test_unknown_is_the_default_grpc_status_code_for_an_error() -> None:
+def test_error_without_its_own_grpc_status_code_gets_the_default_code() -> None:
     """The status keeps the message of the error."""
     assert status(errors.NotPrimaryLessor()) == (Code.UNKNOWN, "not a primary lessor")
     assert status(ValueError("plain")) == (Code.UNKNOWN, "plain")

@@ -10,7 +10,7 @@ from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 
 @pytest.mark.parametrize("retry_error", [None, MigrateError("no leader")], ids=["retry succeeds", "retry must wait"])
-def test_member_replacement_is_no_longer_reported_as_stalled_if_the_error_does_not_recur(retry_error):
+def test_member_replacement_clears_its_stalled_status_after_a_temporary_error(retry_error):
     errors, stalls_before_retry = ErrorTracker(Mock()), []
 
     def poll():

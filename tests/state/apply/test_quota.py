@@ -118,7 +118,7 @@ def machine(quota: Quota) -> StateMachine:
     return StateMachine(*parts, quota)
 
 
-def test_state_machine_applies_a_write_that_exceeds_the_quota_and_reports_the_excess() -> None:
+def test_state_machine_applies_a_write_above_the_quota_and_flags_the_result() -> None:
     """The member uses this report to return an error to the client."""
     full = machine(Quota(lambda: 4096, 4096, 1000))
     outcome = full.apply("put", rpc.PutRequest(key=b"k", value=b"v"), 0.0)

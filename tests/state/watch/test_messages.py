@@ -28,7 +28,7 @@ def header(revision: int) -> ResponseHeader:
 
 @check
 @given(IDS, REVISIONS)
-def test_watch_responses_without_events_are_encoded_as_protobuf_encodes_them(id: int, revision: int) -> None:
+def test_watch_responses_without_events_match_the_output_of_the_protobuf_library(id: int, revision: int) -> None:
     head = revision_header(revision)
     made = {
         responses.created(head, id): WatchResponse(header=header(revision), watch_id=id, created=True),

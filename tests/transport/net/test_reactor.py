@@ -239,7 +239,7 @@ def test_twisted_web_server_runs_on_the_reactor(kind: Kind) -> None:
     assert run(scene, kind) == bytes(160 * 65536)
 
 
-def test_running_a_loop_reactor_does_not_install_the_global_twisted_reactor() -> None:
+def test_running_the_asyncio_based_reactor_does_not_install_the_global_twisted_reactor() -> None:
     """An application can run its own reactor alongside any number of LoopReactor instances."""
     script = """
 import sys

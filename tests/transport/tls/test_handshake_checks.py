@@ -158,7 +158,7 @@ def test_every_supported_cipher_suite_can_be_enabled_in_openssl() -> None:
     assert not forbidden_for_http2("TLSv1.3", "TLS_AES_128_GCM_SHA256")
 
 
-def test_tls_peer_equals_its_address_string_and_exposes_the_certificate_common_name() -> None:
+def test_tls_peer_object_equals_its_address_string_and_exposes_the_certificate_common_name() -> None:
     peer = SecurePeer("127.0.0.1:1", "alice")
     assert peer == "127.0.0.1:1" and peer_common_name(peer) == "alice"
     assert peer_common_name(str(peer)) is None and peer_common_name("127.0.0.1:1") is None

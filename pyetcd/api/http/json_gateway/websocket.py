@@ -176,7 +176,7 @@ class WebSocket:
         self.end()
 
     def begin(self, code: int, headers: dict[str, str]) -> None:
-        """Do nothing, because a WebSocket cannot send a status or headers."""
+        """Do nothing, because an HTTP status and headers cannot be sent after the WebSocket handshake."""
 
     def write(self, piece: bytes) -> None:
         """Send each nonempty line of the data as one WebSocket message."""
