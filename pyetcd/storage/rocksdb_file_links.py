@@ -34,8 +34,12 @@ class LinkedDirectory:
         names = [name for name in os.listdir(original) if name != exclude]
         self._directory = TemporaryDirectory(prefix="pyetcd-")
         self.path = self._directory.name
-        for name in names:
-            os.symlink(os.path.abspath(os.path.join(original, name)), os.path.join(self.path, name))
+        try:
+            for name in names:
+                os.symlink(os.path.abspath(os.path.join(original, name)), os.path.join(self.path, name))
+        except OSError:
+            self.close()
+            raise
 
     def close(self) -> None:
         """Remove the temporary directory and its symbolic links. The original files are not affected."""

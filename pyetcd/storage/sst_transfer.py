@@ -6,8 +6,7 @@ The snapshot is sent as one byte stream with three parts: the size of the file l
 etcd transfers a snapshot as a single bbolt file instead. Table files are faster, because they only need to be copied.
 Writing and loading a bbolt file with a million keys takes 13 s of CPU time.
 
-This module does not check the contents of the files. RocksDB detects corruption later, because it verifies the checksum
-of each block that it reads.
+server/peers/snapshot_verification.py checks the contents of the files.
 """
 
 from __future__ import annotations
@@ -16,11 +15,13 @@ import json
 import os
 import re
 import shutil
+from collections.abc import Callable
 from errno import EPROTO
 from threading import Lock
 from typing import Final
 
 from pyetcd.storage.file_ops import FileOps
+from pyetcd.storage.received_snapshot import temporary_suffix
 
 FORMAT: Final = "rocksdb-1"
 """The name of the table format that a member advertises to its peers.
@@ -97,7 +98,7 @@ class TableReceiver:
 
     def __init__(self, directory: str, index: int, files: FileOps) -> None:
         self.path = incoming_tables(directory, index)
-        self._temp_path = f"{self.path}.part"
+        self._temp_path = self.path + temporary_suffix()
         self._files = files
         self._header: bytes | None = b""
         self._remaining_files: list[tuple[str, int]] = []
@@ -120,9 +121,10 @@ class TableReceiver:
             block = block[written:]
             self._end_files()
 
-    def commit(self) -> None:
+    def commit(self, verify: Callable[[str], object] = bool) -> None:
         if self._header is not None or self._descriptor >= 0:
             raise _malformed("the snapshot is shorter than the total size that the leader announced")
+        verify(self._temp_path)
         self._files.sync_directory(self._temp_path)
         shutil.rmtree(self.path, ignore_errors=True)  # from an earlier transfer of the same snapshot
         self._files.rename(self._temp_path, self.path)

@@ -18,7 +18,9 @@ from pyetcd.pb import raft_pb2
 from pyetcd.server.disk_storage import DiskStorage
 from pyetcd.server.peers.snapshot_files import ReceivedSnapshotFiles
 from pyetcd.server.peers.snapshot_installer import load_bbolt_snapshot, load_table_snapshot
+from pyetcd.server.peers.snapshot_logging import CorruptSnapshot
 from pyetcd.server.peers.snapshot_sender import PIECE_BYTES, database_chunks
+from pyetcd.server.peers.snapshot_verification import verify_snapshot
 from pyetcd.server.peers.sst_sender import copy_database
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
@@ -212,7 +214,7 @@ class Receiver:
         parts: Any = SimpleNamespace(state=SimpleNamespace(storage=storage), log=NO_LOG, member=self.member)
         self.files = ReceivedSnapshotFiles(parts)
 
-    def receive(self, index: int) -> BaseException | None:
+    def receive(self, index: int, damage=bytes) -> BaseException | None:
         message = raft_pb2.Message(type=raft_pb2.MsgSnap)
         message.snapshot.metadata.index = index
         if self.form == "tables":
@@ -226,9 +228,11 @@ class Receiver:
             blocks = pieces(self.sent)
         incoming, results = self.files.begin(message.SerializeToString()), list[BaseException | None]()
         for block in blocks:
-            incoming.write(block)
+            incoming.write(damage(block))
         incoming.finish(results.append)
         assert self.names_after_cleanup(), "the cleanup must keep the files of a transfer in progress"
+        if results[0] is not None:
+            incoming.abort()
         return results[0]
 
     def names_after_cleanup(self) -> list[str]:
@@ -265,3 +269,40 @@ def test_accepted_snapshot_file_is_kept_until_it_has_been_installed(receiver: Re
     assert receiver.names_after_cleanup()
     receiver.member.applied_index = 9
     assert receiver.names_after_cleanup() == []
+
+
+@pytest.mark.parametrize(
+    ("bucket", "key"),
+    [
+        (Bucket.KEY, (5).to_bytes(8) + b"_" + bytes(8)),
+        (Bucket.META, b"finishedCompactRev"),
+        (Bucket.CLUSTER, b"downgrade"),
+        *((each, b"\xff") for each in (Bucket.LEASE, Bucket.ALARM, Bucket.AUTH_USERS, Bucket.AUTH_ROLES)),
+        *((each, b"\xff") for each in (Bucket.MEMBERS, Bucket.MEMBERS_REMOVED)),
+    ],
+)
+def test_snapshot_with_an_undecodable_row_is_rejected_on_receipt(receiver, bucket, key):
+    receiver.sent.backend.put(bucket, key, b"\xff")
+    receiver.sent.backend.commit()
+    assert isinstance(receiver.receive(9), CorruptSnapshot)
+    assert receiver.names_after_cleanup() == []
+
+
+def test_corrupt_snapshot_does_not_replace_an_accepted_snapshot_with_the_same_index(receiver):
+    receiver.sent.put(b"marker", VALUE * 100)
+    receiver.sent.backend.commit()
+    receiver.member.commit_index = 9
+    assert receiver.receive(9) is None
+    assert isinstance(receiver.receive(9, lambda block: block.replace(b"marker\x10", b"marker\x17")), CorruptSnapshot)
+    (name,) = receiver.names_after_cleanup()
+    verify_snapshot(9, str(receiver.snap / name))
+
+
+def test_sender_is_not_blamed_if_the_receiver_cannot_read_the_snapshot(receiver, monkeypatch):
+    def fail(*arguments):
+        raise OSError(5, "Input/output error")
+
+    monkeypatch.setattr(os, "pread", fail)
+    monkeypatch.setattr(os, "symlink", fail)
+    error = receiver.receive(9)
+    assert "Input/output error" in str(error) and not isinstance(error, CorruptSnapshot)

@@ -7,24 +7,19 @@ from __future__ import annotations
 
 import os
 import shutil
-from contextlib import suppress
 from functools import partial
 
-from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.pb import raft_pb2
-from pyetcd.server.datadir.etcd_directory import read_meta_int
 from pyetcd.server.disk_storage import DiskStorage
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.server.peers.snapshot_installer import (
     SnapshotInstaller,
-    check_index,
     load_bbolt_snapshot,
     load_table_snapshot,
 )
 from pyetcd.server.peers.snapshot_logging import SnapshotReceiver
-from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.server.peers.snapshot_verification import verify_snapshot
 from pyetcd.state.mvcc.index import Index
-from pyetcd.storage.bbolt.reader import BboltReader, CorruptBboltFile
 from pyetcd.storage.received_snapshot import database_name
 from pyetcd.storage.replace_database import current_database, install_database, remove_replaced
 from pyetcd.storage.rocksdb_backend import RocksBackend
@@ -67,7 +62,7 @@ class ReceivedSnapshotFiles:
             storage.directory.snap,
             storage.files,
             storage.background,
-            verify=partial(_verify, index),
+            verify=partial(verify_snapshot, index),
             ended=partial(self._transfers.discard, transfer),
         )
 
@@ -98,24 +93,6 @@ class ReceivedSnapshotFiles:
         for index in [index for index in self._stored if not member.applied_index < index <= member.commit_index]:
             self._stored.remove(index)
             self._storage.background.submit(partial(_remove, self._storage, index), _ignore)
-
-
-def _verify(index: int, path: str) -> None:
-    """Raise ValueError if the applied index of the received database at ``path`` is not ``index``.
-
-    The caller must run this check before Raft accepts the snapshot, so that the leader sends a new snapshot if the
-    check fails.
-    """
-    if os.path.isdir(path):
-        backend = RocksBackend(path, read_only=True)
-        try:
-            check_index(int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b""), index)
-        finally:
-            backend.abandon()
-    else:
-        # as in etcd, a corrupt file fails the installation
-        with suppress(CorruptBboltFile), BboltReader(path) as reader:
-            check_index(read_meta_int(reader, CONSISTENT_INDEX), index)
 
 
 def _remove(storage: DiskStorage, index: int) -> None:

@@ -85,14 +85,18 @@ class SnapshotInstaller:
     new_storage: Callable[[SnapshotRecord], SnapshotStorage]
 
     def install(self, snapshot: bytes, done: DoneCallback) -> None:
-        """Install a raftpb.Snapshot.  ``done`` receives None, or the error of the step that failed."""
+        """Install a raftpb.Snapshot.  ``done`` receives None, or the error of the step that failed.
+
+        After an error, the state may be partly replaced, so the caller must stop the member. If ``done(None)`` raises
+        an exception, ``done`` is called again with that exception.
+        """
         metadata = raft_pb2.Snapshot.FromString(snapshot).metadata
         members = decode_conf_state(metadata.conf_state.SerializeToString())
         record = SnapshotRecord(metadata.index, metadata.term, members)
         state, loaded = self.new_storage(record), list[LoadedSnapshot]()
 
         def then(step: Callable[[], object]) -> DoneCallback:
-            return lambda error: step() if error is None else done(error)
+            return partial(_run_step, step, done)
 
         def write_record() -> None:
             self.wal.save_snapshot(record, None, then(accept))
@@ -123,6 +127,16 @@ class SnapshotInstaller:
             "incoming-leader-snapshot-term": record.term,
         }
         self.log.info(text, fields)
+
+
+def _run_step(step: Callable[[], object], failed: DoneCallback, previous_error: BaseException | None) -> None:
+    if previous_error is not None:
+        failed(previous_error)
+        return
+    try:
+        step()
+    except Exception as error:
+        failed(error)
 
 
 def _load(record: SnapshotRecord, state: SnapshotStorage) -> LoadedSnapshot:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from functools import partial
+from typing import Final
 
 from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.go_compat.sizes import human_bytes
@@ -14,6 +15,17 @@ from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.received_snapshot import ReceivedSnapshot
 from pyetcd.storage.sst_transfer import FORMAT, TableReceiver
 from pyetcd.storage.worker_thread import DoneCallback, Worker
+
+CORRUPT_SNAPSHOT: Final = "the snapshot is corrupt"
+"""The text by which a sender recognizes this rejection in the receiver's response."""
+_REMEDY: Final = "Stop that member, run 'pyetcd check' on its data directory, and replace the member if the check fails"
+
+
+class CorruptSnapshot(Exception):
+    """A snapshot arrived completely, but its data is corrupt."""
+
+    def __init__(self, problem: str) -> None:
+        super().__init__(f"{CORRUPT_SNAPSHOT}: {problem}")
 
 
 class OutgoingSnapshotLog:
@@ -35,6 +47,13 @@ class OutgoingSnapshotLog:
         fields |= sizes
         self._log.info("sending merged snapshot", {"from": f"{self._own_id:x}", "to": f"{to:x}", **sizes})
         self._log.info("sending database snapshot", fields)
+
+    def rejected_as_corrupt(self, to: int, error: str) -> None:
+        """Log that the member ``to`` has found corruption in this member's data."""
+        self._log.error(
+            f"a peer rejected a corrupt snapshot from the local member {self._own_id:x}. {_REMEDY}",
+            {"corrupt-member-id": f"{self._own_id:x}", "remote-peer-id": f"{to:x}", "error": error},
+        )
 
     def ended(self, to: int, arrived: bool) -> None:
         """Log whether a snapshot transfer succeeded. ``to`` is the recipient's member ID.
@@ -72,16 +91,16 @@ class SnapshotReceiver(ReceivedSnapshot):
         decoded = raft_pb2.Message.FromString(message)
         index = decoded.snapshot.metadata.index
         has_table_format = decoded.snapshot.data == FORMAT.encode()
-        super().__init__(
-            directory, index, files, worker, TableReceiver(directory, index, files) if has_table_format else None
-        )
+        target = TableReceiver(directory, index, files) if has_table_format else None
+        super().__init__(directory, index, files, worker, target, verify)
         self._log = log
-        self._verify = verify
+        self._sender = f"{getattr(decoded, 'from'):x}"
+        self._is_complete = False
         self._ended = ended
         self._began = time.monotonic()
         self._fields = {
             "local-member-id": f"{decoded.to:x}",
-            "remote-snapshot-sender-id": f"{getattr(decoded, 'from'):x}",
+            "remote-snapshot-sender-id": self._sender,
             "incoming-snapshot-index": index,
         }
         size = len(message)
@@ -89,24 +108,33 @@ class SnapshotReceiver(ReceivedSnapshot):
         log.info("receiving database snapshot", self._fields | _incoming(sizes))
 
     def finish(self, done: DoneCallback) -> None:
+        self._is_complete = True
         super().finish(partial(self._stored, done))
 
     def abort(self) -> None:
         super().abort()
         self._ended()
+        if not self._is_complete:
+            self._log.warn(
+                f"the snapshot transfer from member {self._sender} was interrupted. If this warning repeats, check the "
+                "network, and check that member's log for a corrupt database",
+                self._fields,
+            )
 
     def _stored(self, done: DoneCallback, error: BaseException | None) -> None:
-        if error is None:
-            self._worker.submit(partial(self._verify, self.path), partial(self._verified, done))
-        else:
-            self._verified(done, error)
-
-    def _verified(self, done: DoneCallback, error: BaseException | None) -> None:
-        self._log_saved(error)
-        done(error)
-        self._ended()
+        try:
+            self._log_saved(error)
+            done(error)
+        finally:
+            self._ended()
 
     def _log_saved(self, error: BaseException | None) -> None:
+        if isinstance(error, CorruptSnapshot):
+            self._log.error(
+                f"rejected a corrupt snapshot from member {self._sender}. {_REMEDY}",
+                {**self._fields, "corrupt-member-id": self._sender, "error": str(error)},
+            )
+            return
         if error is not None:
             self._log.warn("failed to save incoming database snapshot", {**self._fields, "error": str(error)})
             return

@@ -1,0 +1,92 @@
+"""Verifies a received snapshot before Raft accepts it.
+
+Raft discards the member's log when it accepts a snapshot, so a failed installation stops the member. The verification
+therefore reads everything that the installation reads. It holds only one batch of revisions in memory at a time.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable
+
+from pyetcd.errors import DiskFailure
+from pyetcd.member.applier import CONSISTENT_INDEX
+from pyetcd.pb import kv_pb2
+from pyetcd.server.datadir.etcd_directory import check_revisions, checked_rows
+from pyetcd.server.peers.snapshot_installer import check_index
+from pyetcd.server.peers.snapshot_logging import CorruptSnapshot
+from pyetcd.state.auth.records import AuthRecords
+from pyetcd.state.cluster.alarms import Alarms
+from pyetcd.state.cluster.membership import Membership, prune_members
+from pyetcd.state.lease.lessor import Lessor
+from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.index import Index
+from pyetcd.state.mvcc.key_value_codec import frame, lease_of
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
+from pyetcd.state.mvcc.rebuild_index import BATCH, load
+from pyetcd.state.mvcc.revision import TOMBSTONE, from_key
+from pyetcd.storage.bbolt.page import Row
+from pyetcd.storage.bbolt.reader import BboltReader
+from pyetcd.storage.directory_handle import resolve_fd_paths
+from pyetcd.storage.rocksdb_backend import RocksBackend
+
+
+def verify_snapshot(index: int, path: str) -> None:
+    """Check that the bbolt file or the directory of RocksDB tables at ``path`` can be installed. This call blocks.
+
+    Raises:
+        CorruptSnapshot: If the data is corrupt.
+        ValueError: If the database's applied index is not ``index``.
+        OSError, DiskFailure: If this member cannot read the files.
+    """
+    try:
+        applied = _verify_tables(path) if os.path.isdir(path) else _verify_bbolt(path)
+    except Exception as error:  # corrupt records make the decoders raise many kinds of exception
+        if _is_local(error):
+            raise
+        raise CorruptSnapshot(resolve_fd_paths(error).replace(resolve_fd_paths(path), "snapshot")) from error
+    check_index(applied, index)
+
+
+def _is_local(error: BaseException | None) -> bool:
+    """Return whether ``error`` is a failure of this member, for which the sender must not be blamed."""
+    if isinstance(error, DiskFailure):  # rocksdict reports the kind of an error only in its text
+        return _is_local(error.__cause__) or str(error.__cause__).startswith("IO error")
+    return isinstance(error, OSError | MemoryError)
+
+
+def _verify_tables(path: str) -> int:
+    backend = RocksBackend(path, read_only=True)
+    try:
+        prefix_size, batches = backend.columns(Bucket.KEY, BATCH)
+        for keys, values in batches:  # RocksDB verifies the checksum of each block that it reads
+            check_revisions(path, keys, values, prefix_size)
+        return _verify_metadata(lambda bucket: backend.scan(bucket, b"", None))
+    finally:
+        backend.abandon()
+
+
+def _verify_bbolt(path: str) -> int:
+    with BboltReader(path) as reader:
+        for batch in checked_rows(reader, Bucket.KEY):
+            for key, body in batch:  # bbolt has no checksums, so only decoding a row can reveal corruption
+                kv_pb2.KeyValue.FromString(body)
+                if not from_key(key) & TOMBSTONE and body:
+                    lease_of(frame(body))
+        return _verify_metadata(reader.rows)
+
+
+def _verify_metadata(rows: Callable[[Bucket], Iterable[Row]]) -> int:
+    """Run the member's own loaders on a copy of all buckets except the revisions, and return the applied index."""
+    copy = MemoryBackend()
+    for bucket in Bucket:
+        if bucket is not Bucket.KEY:
+            for key, value in rows(bucket):
+                copy.put(bucket, key, value)
+    load(Index(copy))
+    Lessor(copy).load()
+    Alarms(copy).load()
+    AuthRecords(copy).load()
+    Membership(copy, 0).load()
+    prune_members(copy, ())
+    return int.from_bytes(copy.get(Bucket.META, CONSISTENT_INDEX) or b"")
