@@ -37,7 +37,8 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.data_directory import DataDirectory, DirectoryInUse
 from pyetcd.storage.directory_handle import resolve_fd_paths
 from pyetcd.storage.file_ops import FileOps
-from pyetcd.storage.recovery import recover
+from pyetcd.storage.received_snapshot import remove_database_files
+from pyetcd.storage.recovery import TORN_TAIL_ADVICE, recover
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, read_wal
@@ -75,7 +76,7 @@ def open_member(config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
         directory = _open_directory(config, log)
     except CorruptWal as error:
         raise _corrupt_data(error) from None
-    except (DirectoryInUse, DiskFailure) as error:
+    except (DirectoryInUse, DiskFailure, ConfigError) as error:
         raise StartError(str(error)) from None
     try:
         return _open(config, log, loop, directory)
@@ -148,6 +149,8 @@ def _open_wal(
         if is_new
         else _reopen(config, directory, backend, files, applied, log)
     )
+    if not is_new:
+        remove_database_files(directory.snap, files)
     member_id, cluster_id = identity(contents)
     log.info(
         "starting local member" if is_new else "restarting local member",
@@ -236,9 +239,10 @@ def _reopen(
 
     def repaired(torn: TornTail) -> None:
         log.warn(
-            "repaired the WAL by removing an incomplete record that a crash left at its end; no action is needed",
+            f"repaired the WAL by removing an incomplete record at its end. {TORN_TAIL_ADVICE}",
             path=resolve_fd_paths(torn.path),
             offset=torn.offset,
+            original=resolve_fd_paths(f"{torn.path}.broken"),
         )
 
     contents = recover(directory.wal, applied, files, repaired)

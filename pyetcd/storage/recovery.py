@@ -21,13 +21,19 @@ Recovery fails in these cases:
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from pyetcd.consensus.raft.wal_records import decode_hard_state
 from pyetcd.storage.file_ops import FileOps
-from pyetcd.storage.wal_codec import RecordType, find_records
+from pyetcd.storage.wal_codec import RecordType, surviving_records
 from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, read_wal
 from pyetcd.storage.wal_segment_reader import read_from_offset
 from pyetcd.storage.wal_segment_writer import repair
+
+TORN_TAIL_ADVICE: Final = (
+    "After a crash or a power loss, such a record is a write that was never acknowledged. Disk corruption can look the "
+    "same, so if the server had stopped normally, check the disk and verify the most recent writes"
+)
 
 
 def recover(
@@ -89,8 +95,7 @@ def check_nothing_committed_after(path: str, offset: int, last_index: int) -> No
     # An entry and the commit index that covers it are stored in separate writes. A commit index above last_index in the
     # rest of the segment therefore proves that an entry was written completely and was lost afterward. A commit index
     # of 1 proves nothing, because a single-node cluster stores and commits its first entry in the same write.
-    remainder = read_from_offset(path, offset)
-    states = find_records(remainder, 0, len(remainder), RecordType.STATE)
+    states = [record for record in surviving_records(read_from_offset(path, offset)) if record.type == RecordType.STATE]
     commit = max((_commit_index(state.data) for state in states), default=0)
     if commit > max(last_index, 1):
         raise CorruptWal(

@@ -273,15 +273,15 @@ class WriteAheadLog:
             self._slowness = self._slowness + took if took > _SLOW else 0.0
             if took > SLOW_SYNC_SECONDS and self.on_slow_sync is not None:
                 self.on_slow_sync(took)
-        except OSError as error:
+        except Exception as error:  # whatever the cause, a later write would leave a gap
             raise self._fail(error) from error
         if cut is not None:
             try:
                 cut()
-            except OSError as error:  # this write is on disk, but later writes have no segment
+            except Exception as error:  # this write is on disk, but later writes have no segment
                 self._fail(error)
 
-    def _fail(self, error: OSError) -> DiskFailure:
+    def _fail(self, error: Exception) -> DiskFailure:
         self.failure = failure = DiskFailure(resolve_fd_paths(f"cannot write the WAL: {error}"))
         return failure
 

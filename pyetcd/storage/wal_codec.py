@@ -250,9 +250,53 @@ class RecordDecoder:
             limit = len(data)
         else:
             return False
+        if confirmed_end(data, start - 8):  # anything that resembles a record inside this record is a client's data
+            return True
         # If a well-formed record begins inside this record, before any all-zero sector, then the length field is
         # corrupt and the record is not torn. etcd does not make this check.
         return not any(next(find_records(data, start, limit, kind), None) for kind in RecordType)
+
+
+def confirmed_end(data: Bytes, offset: int) -> int:
+    """Return the end of the record at ``offset`` if its length field agrees with its message's own length, or else 0.
+
+    Only the first bytes of the record need to be intact.
+    """
+    head = data[offset : offset + 32]
+    if head[8:9] != b"\x08" or head[10:11] != b"\x10":
+        return 0
+    try:
+        at = checked_varint(head, 11)[1]
+        if head[at : at + 1] != b"\x1a":
+            return 0
+        size, at = checked_varint(head, at + 1)
+    except ValueError:
+        return 0
+    size += at - 8
+    return offset + 8 + size + (-size & 7) if size < 1 << 56 and head[:8] == length_field(size) else 0
+
+
+def surviving_records(data: bytes) -> Iterator[WalRecord]:
+    """Yield the well-formed records in ``data``, a part of a segment that begins with an unreadable record.
+
+    A client's value can resemble records. The function therefore steps over each record for as long as the record
+    boundaries are known, and searches only the remaining bytes.
+    """
+    offset = 0
+    while end := confirmed_end(data, offset):
+        if record := _try_decode_record(data, offset + 8):
+            yield record
+        offset = end
+    found = [each for kind in RecordType for each in find_records(data, offset, len(data), kind)]
+    crc = 0
+    for match in sorted(found, key=lambda each: each.end):
+        # A real record continues the checksum of the preceding record, or is followed by a length field or by zeros.
+        end = match.end + (-match.end & 7)
+        following = data[end : end + 8].ljust(8, b"\0")
+        size = int.from_bytes(following[:4], "little")
+        if extend_crc(crc, match.data) == match.crc or following == length_field(size):
+            yield match
+        crc = match.crc & 0xFFFFFFFF
 
 
 def find_records(data: Bytes, start: int, limit: int, kind: RecordType) -> Iterator[WalRecord]:

@@ -171,6 +171,7 @@ class ImportedMemberInfo:
         contents: The contents of the WAL, with only the entries after the consistent index.
         torn: The position of an incomplete last record that a crash left in the WAL, or None.
         members: The members that the database lists, by ID.
+        removed: The IDs of the members that the database lists as removed.
         conf_state_ids: The IDs of the voters and learners, according to the Raft ConfState in the database.
     """
 
@@ -187,6 +188,7 @@ class ImportedMemberInfo:
             self.version = meta.get(b"storageVersion", b"").decode(errors="replace")
             self.conf_state_ids = _ids(meta.get(CONF_STATE, b"{}"))
             self.members = {m.id: m for m in (MemberInfo.from_json(value) for _, value in reader.rows(Bucket.MEMBERS))}
+            self.removed = {int(key, 16) for key, _ in reader.rows(Bucket.MEMBERS_REMOVED)}
 
     @property
     def commit(self) -> int:

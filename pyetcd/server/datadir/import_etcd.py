@@ -40,7 +40,7 @@ from pyetcd.server.datadir.etcd_directory import (
     checked_rows,
     etcd_database_path,
 )
-from pyetcd.server.datadir.force_new_cluster import members_after, standalone_changes
+from pyetcd.server.datadir.force_new_cluster import membership_after, standalone_changes
 from pyetcd.server.datadir.hide_wal_from_etcd import hide_wal, require_raft_extension
 from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.state.apply.v2_requests import translate_entry
@@ -50,6 +50,7 @@ from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.directory_handle import DirectoryHandle, refers_to, resolve_fd_paths
 from pyetcd.storage.file_ops import FileOps
+from pyetcd.storage.recovery import TORN_TAIL_ADVICE
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
@@ -147,7 +148,7 @@ def _import(etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Log
     found = etcd_directory.read()
     entries, state = _tail(found, force_new_cluster, log)
     own_id = metadata.Metadata.FromString(found.contents.metadata).NodeID
-    has_others = members_after(found.members, entries).keys() != {own_id}
+    has_others = membership_after(found.members, found.removed, entries).members.keys() != {own_id}
     if has_others:
         require_raft_extension(data_dir)
     _announce(found, log)
@@ -209,7 +210,7 @@ def _announce(found: ImportedMemberInfo, log: Logger) -> None:
     log.info("restore consistentIndex", index=found.applied)
     if found.torn is not None:
         log.warn(
-            "skipping an incomplete record that a crash left at the end of the WAL; no action is needed",
+            f"skipping an incomplete record at the end of the WAL. {TORN_TAIL_ADVICE}",
             path=found.torn.path,
             at=found.torn.offset,
         )
@@ -224,7 +225,8 @@ def _tail(found: ImportedMemberInfo, force_new_cluster: bool, log: Logger) -> tu
     if not force_new_cluster:
         return entries, state
     entries = [entry for entry in entries if entry.index <= state.commit]
-    entries += standalone_changes(members_after(found.members, entries), identity.NodeID, state.term, state.commit)
+    membership = membership_after(found.members, found.removed, entries)
+    entries += standalone_changes(membership, identity.NodeID, state.term, state.commit)
     if entries:
         state = state._replace(commit=entries[-1].index)
     log.info(

@@ -6,7 +6,7 @@ import os
 
 from pyetcd.server.datadir.check.report import Part
 from pyetcd.server.datadir.etcd_directory import read_tail
-from pyetcd.storage.recovery import check_nothing_committed_after
+from pyetcd.storage.recovery import TORN_TAIL_ADVICE, check_nothing_committed_after
 from pyetcd.storage.snap_files import decode_snap
 from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, list_segments
 
@@ -38,9 +38,7 @@ def check_wal(wal: str, part: Part, applied: int = 0, *, is_pyetcd: bool = False
         part.add_problem(str(error))
         return None
     if torn is not None:
-        part.notes.append(
-            f"{torn}. The write was never acknowledged, and the server removes the record at its next startup"
-        )
+        part.notes.append(f"{torn}. The server removes the record at its next startup. {TORN_TAIL_ADVICE}")
     first = contents.entries[0].index if contents.entries else contents.last_index
     commit = contents.hard_state.commit
     part.detail = f"{len(segments)} segments, entries {first} to {contents.last_index}, commit index {commit}"
