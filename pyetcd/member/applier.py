@@ -25,7 +25,7 @@ from pyetcd.member.raft_state import Consensus
 from pyetcd.member.response_header import ResponseHeaders
 from pyetcd.pb import raft_pb2
 from pyetcd.state.apply import entry_codec
-from pyetcd.state.apply.result import ApplyResult, SlicedWork
+from pyetcd.state.apply.result import ApplyResult, SlicedWork, as_result
 from pyetcd.state.apply.v2_requests import FIRST_BYTE, translate_entry
 from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.cluster.alarms import NOSPACE
@@ -192,11 +192,12 @@ class Applier:
         self._applied_at = self._now()
         until = inf if self.replaying else self._applied_at + MAX_APPLY_SECONDS
         results: list[AppliedProposal] = []
-        last = entries[-1]
+        last, kv_applier = entries[-1], self._machine.kv_applier
         if last.term != self.header.term:
             self.header.set_term(last.term)
         for entry in entries:
             proposal: Any = entry.request
+            kv_applier.skips_ranges = proposal is None
             if entry.type == CONF_CHANGE:
                 outcome: Outcome = self._apply_conf_change(entry)
             elif proposal is not None:
@@ -397,7 +398,7 @@ class Applier:
         except EtcdError as error:
             if self._store.has_draft:  # it is too late to reject the request
                 raise
-            outcome = error
+            outcome = as_result(error)
         assert outcome is not None
         self._commit(entry)
         self._advance(entry.index, entry.term)

@@ -14,6 +14,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final
 
+from google.protobuf.message import Message
+
 from pyetcd.consensus.raft.conf_change import ConfChange, encode_conf_change
 from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.ready import Ready
@@ -185,10 +187,13 @@ class Member:
         if rejection is not None:
             self.soon(abort_on_error(call, partial(done, rejection)))
             return
-        data = entry_codec.encode(field, request, self.next_request_id(), caller)
+        request_id = self.next_request_id()
+        data = entry_codec.encode(field, request, request_id, caller)
         if len(data) > self.limits.max_request_bytes and field != MIRROR:
             self.soon(abort_on_error(call, partial(done, RequestTooLarge())))
             return
+        if not self.consensus.engine.is_single_node and isinstance(message, Message):
+            data = entry_codec.encode(field, entry_codec.normalize(message), request_id, caller)
         proposal = Proposal(field, message, done, self._deadline or self._schedule_batch(), caller, call)
         self.pending.add(proposal)
         self.pending.requests.append((data, proposal))

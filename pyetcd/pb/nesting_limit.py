@@ -13,6 +13,7 @@ from typing import Final, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
+from pyetcd.pb.rpc_pb2 import StatusRequest
 from pyetcd.pb.varint import WIRE_BYTES, WIRE_FIXED32, WIRE_FIXED64, WIRE_VARINT, checked_varint
 
 _allow_deep: Callable[[bool], None] | None
@@ -21,30 +22,15 @@ try:
 except ImportError:  # other protobuf implementations keep their own limit
     _allow_deep = None
 
-T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 
 MAX_DEPTH: Final = 5000  # the number of nested transactions that fit in etcd's limit of 10,000 messages
 MAX_OPS: Final = 50_000  # the maximum number of operations to scan
 _BRANCHES: Final = (2, 3)  # TxnRequest.success, failure
 _NESTED: Final = 4  # RequestOp.request_txn
-
-
-def parse_deep(parse: Callable[[bytes], T], body: bytes, transaction: bytes) -> T:
-    """Return ``parse(body)``, with a limit of MAX_DEPTH nested transactions instead of protobuf's lower limit.
-
-    ``transaction`` is the encoded TxnRequest inside ``body``.
-
-    Raises DecodeError if ``body`` is malformed, or if the transaction has more than MAX_DEPTH levels or more than
-    MAX_OPS operations. Also raises DecodeError if the installed protobuf implementation cannot lift its limit.
-    """
-    if _allow_deep is None or depth(transaction) > MAX_DEPTH:
-        raise DecodeError("the transaction is nested too deeply")
-    _allow_deep(True)
-    try:
-        return parse(body)
-    finally:
-        _allow_deep(False)
+_COMPARE: Final = 1  # TxnRequest.compare
+_FLAT: Final = (1, 2, 3)  # RequestOp.request_range, request_put, request_delete_range
+_SHALLOW_BYTES: Final = 200  # a shorter message cannot contain more than 100 levels of groups
 
 
 def depth(transaction: bytes) -> int:
@@ -56,11 +42,21 @@ def depth(transaction: bytes) -> int:
     while level and deepest <= MAX_DEPTH:
         deepest += 1
         ops = [op for outer in level for op in submessages(outer, *_BRANCHES)]
+        _check_groups(level, _COMPARE)
+        _check_groups(ops, *_FLAT)
         level = [inner for op in ops for inner in submessages(op, _NESTED)]
         seen += len(ops)
         if seen > MAX_OPS:
             raise DecodeError(f"the transaction has more than {MAX_OPS} operations")
     return deepest
+
+
+def _check_groups(messages: list[memoryview], *numbers: int) -> None:
+    """Raise DecodeError if the given fields contain unknown groups that are nested beyond the default limit."""
+    for message in messages:
+        if len(message) > _SHALLOW_BYTES:
+            for inner in submessages(message, *numbers):
+                StatusRequest.FromString(bytes(inner))  # This type has no fields, so only the groups are entered.
 
 
 def submessages(message: memoryview, *numbers: int) -> list[memoryview]:
@@ -103,4 +99,10 @@ def parse_txn(kind: type[M], body: bytes) -> M:
     try:
         return kind.FromString(body)
     except DecodeError:
-        return parse_deep(kind.FromString, body, body)
+        if _allow_deep is None or depth(body) > MAX_DEPTH:
+            raise
+    _allow_deep(True)
+    try:
+        return kind.FromString(body)
+    finally:
+        _allow_deep(False)

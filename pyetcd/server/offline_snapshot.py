@@ -13,7 +13,6 @@ from __future__ import annotations
 import os
 import time
 from collections import deque
-from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
@@ -26,7 +25,7 @@ from pyetcd.server.bootstrap import identity, init_auth_revision, leased_keys
 from pyetcd.server.datadir.offline_reader import CannotReadMember, copy_member
 from pyetcd.server.datadir.state_at_revision import check_not_exists, publish_snapshot
 from pyetcd.state.apply import entry_codec
-from pyetcd.state.apply.result import SlicedWork
+from pyetcd.state.apply.result import SlicedWork, as_result
 from pyetcd.state.apply.state_machine import StateMachine
 from pyetcd.state.apply.v2_requests import FIRST_BYTE, translate_entry
 from pyetcd.state.auth.store import AuthStore
@@ -103,6 +102,7 @@ def _replay(machine: StateMachine, backend: RocksBackend, contents: WalContents,
     Return the number of entries at the end of the WAL that are not known to be committed. If ``committed_only`` is
     true, those entries are not applied.
     """
+    machine.kv_applier.skips_ranges = True
     alone, unconfirmed = (identity(contents)[0],), 0
     for entry in contents.entries:
         # The only voter of a cluster is its own quorum, so every entry on its disk is committed.
@@ -130,7 +130,9 @@ def _apply(machine: StateMachine, backend: RocksBackend, entry: Entry) -> None:
         field, message, caller = entry_codec.decode(data)
         outcome = machine.apply(field, message, 0.0, caller, entry.index)
         if isinstance(outcome, SlicedWork):
-            with suppress(EtcdError):  # The request failed for its client too, and changed nothing.
+            try:
                 deque(outcome.steps, 0)
+            except EtcdError as error:
+                as_result(error)  # The request failed for its client too, and changed nothing.
             for rest in outcome.cleanup:
                 deque(rest, 0)

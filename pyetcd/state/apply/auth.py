@@ -14,8 +14,8 @@ from pyetcd.pb import raft_internal_pb2 as internal
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.auth_pb2 import Permission
 from pyetcd.pb.varint import varint
-from pyetcd.state.apply.requests import Put, Txn
-from pyetcd.state.apply.result import ApplyResult
+from pyetcd.state.apply.requests import Put, Txn, all_operations
+from pyetcd.state.apply.result import ApplyResult, as_result
 from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.store import AuthStore
 
@@ -82,22 +82,20 @@ class PermissionChecks:
 
         A compare needs read permission, because its result reveals data.
         """
+        self._compares(caller, r)
+        for kind, op in all_operations(r):
+            if kind == "request_range":
+                self.range(caller, op.request_range)
+            elif kind == "request_put":
+                self.put(caller, op.request_put)
+            elif kind == "request_delete_range":
+                self.delete_range(caller, op.request_delete_range)
+            elif kind == "request_txn":
+                self._compares(caller, op.request_txn)
+
+    def _compares(self, caller: Caller, r: Txn) -> None:
         for compare in r.compare:
             self.auth.check_read(caller, compare.key, compare.range_end)
-        for branch in (r.success, r.failure):
-            for op in branch:
-                self._op(caller, op)
-
-    def _op(self, caller: Caller, op: rpc.RequestOp) -> None:
-        kind = op.WhichOneof("request")
-        if kind == "request_range":
-            self.range(caller, op.request_range)
-        elif kind == "request_put":
-            self.put(caller, op.request_put)
-        elif kind == "request_delete_range":
-            self.delete_range(caller, op.request_delete_range)
-        elif kind == "request_txn":
-            self.txn(caller, op.request_txn)
 
     def lease_keys(self, caller: Caller, lease_id: int) -> None:
         """Check write access to every key of the lease, because revoking the lease deletes those keys."""
@@ -170,7 +168,7 @@ class AuthApplier:
         try:
             token = self.auth.authenticate(r.name, r.simple_token, index - 1).encode()
         except EtcdError as error:
-            return error
+            return as_result(error)
         return ApplyResult(self.store.revision, b"\x12" + varint(len(token)) + token)
 
     def _status(self, r: rpc.AuthStatusRequest) -> bytes:

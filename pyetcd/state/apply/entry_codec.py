@@ -1,7 +1,6 @@
 """Encodes and decodes the payload of a log entry, which is an InternalRaftRequest that wraps a request.
 
-The fields are listed in docs/protocol/files.md#entry-payload. The encoder embeds the client's request bytes unchanged,
-so nothing is encoded twice.
+The fields are listed in docs/protocol/files.md#entry-payload. The encoder embeds the request bytes unchanged.
 
 The encoder writes the request first and the header last. For the common requests, that is protobuf's usual ascending
 field order, because the header is field 100. The decoder accepts the fields in any order.
@@ -14,12 +13,14 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final
 
-from google.protobuf.message import DecodeError
+from google.protobuf.message import DecodeError, Message
 
 from pyetcd.pb import raft_internal_pb2 as internal
-from pyetcd.pb.nesting_limit import parse_deep, submessages
+from pyetcd.pb.lenient_parser import merge_leniently
+from pyetcd.pb.rpc_pb2 import TxnRequest
 from pyetcd.pb.varint import LOW14, WIRE_BYTES, varint
 from pyetcd.state.apply import compare_and_put, put_fast_path
+from pyetcd.state.apply.requests import all_operations
 from pyetcd.state.auth.caller_identity import ANONYMOUS, Caller
 
 _FIELDS: Final = {f.name: f for f in internal.InternalRaftRequest.DESCRIPTOR.fields}
@@ -52,6 +53,20 @@ def encode(field: str, request: bytes, request_id: int, caller: Caller | None = 
     return b"".join((TAGS[field], varint(len(request)), request, _HEADER_TAG, varint(len(ident)), ident))
 
 
+def normalize(request: Message) -> bytes:
+    """Remove the unknown fields from ``request``, and return its standard encoding, which all parsers read alike.
+
+    Other encodings are not safe to replicate. etcd 3.6 and earlier exit if a field has the wrong wire type, and they
+    replace a repeated oneof field that other parsers merge.
+    """
+    request.DiscardUnknownFields()
+    if isinstance(request, TxnRequest):
+        for kind, op in all_operations(request):
+            if kind == "request_txn":  # DiscardUnknownFields stops at a fixed depth.
+                op.DiscardUnknownFields()
+    return request.SerializeToString()
+
+
 @lru_cache(maxsize=4)
 def _high_bits(number: int) -> bytes:
     """Encode the high bits of a request ID as varint bytes.
@@ -73,10 +88,10 @@ def _encode_for(caller: Caller, field: str, request: bytes, ident: bytes) -> byt
 def _parse(data: bytes) -> internal.InternalRaftRequest:
     try:
         return internal.InternalRaftRequest.FromString(data)
-    except DecodeError:
-        transactions = submessages(memoryview(data), _FIELDS["txn"].number)
-        inner = bytes(transactions[0]) if transactions else b""
-        return parse_deep(internal.InternalRaftRequest.FromString, data, inner)
+    except (DecodeError, UnicodeDecodeError):
+        envelope = internal.InternalRaftRequest()
+        merge_leniently(envelope, data)
+        return envelope
 
 
 def decode(data: bytes) -> tuple[str, Any, Caller]:
@@ -125,5 +140,5 @@ def _caller(fields: bytes) -> Caller:
 
     ``fields`` is the encoded RequestHeader without its leading request ID field.
     """
-    header = internal.RequestHeader.FromString(fields)
+    header = _parse(_HEADER_TAG + varint(len(fields)) + fields).header
     return Caller(header.username, header.auth_revision)

@@ -84,6 +84,8 @@ class KVApplier:
         self.store = store
         self.lessor = lessor
         self.operations = OperationCounters()
+        self.skips_ranges = False
+        """True if no client waits for the current entry. As in etcd, a transaction's reads are then only validated."""
 
     def put(self, r: Put) -> ApplyResult:
         """Put one key.

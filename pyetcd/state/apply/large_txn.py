@@ -11,7 +11,7 @@ The tests run both this implementation and txn.py.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Final
@@ -59,6 +59,19 @@ class ChunkedBody:
         self.size += body.size
         self.pieces += body.pieces
 
+    def begin_nested(self) -> Callable[[], None]:
+        """Begin the response of a nested transaction, and return a function that ends it by filling in its lengths."""
+        head: list[bytes] = []
+        start = self.size
+        self.add(len(txn.EMPTY_HEADER), chain(head, (txn.EMPTY_HEADER,)))
+
+        def end() -> None:
+            for tag in (b"\x22", b"\x1a"):  # ResponseOp.response_txn inside TxnResponse.responses
+                head.insert(0, tag + varint(self.size - start))
+                self.size += len(head[0])
+
+        return end
+
 
 def write(applier: KVApplier, r: Txn) -> SlicedWork:
     """Return a SlicedWork that executes the transaction ``r`` over several event loop iterations.
@@ -87,10 +100,18 @@ def _write(applier: KVApplier, r: Txn, work: SlicedWork) -> Iterator[ApplyResult
 
 
 def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
-    succeeded = yield from txn.compare_steps(r.compare, [txn.compared_entries(store, c) for c in r.compare])
-    path = [succeeded]
-    for inner in txn.nested_txns(r, succeeded):
-        path += yield from _choose_path(store, inner)
+    path: Path = []
+    remaining, work = [r], 0
+    while remaining:
+        current = remaining.pop()
+        found = [txn.compared_entries(store, c) for c in current.compare]
+        succeeded = yield from txn.compare_steps(current.compare, found)
+        path.append(succeeded)
+        remaining.extend(reversed(txn.nested_txns(current, succeeded)))
+        work += 1 + len(found) + len(current.success) + len(current.failure)
+        if work >= txn.OPS_PER_SLICE:
+            work = 0
+            yield
     return path
 
 
@@ -102,20 +123,26 @@ def _check(applier: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
     ``path`` is an iterator with one boolean for ``r``, followed by one for each nested transaction that runs. True
     selects the success branch, and False selects the failure branch. Only the selected branches are checked.
     """
-    store = applier.store
-    for at, op in enumerate(txn.next_branch(r, path), start=1):
+    remaining, at = list(txn.next_branch(r, path))[::-1], 0
+    while remaining:
+        op = remaining.pop()
         kind = op.WhichOneof("request")
         if kind == "request_range":
-            txn.check_revision(store, op.request_range.revision)
-            if 0 < op.request_range.revision < store.revision:
-                for _ in store.range_steps(to_query(op.request_range)):
-                    yield
+            txn.check_revision(applier.store, op.request_range.revision)
         elif kind == "request_put":
             applier.put_operands(op.request_put)
         elif kind == "request_txn":
-            yield from _check(applier, op.request_txn, path)
+            remaining += list(txn.next_branch(op.request_txn, path))[::-1]
+        at += 1
         if not at % txn.OPS_PER_SLICE:
             yield
+
+
+def _begin_branch(r: Txn, succeeded: bool, body: ChunkedBody) -> Iterator[rpc.RequestOp]:
+    """Append the ``succeeded`` field to ``body``, and return the operations of the chosen branch."""
+    if succeeded:
+        body.add(2, iter((b"\x10\x01",)))
+    return iter(r.success if succeeded else r.failure)
 
 
 class LargeTxnExecutor(txn.TxnExecutor):
@@ -136,31 +163,37 @@ class LargeTxnExecutor(txn.TxnExecutor):
 
         The generator's return value is the encoded TxnResponse without its header field.
         """
-        succeeded = next(path)
-        body = ChunkedBody(b"\x10\x01") if succeeded else ChunkedBody()
-        for at, op in enumerate(r.success if succeeded else r.failure, start=1):
-            response = yield from self._execute_op_steps(op, path)
-            body.add_tagged(b"\x1a", response)
+        body, at = ChunkedBody(), 0
+        branches = [_begin_branch(r, next(path), body)]
+        endings: list[Callable[[], None]] = []
+        while branches:
+            op = next(branches[-1], None)
+            if op is None:
+                branches.pop()
+                if endings:
+                    endings.pop()()
+            elif op.WhichOneof("request") == "request_txn":
+                endings.append(body.begin_nested())
+                branches.append(_begin_branch(op.request_txn, next(path), body))
+            else:
+                response = yield from self._execute_op_steps(op)
+                body.add_tagged(b"\x1a", response)
+            at += 1
             if not at % txn.OPS_PER_SLICE:
                 yield
             while not self.draft.batch.write():
                 yield
         return body
 
-    def _execute_op_steps(self, op: rpc.RequestOp, path: Iterator[bool]) -> Generator[None, None, ChunkedBody]:
+    def _execute_op_steps(self, op: rpc.RequestOp) -> Generator[None, None, ChunkedBody]:
         """Execute one operation, yielding periodically. The generator's return value is the encoded ResponseOp."""
         kind, response = op.WhichOneof("request"), ChunkedBody()
-        if kind == "request_range":
+        if kind == "request_range" and not self.applier.skips_ranges:
             response.add_tagged(b"\x0a", (yield from self._range(op.request_range)))
         elif kind == "request_put":
             response.add_tagged(b"\x12", ChunkedBody(self.put(op.request_put)))
         elif kind == "request_delete_range":
             response.add_tagged(b"\x1a", (yield from self._delete_range(op.request_delete_range)))
-        else:
-            inner = ChunkedBody(txn.EMPTY_HEADER)
-            rest = yield from self.execute_branch_steps(op.request_txn, path)
-            inner.add(rest.size, chain.from_iterable(rest.pieces))
-            response.add_tagged(b"\x22", inner)
         return response
 
     def _range(self, r: rpc.RangeRequest) -> Generator[None, None, ChunkedBody]:

@@ -5,7 +5,7 @@ Two kinds of objects implement these interfaces: protobuf messages, and the resu
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Protocol
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -44,3 +44,18 @@ class Txn(Protocol):
 
     @property
     def failure(self) -> Sequence[rpc.RequestOp]: ...
+
+
+def all_operations(r: Txn) -> Iterator[tuple[str | None, rpc.RequestOp]]:
+    """Yield each operation in both branches of ``r`` and of its nested transactions, together with its kind.
+
+    Code that applies an entry must not recurse into nested transactions, which can be thousands of levels deep.
+    """
+    remaining = [r]
+    while remaining:
+        current = remaining.pop()
+        for op in (*current.success, *current.failure):
+            kind = op.WhichOneof("request")
+            yield kind, op
+            if kind == "request_txn":
+                remaining.append(op.request_txn)

@@ -4,9 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
+from pyetcd.errors import DiskFailure, EtcdError
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.compaction import Compaction
 from pyetcd.state.mvcc.range_types import Change
+
+
+def as_result(error: EtcdError) -> EtcdError:
+    """Return ``error`` as the result of a log entry, or raise it if it is a DiskFailure.
+
+    Every member computes the same result. A DiskFailure happens on only one member, which must stop, because it would
+    otherwise skip an entry that the others have applied.
+    """
+    if isinstance(error, DiskFailure):
+        raise error
+    error.__traceback__ = error.__context__ = None  # A traceback would keep the entire batch in a cycle.
+    return error
 
 
 class ApplyResult:
@@ -71,7 +84,7 @@ class SlicedWork:
     Attributes:
         steps: A generator that applies the request. It yields None after each step, and finally yields the result.
             While the request is incomplete, reads see the previous state, and the caller must not apply another log
-            entry. If the generator raises EtcdError, nothing has changed.
+            entry. The caller must pass any EtcdError from the generator to ``as_result``.
         cleanup: Iterators that free the request's memory step by step. The caller must run them after it has handled
             the result.
         within_quota: Whether the request fits in the storage quota. As in etcd, a request that does not fit is still

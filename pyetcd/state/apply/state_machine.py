@@ -20,8 +20,8 @@ from pyetcd.state.apply.auth import AuthApplier, PermissionChecks
 from pyetcd.state.apply.kv import KVApplier, compact, range_tail, to_query
 from pyetcd.state.apply.mirrored_changes import MirrorApplier
 from pyetcd.state.apply.quota import NO_QUOTA, Quota, cost
-from pyetcd.state.apply.requests import Put, Txn
-from pyetcd.state.apply.result import ApplyResult, MembershipResult, SlicedWork
+from pyetcd.state.apply.requests import Put, Txn, all_operations
+from pyetcd.state.apply.result import ApplyResult, MembershipResult, SlicedWork, as_result
 from pyetcd.state.auth.caller_identity import ANONYMOUS, Caller
 from pyetcd.state.auth.store import AuthStore
 from pyetcd.state.cluster import membership_changes
@@ -73,6 +73,7 @@ class StateMachine:
             "cluster_version_set": self._cluster_version_set,
             "cluster_member_attr_set": self._cluster_member_attr_set,
             "downgrade_info_set": self._downgrade_info_set,
+            "downgrade_version_test": lambda r, now: ApplyResult(store.revision),  # has no effect, as in etcd
             **self._auth_entries.handlers(),
             "mirror": MirrorApplier(self.kv_applier, auth).apply,
         }
@@ -82,8 +83,8 @@ class StateMachine:
     ) -> ApplyResult | EtcdError | SlicedWork:
         """Apply one request, and return its result.
 
-        If the request fails with an EtcdError, return the error instead of raising it. Any other exception indicates a
-        bug.
+        If the request is rejected, return the error instead of raising it. An exception indicates a disk failure or a
+        bug. The state may then be partially updated, and must not be served or stored.
 
         Args:
             field: The request type, given as the name of its field in InternalRaftRequest.
@@ -104,8 +105,7 @@ class StateMachine:
                 return self._apply_with_quota(handler, field, request, now)
             return handler(request, now)
         except EtcdError as error:
-            error.__traceback__ = error.__context__ = None  # A traceback would keep the entire batch in a cycle.
-            return error
+            return as_result(error)
 
     def _apply_with_quota(self, handler: Handler, field: str, request: Any, now: float) -> ApplyResult | SlicedWork:
         """Apply a request, and set the result's ``within_quota`` attribute.
@@ -130,7 +130,7 @@ class StateMachine:
         try:
             membership_changes.check(self.membership, change)
         except EtcdError as error:
-            return error
+            return as_result(error)
         membership_changes.apply(self.membership, change)
         return MembershipResult(self.membership.sorted())
 
@@ -215,8 +215,4 @@ def has_put(r: Txn) -> bool:
 
     As in etcd, a Put in a nested transaction also counts.
     """
-    for op in (*r.success, *r.failure):
-        kind = op.WhichOneof("request")
-        if kind == "request_put" or (kind == "request_txn" and has_put(op.request_txn)):
-            return True
-    return False
+    return any(kind == "request_put" for kind, _ in all_operations(r))

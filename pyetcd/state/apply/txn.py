@@ -9,7 +9,7 @@ As in etcd, a transaction runs in three steps:
 
 1. Choose the branch of the transaction and of each nested transaction.
 2. Check every operation in the chosen branches for errors.
-3. Execute the operations. This step cannot fail, so a rejected transaction has no effect.
+3. Execute the operations. This step cannot reject the request, so a rejected transaction has no effect.
 """
 
 from __future__ import annotations
@@ -57,6 +57,8 @@ _READERS: Final = {
 EMPTY_HEADER: Final = b"\x0a\x00"
 MAX_SINGLE_STEP_COST: Final = 1000
 """The maximum number of keys and operations in a write transaction that runs in one step."""
+_NESTED_TXN_COST: Final = 10
+"""The cost of a nested transaction. It limits the recursion in this module, and large_txn.py does not recurse."""
 COMPARED_KEYS_PER_SLICE: Final = 500
 """The number of keys that one time slice compares."""
 OPS_PER_SLICE: Final = 100
@@ -106,7 +108,7 @@ class TxnBudget:
 # -- compares ---------------------------------------------------------------------------------------------------
 
 
-def choose_path(store: Store, r: Txn, budget: TxnBudget | None = None) -> list[bool]:
+def choose_path(store: Store, r: Txn, budget: TxnBudget) -> list[bool]:
     """Evaluate the compares to choose a branch for the transaction ``r`` and for each nested transaction that runs.
 
     Return one boolean per transaction, in execution order: True for the success branch, and False for the failure
@@ -115,6 +117,7 @@ def choose_path(store: Store, r: Txn, budget: TxnBudget | None = None) -> list[b
     succeeded = all(compare(store, c, budget) for c in r.compare)
     path = [succeeded]
     for inner in nested_txns(r, succeeded):
+        budget.add(_NESTED_TXN_COST)
         path += choose_path(store, inner, budget)
     return path
 
@@ -302,7 +305,7 @@ def _start_ranges(
 
 
 def write(applier: KVApplier, r: Txn) -> ApplyResult:
-    """Execute a transaction that may write. Any error is raised before anything changes.
+    """Execute a transaction that may write. Any error except a DiskFailure is raised before anything changes.
 
     Raises NeedsSlices if the transaction is too large to run in one step.
     """
@@ -344,9 +347,6 @@ def check(applier: KVApplier, r: Txn, path: Path, budget: TxnBudget) -> None:
             check_revision(store, request.revision)
             if request.range_end:
                 budget.add_range(store, request)
-            if 0 < request.revision < store.revision:
-                # An old revision is read from disk. This trial read detects corrupt data before the first write.
-                store.range(to_query(request))
         elif kind == "request_put":
             applier.put_operands(op.request_put)
         elif kind == "request_txn":
@@ -411,6 +411,8 @@ class TxnExecutor:
         return tagged(b"\x22", EMPTY_HEADER + self.execute_branch(op.request_txn, path))
 
     def range(self, r: rpc.RangeRequest) -> bytes:
+        if self.applier.skips_ranges:
+            return b""
         result = self.txn.range(to_query(r))
         self.applier.operations.ranges += 1
         return self.header() + result.kvs.join() + range_tail(result)

@@ -61,7 +61,7 @@ def v2_request(data: bytes) -> tuple[str, str, str] | None:
     path, value = found.get(_PATH, b""), found.get(_VALUE, b"")
     if not isinstance(path, bytes) or not isinstance(value, bytes):
         return None
-    return inner.decode(), path.decode(), value.decode()
+    return inner.decode(), path.decode(errors="replace"), value.decode(errors="replace")
 
 
 def _translated(path: str, value: str) -> bytes:
