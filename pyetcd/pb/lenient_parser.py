@@ -32,7 +32,7 @@ _FIXED_SIZES: Final = {WIRE_FIXED64: 8, WIRE_FIXED32: 4}
 
 
 def merge_leniently(envelope: Message, data: bytes) -> None:
-    """Parse ``data`` into ``envelope`` without recursion. Raises ValueError if ``data`` is truncated or is not protobuf.
+    """Parse ``data`` into ``envelope`` without recursion. Raises ValueError if ``data`` is not protobuf.
 
     A field of the envelope that the library can parse separately gets exactly the library's result. Any other field
     loses its unknown fields, and invalid bytes in its strings become backslash escapes.

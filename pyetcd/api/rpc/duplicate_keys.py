@@ -49,7 +49,7 @@ class _Changes:
 
 
 def check_duplicates(transactions: list[Txn]) -> None:
-    """Raise DuplicateKey for a conflict. ``transactions`` has a request and its nested transactions, in request order."""
+    """Raise DuplicateKey for a conflict. ``transactions`` has a request and its nested ones, in request order."""
     finished: list[_Changes] = []
     for r in reversed(transactions):
         changes = _branch_changes(r.success, finished)

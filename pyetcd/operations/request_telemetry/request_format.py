@@ -71,23 +71,24 @@ def put_text(r: Any) -> str:
     return _old_text(pairs)
 
 
-def txn_text(r: Any) -> str:
+def txn_text(r: Any, levels: int = 128) -> str:
     """Format a TxnRequest, or an object with the same fields.
 
-    The values in puts and comparisons are replaced with their sizes.
+    The values in puts and comparisons are replaced with their sizes. Transactions that are nested more than ``levels``
+    deep are omitted.
     """
     compare = " ".join(_compare(c) for c in r.compare)
-    success = " ".join(_operation(op) for op in r.success)
-    failure = " ".join(_operation(op) for op in r.failure)
+    success = " ".join(_operation(op, levels) for op in r.success)
+    failure = " ".join(_operation(op, levels) for op in r.failure)
     return f"compare:<{compare}> success:<{success}> failure:<{failure}>"
 
 
-def _operation(op: Any) -> str:
+def _operation(op: Any, levels: int) -> str:
     kind = op.WhichOneof("request")
     if kind == "request_put":
         return f"request_put:<{put_text(op.request_put)}>"
     if kind == "request_txn":
-        return f"request_txn:<{txn_text(op.request_txn)}>"
+        return f"request_txn:<{txn_text(op.request_txn, levels - 1) if levels else '...'}>"
     return message_text(op)
 
 
