@@ -21,6 +21,7 @@ from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.lifecycle import Availability, Event
 from pyetcd.member.membership_logging import log_applied, log_requested
 from pyetcd.member.pending_proposals import AppliedProposal, PendingProposals
+from pyetcd.member.queue_limits import MAX_BACKLOG_BYTES, REQUEST_OVERHEAD
 from pyetcd.member.raft_state import Consensus
 from pyetcd.member.response_header import ResponseHeaders
 from pyetcd.pb import raft_pb2
@@ -52,6 +53,8 @@ GC_THRESHOLD: Final = 5000
 
 The threshold is reached well before a collection takes 10 ms.
 """
+STALL_POLL_SECONDS: Final = 0.01
+"""Seconds between the checks of a backend whose disk does not keep up."""
 
 Outcome = ApplyResult | EtcdError | SlicedWork
 
@@ -73,8 +76,8 @@ class ApplierOwner(Protocol):
     @property
     def log(self) -> LineLog: ...
 
-    def schedule_work(self, work: Callable[[], object]) -> None:
-        """Run ``work`` in a later event loop iteration."""
+    def schedule_work(self, work: Callable[[], object], delay: float = 0.0) -> None:
+        """Run ``work`` in a later event loop iteration, after ``delay`` seconds."""
 
     def members_changed(self) -> None:
         """Update the peer connections to match the new membership."""
@@ -94,6 +97,7 @@ class Applier:
         term: The term of the last entry that this process has applied completely, or 0 before the first entry.
         replaying: True from startup until there is a leader. During that time, the applier replays the WAL. It does not
             pause for other work, because no other work is waiting. A backend failure during the replay aborts startup.
+        is_full: True while the entries that wait to be applied exceed MAX_BACKLOG_BYTES.
     """
 
     def __init__(
@@ -108,6 +112,7 @@ class Applier:
         self.header = ResponseHeaders(state.machine.membership.cluster_id, consensus.engine.node_id)
         self.term = 0
         self.replaying = True
+        self.is_full = False
         self._machine = state.machine
         self._store = state.machine.store
         self._backend = state.backend
@@ -125,13 +130,14 @@ class Applier:
         self._last_before = consensus.engine.last_index  # the last entry that was in the log at startup
         self._slices: Iterator[None] | None = None  # the remaining slices of the current entry
         self._queued: list[Entry] = []  # committed entries that wait for the current entry
+        self._queued_bytes = 0
         self._waiting_revokes: dict[int, int] = {}  # index by lease ID, for the entries up to _scanned_index
         self._scanned_index = 0
-        self._sliced_revoke = 0  # the last lease that had enough keys to be revoked in slices
+        self._sliced_revoke = 0  # the lease that is being revoked in slices
 
     @property
     def busy(self) -> bool:
-        """True while a large entry is being applied in time slices over several event loop iterations."""
+        """True while a large entry is being applied in time slices, or entries wait for a stalled backend."""
         return self._slices is not None
 
     def has_waiting_revoke(self, lease: int) -> bool:
@@ -155,11 +161,15 @@ class Applier:
 
     def apply(self, entries: list[Entry]) -> None:
         """Apply committed entries now, or as soon as the earlier entries are applied."""
+        if self._slices is None and not self.replaying and self._backend.is_stalled():
+            self._slices = iter(())
+            self._member.schedule_work(self._next_slices)
         if self._slices is not None:
             self._queue_entries(entries)
             return
         self._apply(entries)
         if self._queued:
+            self._count_queued(_size(self._queued))
             self._apply_queued()
 
     def reset_after_snapshot(self) -> None:
@@ -169,7 +179,8 @@ class Applier:
         """
         self._slices = None
         self._queued.clear()
-        self._stored_term = 0
+        self._count_queued(-self._queued_bytes)
+        self._stored_term = self._sliced_revoke = 0
         self._availability.transition(Event.CAUGHT_UP)
 
     def advance_to_snapshot(self, metadata: raft_pb2.SnapshotMetadata) -> None:
@@ -346,18 +357,30 @@ class Applier:
         If the queue grows too long, the member starts rejecting new requests.
         """
         self._queued += entries
-        if self._store.has_draft and len(self._queued) > MAX_APPLY_BACKLOG:
+        self._count_queued(_size(entries))
+        if self.is_full or (len(self._queued) > MAX_APPLY_BACKLOG and self._is_blocked()):
             self._availability.transition(Event.FELL_BEHIND)
+
+    def _is_blocked(self) -> bool:
+        return self._store.has_draft or self._backend.is_stalled()
+
+    def _count_queued(self, size: int) -> None:
+        self._queued_bytes += size
+        self.is_full = self._queued_bytes > MAX_BACKLOG_BYTES
 
     def _apply_queued(self) -> None:
         """Apply the queued entries. Stop after starting an entry that is too large to apply in one step."""
         while self._queued and self._slices is None:
             entries, self._queued = self._queued, []
             self._apply(entries)
+            self._count_queued(-_size(entries[: len(entries) - len(self._queued)]))
 
     def _next_slices(self) -> None:
         """Continue applying a large entry for a few time slices, and then let other work run on the event loop."""
         if self._slices is None:  # a snapshot has replaced the state
+            return
+        if self._backend.is_stalled():
+            self._member.schedule_work(self._next_slices, STALL_POLL_SECONDS)
             return
         if not self._run_slices():
             self._member.schedule_work(self._next_slices)
@@ -412,5 +435,10 @@ class Applier:
         self._durations.record_apply(field, message, outcome, self._now() - start_time)
         if proposal is not None:
             self._pending.respond([(proposal, outcome)])
+        self._sliced_revoke = 0
         for rest in work.cleanup:
             yield from rest
+
+
+def _size(entries: list[Entry]) -> int:
+    return sum([len(entry.data) for entry in entries]) + REQUEST_OVERHEAD * len(entries)

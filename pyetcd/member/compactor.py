@@ -9,7 +9,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from pyetcd.errors import EtcdError
+from pyetcd.errors import DiskFailure, EtcdError, Stopped
+from pyetcd.member.applier import STALL_POLL_SECONDS
 from pyetcd.member.constructor_arguments import Loop
 from pyetcd.state.mvcc.backend import Backend
 from pyetcd.state.mvcc.compaction import BATCH_LIMIT
@@ -46,6 +47,8 @@ class Compactor:
         self._finished = 0
         self._stopped = False
         self.failure: EtcdError | None = None  # the error that stopped the removal of old revisions
+        self.on_error: Callable[[Exception], object] = lambda error: loop.failed(error, None)
+        """Receives a failed commit or an unexpected exception, after which the member must not continue to write."""
 
     def add(self, compaction: CompactionJob) -> None:
         """Queue a compaction, which then deletes old revisions from the backend in short steps.
@@ -82,6 +85,17 @@ class Compactor:
     def _step(self) -> None:
         if self._stopped or not self._queue:
             return
+        if self.backend.is_stalled():
+            self.loop.later(max(self.pause, STALL_POLL_SECONDS), self._step)
+            return
+        try:
+            self._step_oldest()
+        except Exception as error:
+            self.discard_all()
+            self.failure = error if isinstance(error, DiskFailure) else Stopped()
+            self.on_error(error)
+
+    def _step_oldest(self) -> None:
         compaction = self._queue[0]
         was_in_backend = compaction.in_backend
         if self._run_batch(compaction):

@@ -10,11 +10,12 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from pyetcd.consensus.raft.ready import ReadState
-from pyetcd.errors import EtcdError, LeaderChanged, NoLeader, Timeout
+from pyetcd.errors import EtcdError, LeaderChanged, NoLeader, Timeout, TooManyRequests
 from pyetcd.event_loop_interface import WaitingCall
 from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.log_interface import NO_LOG, LineLog
 from pyetcd.member.constructor_arguments import Loop
+from pyetcd.member.queue_limits import MAX_READ_BYTES, REQUEST_OVERHEAD
 from pyetcd.member.raft_state import Consensus
 
 Action = Callable[[EtcdError | None], object]
@@ -28,9 +29,10 @@ _NOT_ANSWERED: Final = "timed out waiting for read index response (local node mi
 class PendingRead:
     """A pending linearizable read. ``index`` is its read index, or None until the leader has responded."""
 
-    __slots__ = ("action", "call", "deadline", "index")
+    __slots__ = ("action", "call", "deadline", "index", "size")
 
-    def __init__(self, action: Action, deadline: float, call: WaitingCall | None) -> None:
+    def __init__(self, action: Action, deadline: float, call: WaitingCall | None, size: int) -> None:
+        self.size = size
         self.action: Action | None = action
         self.call = call
         self.deadline = deadline
@@ -60,6 +62,7 @@ class PendingReads:
         """
         self.failed = 0  # reads that failed because the leader changed
         self.slow = 0  # reads that timed out
+        self._size = 0
         self._consensus = consensus
         self._loop = loop
         self._timeout = timeout
@@ -72,16 +75,21 @@ class PendingReads:
         """Return the number of pending reads."""
         return sum(read.action is not None for read in (*self._unconfirmed, *self.confirmed_reads))
 
-    def add(self, action: Action, call: WaitingCall | None = None) -> None:
+    def add(self, action: Action, call: WaitingCall | None = None, size: int = 0) -> None:
         """Queue a linearizable read.
 
         The callback ``action`` is called with None once the read can be served, or with an error if the read fails.
-        ``call`` is the waiting RPC, if any.
+        ``call`` is the waiting RPC, if any, and ``size`` is the size of its request. If the client gives up, ``action``
+        may never be called.
         """
         if self._final_error is not None:
             action(self._final_error)
             return
-        read = PendingRead(action, self._loop.now() + self._timeout, call)
+        if self._size > MAX_READ_BYTES:
+            action(TooManyRequests())
+            return
+        read = PendingRead(action, self._loop.now() + self._timeout, call, size + REQUEST_OVERHEAD)
+        self._size += read.size
         if not self._unconfirmed:
             self._loop.later(RETRY_SECONDS, self._watch_deadlines)
         self._unconfirmed.append(read)
@@ -110,6 +118,24 @@ class PendingReads:
         confirmed = self.confirmed_reads
         while confirmed and confirmed[0].index is not None and confirmed[0].index <= applied:
             self._end(confirmed.popleft(), None)
+
+    def drop_canceled(self) -> None:
+        """Free the requests of the clients that have given up."""
+        if not self._size:
+            return
+        for read in self.confirmed_reads:
+            self._drop_if_canceled(read)
+        self.confirmed_reads = deque([read for read in self.confirmed_reads if read.action is not None])
+        for read in reversed(self._unconfirmed):
+            if read.index is not None:
+                break
+            self._drop_if_canceled(read)
+
+    def _drop_if_canceled(self, read: PendingRead) -> None:
+        if read.action is not None and read.call is not None and not read.call.open:
+            read.action = None
+            read.call = None
+            self._size -= read.size
 
     def leader_changed(self) -> None:
         """Fail the reads that are still waiting for a read index from the previous leader.
@@ -154,6 +180,7 @@ class PendingReads:
     def _end(self, read: PendingRead, error: EtcdError | None) -> None:
         action, read.action = read.action, None
         if action is not None:
+            self._size -= read.size
             try:
                 action(error)
             except Exception as failure:

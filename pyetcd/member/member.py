@@ -19,7 +19,7 @@ from google.protobuf.message import Message
 from pyetcd.consensus.raft.conf_change import ConfChange, encode_conf_change
 from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.ready import Ready
-from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLarge, Stopped
+from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLarge, Stopped, TooManyRequests
 from pyetcd.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.member.applier import Applier
 from pyetcd.member.commit_index_broadcast import CommitBroadcaster
@@ -32,6 +32,7 @@ from pyetcd.member.peer_interface import NoPeers, PeerAccess
 from pyetcd.member.pending_proposals import PendingProposals
 from pyetcd.member.proposal import Done, LeaderProposal, Proposal
 from pyetcd.member.proposal_pacing import ProposalPacer
+from pyetcd.member.queue_limits import MAX_LEADERLESS_BYTES, MAX_PROPOSAL_BYTES, REQUEST_OVERHEAD
 from pyetcd.member.raft_state import Consensus, EngineSwitch
 from pyetcd.member.rejected_request_metrics import RejectionCounters
 from pyetcd.member.timeout_errors import TimeoutErrors
@@ -43,6 +44,9 @@ from pyetcd.state.cluster.alarms import NOSPACE, activation_request
 from pyetcd.transport.http2.call_interface import Call
 
 MIRROR: Final = "mirror"  # has no size limit, because another cluster has already accepted these requests
+_PROPOSAL: Final = b"\x08\x02"  # the prefix of a raftpb.Message of type MsgProp
+_APPEND: Final = b"\x08\x03"  # the prefix of MsgApp
+_SWEEP_SECONDS: Final = 0.05  # between the searches for canceled proposals, while proposals cannot be submitted
 
 
 class Member:
@@ -104,20 +108,23 @@ class Member:
         self._pacer = ProposalPacer(loop, self.wake)
         self._has_responses = False
         self._deadline = 0.0  # the deadline of this iteration's proposals, or 0 if there are none yet
+        self._next_sweep = 0.0
         self._saving = False
         self._closed = False
         self._idle: list[Callable[[], object]] = []
 
     # -- reading ------------------------------------------------------------------------------------------------
 
-    def linearizable(self, action: Callable[[EtcdError | None], object], call: WaitingCall | None = None) -> None:
+    def linearizable(
+        self, action: Callable[[EtcdError | None], object], call: WaitingCall | None = None, size: int = 0
+    ) -> None:
         """Call ``action`` when it is safe to do a linearizable read.
 
         A read is safe once this member has applied every entry that was committed before this call. The caller must do
         the whole read inside ``action``.
 
         ``action`` receives None, or the error that prevents the read. ``call`` is the client request that is waiting,
-        if any.
+        if any. ``size`` is the number of request bytes that ``action`` keeps in memory.
 
         In a multi-node cluster, ``action`` runs after this method returns. On a single node, ``action`` runs
         immediately, because a single node applies entries as soon as they are committed.
@@ -126,7 +133,7 @@ class Member:
             action(self.availability.read_error)
         else:
             self.wake()
-            self.reads.add(action, call)
+            self.reads.add(action, call, size)
 
     @property
     def engine(self) -> Engine:
@@ -181,7 +188,8 @@ class Member:
             request: The encoded request, as the client sent it.
             message: The decoded request.
             caller: The identity to authorize when the entry is applied, or None if it is unknown.
-            call: The client's RPC that waits for the result, if any.
+            call: The client's RPC that waits for the result, if any. If the RPC ends before Raft has accepted the
+                request, the request is dropped.
         """
         rejection = self.availability.proposal_error
         if rejection is not None:
@@ -194,9 +202,19 @@ class Member:
             return
         if not self.consensus.engine.is_single_node and isinstance(message, Message):
             data = entry_codec.encode(field, entry_codec.normalize(message), request_id, caller)
-        proposal = Proposal(field, message, done, self._deadline or self._schedule_batch(), caller, call)
-        self.pending.add(proposal)
-        self.pending.requests.append((data, proposal))
+        pending, size = self.pending, len(data) + REQUEST_OVERHEAD
+        if pending.size > MAX_LEADERLESS_BYTES and field != MIRROR and self._is_over_limit(data, call):
+            self.soon(abort_on_error(call, partial(done, TooManyRequests())))
+            return
+        proposal = Proposal(field, message, done, self._deadline or self._schedule_batch(), caller, call, size)
+        pending.size += size
+        pending.add(proposal)
+        pending.requests.append((data, proposal))
+
+    def _is_over_limit(self, data: bytes, call: Call | None) -> bool:
+        """Return whether a proposal must be rejected. The member's own small proposals, such as alarms, never are."""
+        limit = MAX_PROPOSAL_BYTES if self.leader else MAX_LEADERLESS_BYTES
+        return self.pending.size > limit and (call is not None or len(data) > REQUEST_OVERHEAD)
 
     def propose_as_leader(self, field: str, request: bytes, message: Any, done: Done) -> None:
         """Propose a request that comes from the leader itself, such as the revocation of an expired lease.
@@ -214,13 +232,15 @@ class Member:
         self.pending.add(proposal)
         self.pending.requests.append((entry_codec.encode(field, request, self.next_request_id(), caller), proposal))
 
-    def propose_conf_change(self, change: ConfChange, done: Done) -> None:
+    def propose_conf_change(self, change: ConfChange, done: Done, call: Call | None = None) -> None:
         """Propose a membership change. ``done`` receives a MembershipResult or an EtcdError."""
-        rejection = self.availability.proposal_error
+        rejection = TooManyRequests() if self._is_over_limit(change.context, None) else self.availability.proposal_error
         if rejection is not None:
             self.soon(partial(done, rejection))
             return
-        proposal = Proposal("", change, done, self._deadline or self._schedule_batch())
+        size = len(change.context) + REQUEST_OVERHEAD
+        proposal = Proposal("", change, done, self._deadline or self._schedule_batch(), None, call, size)
+        self.pending.size += size
         self.pending.add(proposal)
         self.pending.changes.append((encode_conf_change(change._replace(id=self.next_request_id())), proposal))
 
@@ -248,6 +268,8 @@ class Member:
 
     def receive(self, message: bytes) -> None:
         """Pass a raftpb.Message from another member to the Raft engine."""
+        if (self._idle or self.applier.is_full) and self._refuses(message):
+            return
         consensus = self.consensus
         leader = consensus.leader
         if not self._step_engine(consensus.engine.step, message) or self._deadline:
@@ -257,12 +279,23 @@ class Member:
         if not leader or leader != consensus.leader or (not self._saving and consensus.engine.may_have_ready):
             self._schedule_batch()
 
+    def _refuses(self, message: bytes) -> bool:
+        """Return whether to drop a message that would add entries to the log of a full or stopping member.
+
+        A stopping member with a slow disk would otherwise never become idle. Raft resends entries, and a dropped
+        proposal times out.
+        """
+        adds_entries = message.startswith(_PROPOSAL if self.leader == self.id else _APPEND)
+        return adds_entries and (self.applier.is_full or not self.pending)
+
     def tick(self) -> None:
         """Advance Raft's logical clock by one tick, which is one heartbeat interval, and run the periodic work."""
         self._call_engine(self.engine.tick)
         self._update_leader_now()  # also notices a new term under the same leader
         self.leadership.tick()
         self.pending.retry_undelivered()
+        if self.reads is not None:
+            self.reads.drop_canceled()
 
     def peer_exited(self, id: int) -> None:
         """Record that another member's process has exited. If that member was the leader, there is now no leader."""
@@ -298,10 +331,10 @@ class Member:
         """
         try:
             step(*arguments)
-        except RuntimeError as error:
-            # A failed engine raises this error on every call. Other callers of the engine need no such handler, because
+        except Exception as error:
+            # A failed engine raises an error on every call. Other callers of the engine need no such handler, because
             # the next Raft tick comes through this method.
-            self._callbacks.crash(error)
+            self._crash(error)
             return False
         if self.consensus.engine.leader != self.consensus.leader:
             self._update_leader_now()
@@ -314,7 +347,7 @@ class Member:
         try:
             self._update_leader()
         except Exception as error:
-            self._callbacks.crash(error)
+            self._crash(error)
 
     def switch_engine(self, make_engine: Callable[[Engine], Engine], done: Callable[[], object]) -> None:
         """Replace the Raft engine as soon as all earlier proposals have been applied.
@@ -374,7 +407,7 @@ class Member:
     def _notify_idle(self) -> None:
         # A former leader must first send the proposals that it held during the leadership transfer to the new leader.
         must_forward = self.engine.has_forwarded and self.leader not in (0, self.id)
-        if not (self._saving or self.pending or self.applier.busy or must_forward):
+        if self._closed or not (self._saving or self.pending or self.applier.busy or must_forward):
             waiting, self._idle = self._idle, []
             for action in waiting:
                 action()
@@ -384,7 +417,7 @@ class Member:
     def _process(self, work: Callable[[], object] | None = None) -> None:
         """Run ``work``, and then process the pending proposals and Raft output.
 
-        An exception makes the process exit, because the state may be inconsistent.
+        An exception stops the member, because the state may be inconsistent.
         """
         if self._closed:
             return
@@ -393,15 +426,18 @@ class Member:
                 work()
             self._run()
         except Exception as error:
-            self._callbacks.crash(error)
+            self._crash(error)
             return
         if self._has_responses:
             self._has_responses = False
             self.flush_responses()
 
-    def schedule_work(self, work: Callable[[], object]) -> None:
-        """Run ``work`` in a later event loop iteration. An exception in ``work`` makes the process exit."""
-        self.soon(partial(self._process, work))
+    def schedule_work(self, work: Callable[[], object], delay: float = 0.0) -> None:
+        """Run ``work`` in a later event loop iteration, after ``delay`` seconds. An exception stops the member."""
+        if delay:
+            self.later(delay, partial(self._process, work))
+        else:
+            self.soon(partial(self._process, work))
 
     def _run(self) -> None:
         """Submit the pending proposals to the Raft engine, and process the engine's output (its Ready batches).
@@ -430,6 +466,9 @@ class Member:
                     continue
                 break
             self._handle_ready(ready)
+        if (pending.requests or pending.changes) and self.now() >= self._next_sweep:
+            self._next_sweep = self.now() + _SWEEP_SECONDS
+            pending.drop_canceled()
         if self.leadership.awaits_applier:
             self.leadership.applied(self.applier.term)
         if self.reads is not None and self.reads.confirmed_reads:
@@ -488,21 +527,24 @@ class Member:
         If ``error`` is None, write the rest of the batch to the WAL. Otherwise, report the error as a crash.
         """
         if error is not None:
-            self._callbacks.crash(error)
-            return
+            self._crash(error)
+        else:
+            self._process(partial(self._save_after_snapshot, ready))
+
+    def _save_after_snapshot(self, ready: Ready) -> None:
         self.applier.reset_after_snapshot()
         if self._wal.save(ready, partial(self._saved, ready)):
-            self._saved(ready, None)
+            self._saving = False
+            self._persisted(ready)
 
     def _saved(self, ready: Ready, error: BaseException | None) -> None:
         self._saving = False
         if error is None:
-            self._persisted(ready)
-            self._process()
+            self._process(partial(self._persisted, ready))
         elif self.engine.is_single_node:
             self._fail_all(error)
         else:  # the other members would rely on entries that were not stored
-            self._callbacks.crash(error)
+            self._crash(error)
 
     def _persisted(self, ready: Ready) -> None:
         self.consensus.engine.persisted(ready)
@@ -537,12 +579,26 @@ class Member:
         members = self.membership.members.keys()
         return self._timeout_errors.choose_error(start_time, self.now(), self.leader, members, self.peers.active_for)
 
+    def background_work_failed(self, error: Exception) -> None:
+        """Handle an exception from work that changes the backend outside of a log entry, such as a compaction."""
+        if isinstance(error, DiskFailure):
+            self.availability.disk_failed(error)
+        else:
+            self._crash(error)
+
+    def _crash(self, error: BaseException) -> None:
+        """Report a fatal error. If the process does not exit, as with a test server, nothing more is applied."""
+        self._closed = True
+        self._callbacks.crash(error)
+        self.handle_removal()
+        self._notify_idle()
+
     def _disk_failed(self, failure: EtcdError) -> None:
         """Stop writing permanently, because the disk has failed.
 
         In a multi-node cluster, the process also exits, because the other members can continue to accept writes.
         """
-        (self._callbacks.disk_failed if self.engine.is_single_node else self._callbacks.crash)(failure)
+        (self._callbacks.disk_failed if self.engine.is_single_node else self._crash)(failure)
 
     def _fail_all(self, error: BaseException) -> None:
         """Fail all waiting proposals because the WAL cannot be written.

@@ -48,8 +48,11 @@ class PeerAccess(Protocol):
 
     def post_to_leader(
         self, path: str, body: bytes, on_response: OnPeerResponse, headers: Mapping[str, str] | None = None
-    ) -> object:
-        """POST to the leader's peer port. Retry until there is a final response or the request timeout has passed."""
+    ) -> Callable[[], None] | None:
+        """POST to the leader's peer port. Retry until there is a final response or the request timeout has passed.
+
+        Return a function that cancels the request, or None if the request cannot be canceled.
+        """
 
 
 class NoPeers:

@@ -22,6 +22,7 @@ class PendingProposals:
     Attributes:
         requests: The ordinary proposals that have not been submitted to Raft yet, each with its payload.
         changes: The membership changes that have not been submitted to Raft yet, each with its payload.
+        size: The total size of the waiting proposals. The caller of ``add`` must increase it.
     """
 
     def __init__(
@@ -39,7 +40,7 @@ class PendingProposals:
             timeout_error: A function that chooses the error for a proposal that has timed out. Its argument is the time
                 at which the proposal was made.
         """
-        self.failed = 0
+        self.failed = self.size = 0
         self.requests: list[tuple[bytes, Proposal]] = []
         self.changes: list[tuple[bytes, Proposal]] = []
         self._undelivered: list[tuple[bytes, Proposal]] = []
@@ -64,6 +65,7 @@ class PendingProposals:
         If there is no leader, or if this member is transferring its leadership, the proposals stay queued for the next
         leader. This differs from etcd, which rejects proposals during a transfer (``raft proposal dropped``).
         """
+        self.drop_canceled()
         try:
             if self.requests:
                 self._consensus.engine.propose(self.requests)
@@ -73,6 +75,20 @@ class PendingProposals:
                 del self.changes[0]
         except NoLeader:
             """The next tick retries the proposals, unless a new leader is elected first."""
+
+    def drop_canceled(self) -> None:
+        """Fail and free the proposals whose clients gave up before Raft accepted them, as etcd does."""
+        for _, proposal in self.requests + self.changes if self.changes else self.requests:
+            if proposal.call is not None and not proposal.call.open:
+                break
+        else:
+            return
+        for proposal in _take_canceled(self.requests) + _take_canceled(self.changes):
+            self._fail(proposal, DeadlineExceeded())
+        waiting = [each for each in self._waiting if each.done is not None]
+        self._waiting.clear()
+        self._waiting.extend(waiting)
+        self.size = sum([each.size for each in waiting])
 
     def add_undelivered(self, undelivered: list[tuple[bytes, object]]) -> None:
         """Keep proposals that did not reach a leader, so that ``retry_undelivered`` can send them again.
@@ -124,13 +140,14 @@ class PendingProposals:
     def _forget_finished(self) -> None:
         waiting = self._waiting
         while waiting and waiting[0].done is None:
-            waiting.popleft()
+            self.size -= waiting.popleft().size
 
     def fail_all(self, error: EtcdError) -> None:
         """Fail all proposals with ``error``, because none of them will be applied."""
         waiting = list(self._waiting)
         for proposals in (self._waiting, self.requests, self.changes, self._undelivered):
             proposals.clear()
+        self.size = 0
         for proposal in waiting:
             self._fail(proposal, error)
 
@@ -144,6 +161,7 @@ class PendingProposals:
         unsent = _take_expired(self.requests, now) | _take_expired(self.changes, now)
         while waiting and (waiting[0].done is None or waiting[0].deadline <= now):
             proposal = waiting.popleft()
+            self.size -= proposal.size
             if proposal.done is not None:
                 self._fail(proposal, self._timeout_error(proposal, proposal in unsent))
         self._loop.later(waiting[0].deadline - now if waiting else self._timeout, self.watch_deadlines)
@@ -157,6 +175,12 @@ class PendingProposals:
         self.failed += 1
         self._durations.record_failure(proposal, self._loop.now(), self._timeout)
         proposal.finish(error, self._loop.failed)
+
+
+def _take_canceled(queue: list[tuple[bytes, Proposal]]) -> list[Proposal]:
+    canceled = [proposal for _, proposal in queue if proposal.call is not None and not proposal.call.open]
+    queue[:] = [(data, proposal) for data, proposal in queue if proposal.call is None or proposal.call.open]
+    return canceled
 
 
 def _take_expired(queue: list[tuple[bytes, Proposal]], now: float) -> set[Proposal]:

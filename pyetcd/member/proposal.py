@@ -24,9 +24,10 @@ class Proposal:
         caller: The client's identity, or None if it is unknown.
         call: The client's RPC that waits for the result, if any.
         deadline: The loop time after which the caller receives Timeout, even if the entry is applied later.
+        size: The bytes that the proposal counts against the limits in queue_limits.py.
     """
 
-    __slots__ = ("call", "caller", "deadline", "done", "field", "message")
+    __slots__ = ("call", "caller", "deadline", "done", "field", "message", "size")
 
     def __init__(
         self,
@@ -36,6 +37,7 @@ class Proposal:
         deadline: float,
         caller: Caller | None = None,
         call: Call | None = None,
+        size: int = 0,
     ) -> None:
         self.field = field
         self.message = message
@@ -43,6 +45,7 @@ class Proposal:
         self.deadline = deadline
         self.caller = caller
         self.call = call
+        self.size = size
 
     def finish(self, result: Result, failed: Callable[[Exception, Call | None], object]) -> None:
         """Pass ``result`` to this proposal's callback (``self.done``), unless the proposal has already finished.

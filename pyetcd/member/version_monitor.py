@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyetcd.cluster_version import FIRST_VERSION, ClusterVersion, next_version, parse_stored
-from pyetcd.errors import EtcdError
+from pyetcd.errors import DiskFailure, EtcdError
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
 from pyetcd.pb import membership_pb2 as membership
@@ -119,7 +119,11 @@ class VersionMonitor:
             versions = {"cluster-version": version_text, "storage-version": stored.decode()}
             log.info("cluster version differs from storage version.", versions)
         backend.put(Bucket.META, STORAGE_VERSION, version)
-        backend.commit()
+        try:
+            backend.commit()
+        except DiskFailure as failure:
+            self.member.background_work_failed(failure)
+            return
         log.info("updated storage version", {"new-storage-version": version_text})
         if job.enabled and job.target == version_text:
             versions = {"target-version": version_text, "server-version": str(self.server_version)}

@@ -67,6 +67,7 @@ def build_parts(config: Config, log: Logger, loop: ServerLoop, state: LoadedStat
     compactor = Compactor(state.storage.backend, loop, config.compaction_sleep_interval, config.compaction_batch_limit)
     compactions = CompactionTimings(compactor, loop.now, time.time, _compaction_logger(log, space))
     member = _member(config, log, loop, state, compactions, crash)
+    compactor.on_error = member.background_work_failed
     guard = Guard(member, _name_in_certificate if config.client_tls.client_cert_auth else None)
     return MemberParts(
         config=config,

@@ -132,7 +132,7 @@ class MemberStatus:
     def check_read(self, linearizable: bool, done: Callable[[str | None], object]) -> None:
         """Check the member's health by reading one key, as etcd's health checks do.
 
-        After a disk failure, a linearizable check always fails.
+        After a disk failure, every check fails, so that a liveness probe restarts the server.
 
         Args:
             linearizable: Whether the read is linearizable instead of serializable.
@@ -148,7 +148,7 @@ class MemberStatus:
             done(None if error is None else status(error)[1])
 
         # etcd exits after a disk failure, but pyetcd keeps serving reads. A successful read would hide the failure.
-        if linearizable and self.member.availability.failure is not None:
+        if self.member.availability.failure is not None:
             read(self.member.availability.failure)
         elif linearizable:
             self.member.linearizable(read)

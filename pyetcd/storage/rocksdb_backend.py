@@ -29,7 +29,6 @@ from typing import Any, Final
 from rocksdict import AccessType, CompactOptions, Rdict, WriteBatch, WriteOptions
 
 from pyetcd.errors import DamagedState, DiskFailure
-from pyetcd.latency_histogram import Histogram
 from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, scan_columns, take_batch
 from pyetcd.storage.bbolt_size_estimate import (
     COUNTED_BUCKETS,
@@ -44,6 +43,7 @@ from pyetcd.storage.large_batch_writer import RocksStagedBatch
 from pyetcd.storage.rocksdb_file_links import LinkedDirectory, link_tables
 from pyetcd.storage.rocksdb_options import options
 from pyetcd.storage.rocksdb_reader import RocksReader, Row
+from pyetcd.storage.rocksdb_stalls import CommitTimer, writes_must_wait
 
 _PREFIX: Final = {bucket: bytes((n,)) for n, bucket in enumerate(Bucket, start=1)}
 _AFTER: Final = {bucket: bytes((n + 1,)) for n, bucket in enumerate(Bucket, start=1)}
@@ -52,7 +52,6 @@ _UNFINISHED: Final = b"\xfe"  # stores the key of the first uncommitted revision
 _FEW_ROWS: Final = 64
 _FEW_BYTES: Final = 256 << 10
 _KEY: Final = Bucket.KEY
-_MAX_PENDING_FLUSHES: Final = 2  # memtables being flushed; with one more, a write would block the event loop
 
 
 class RocksBackend:
@@ -84,7 +83,10 @@ class RocksBackend:
                 longer belongs to this server.
         """
         self.path = path
-        self.commit_timings = Histogram()
+        self._timer = CommitTimer()
+        self.commit_timings = self._timer.timings
+        self._may_be_stalled = False
+        self._is_frozen = False
         self._pending: dict[bytes, bytes | None] = {}
         self._committed_bytes = 0  # the size estimate at the last commit
         self._unsynced = WriteOptions()
@@ -197,7 +199,7 @@ class RocksBackend:
 
     def commit(self) -> None:
         pending = self._pending
-        if not pending:
+        if not pending or self._is_frozen:
             return
         started = perf_counter()
         batch = WriteBatch(raw_mode=True)
@@ -215,7 +217,19 @@ class RocksBackend:
             raise DiskFailure(resolve_fd_paths(f"cannot write to the database: {error}")) from error
         self._pending = {}
         self._committed_bytes = self._account.bytes
-        self.commit_timings.add(perf_counter() - started)
+        self._timer.committed(started)
+        self._may_be_stalled = True
+
+    def is_stalled(self) -> bool:
+        if self._may_be_stalled:
+            self._may_be_stalled = writes_must_wait(self._db)
+            if self._may_be_stalled:
+                self._timer.still_stalled()
+        return self._may_be_stalled
+
+    def freeze(self) -> None:
+        """Ignore all later commits, because the pending changes may contain part of a log entry."""
+        self._is_frozen = True
 
     def commit_eventually(self) -> None:
         """Commit the pending changes, or leave them for a later commit if they are few and small.
@@ -273,10 +287,8 @@ class RocksBackend:
 
         Return False without writing if RocksDB has too many pending flushes. The caller must then try again later.
         """
-        number = self._db.property_int_value
-        if (number("rocksdb.num-immutable-mem-table") or 0) >= _MAX_PENDING_FLUSHES and not number(
-            "rocksdb.background-errors"
-        ):
+        self._may_be_stalled = True
+        if writes_must_wait(self._db):
             return False
         batch = WriteBatch(raw_mode=True)
         batch.put(_UNFINISHED, self._unfinished)
@@ -322,11 +334,14 @@ class RocksBackend:
 
     def flush(self) -> None:
         """Block until all earlier commits are on disk. This method may run on any thread."""
+        started = self._timer.begin_flush()
         try:
             self._check_in_place()
             self._db.flush(True)
         except Exception as error:
             raise DiskFailure(resolve_fd_paths(f"cannot flush the database: {error}")) from error
+        finally:
+            self._timer.end_flush(started)
 
     def compact_files(self) -> None:
         """Rewrite all RocksDB table files to remove the deleted rows.
@@ -368,7 +383,7 @@ class RocksBackend:
             self._close_files()
 
     def abandon(self) -> None:
-        """Close the database without committing, as a crash would. This is for tests and for a failed startup."""
+        """Close the database without committing, as a crash would."""
         self._pending = {}
         self._close_files()
 

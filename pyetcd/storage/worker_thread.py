@@ -71,6 +71,7 @@ class ThreadWorker:
                 call_from_thread(on_done, error)
             else:
                 call_from_thread(on_done, None)
+            del work, job, on_done  # An idle thread would keep the data of its last job in memory.
 
 
 class SteppedWorker:

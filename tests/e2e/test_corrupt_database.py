@@ -89,12 +89,16 @@ def test_requests_fail_if_they_read_a_corrupt_sst_file(channel: grpc.Channel) ->
     assert error.value.details() == DAMAGED
 
 
-def test_transaction_that_reads_a_corrupt_sst_file_changes_nothing(channel: grpc.Channel) -> None:
+def test_writing_transaction_that_reads_a_corrupt_sst_file_stops_the_server(
+    server: Server, channel: grpc.Channel
+) -> None:
     put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"never", value=b"v"))
     old = rpc.RequestOp(request_range=rpc.RangeRequest(key=b"k", revision=3))
-    refused(channel, KV + "Txn", rpc.TxnRequest(success=[put, old]))
-    found = rpc.RangeResponse.FromString(call(channel, KV + "Range", rpc.RangeRequest(key=b"never")))
-    assert (found.count, found.header.revision) == (0, KEYS + 1)
+    refused(channel, KV + "Txn", rpc.TxnRequest(success=[old]))
+    with pytest.raises(grpc.RpcError):
+        call(channel, KV + "Txn", rpc.TxnRequest(success=[put, old]))
+    assert server.process.wait(60) == 2
+    assert "stopping the member because of an unrecoverable error" in server.log_text()
 
 
 def test_corrupt_sst_file_cancels_a_watch_for_past_events_but_not_a_watch_for_new_events(

@@ -55,7 +55,7 @@ def test_server_rejects_new_writes_and_keeps_acknowledged_writes_if_the_disk_is_
     assert {path: health(server, path) for path in ("health", "readyz", "livez")} == {
         "health": 503,
         "readyz": 503,
-        "livez": 200,
+        "livez": 503,
     }
     [line] = [
         line

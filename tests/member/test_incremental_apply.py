@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.errors import DamagedState, Timeout, TooManyRequests
+from pyetcd.errors import DamagedState, Stopped, Timeout, TooManyRequests
 from pyetcd.member import applier
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
@@ -247,7 +247,8 @@ def test_error_while_applying_a_large_entry_crashes_the_member(monkeypatch: pyte
     monkeypatch.setattr(large_requests, "detach", damaged)
     results = busy.propose("txn", LONG["txn"])
     busy.world.settle()
-    assert [type(error) for error in busy.world.crashes] == [DamagedState] and not results
+    assert [type(error) for error in busy.world.crashes] == [DamagedState]
+    assert [type(result) for result in results] == [Stopped]
 
 
 def test_slow_batch_of_entries_is_applied_over_several_event_loop_iterations() -> None:

@@ -166,8 +166,8 @@ def test_rejected_membership_change_is_not_applied_to_the_raft_configuration(
 
 
 def test_member_reports_a_fatal_error_if_the_raft_log_contains_an_unknown_request(world: World) -> None:
-    request = rpc.DowngradeVersionTestRequest()
-    world.member.propose("downgrade_version_test", request.SerializeToString(), request, lambda _: None)
+    request = rpc.StatusRequest()
+    world.member.propose("header", request.SerializeToString(), request, lambda _: None)
     world.settle()
     assert [type(e) for e in world.crashes] == [LookupError]
 

@@ -183,10 +183,14 @@ class Guard:
 
     # -- writing ----------------------------------------------------------------------------------------------------
 
-    def propose(self, call: Call, field: str, request: bytes, message: Any, done: Done) -> None:
+    def propose(
+        self, call: Call, field: str, request: bytes, message: Any, done: Done, is_cleanup: bool = False
+    ) -> None:
         """Propose a request to the Raft log on behalf of the user who sent ``call``.
 
         This method does not check the user's permissions. The member checks them when it applies the log entry.
+
+        If ``is_cleanup`` is true, the request is proposed even if the client has given up.
         """
         caller = None
         if self.auth.enabled:
@@ -195,7 +199,10 @@ class Guard:
             except EtcdError as error:
                 self.member.soon(abort_on_error(call, partial(done, error)))
                 return
-        self.member.propose(field, request, message, done, caller, call)
+        if is_cleanup:
+            self.member.propose(field, request, message, abort_on_error(call, done), caller)
+        else:
+            self.member.propose(field, request, message, done, caller, call)
 
     def propose_as_root(self, field: str, request: bytes, message: Any, done: Done) -> None:
         """Propose a request as the root user.

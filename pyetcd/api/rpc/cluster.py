@@ -177,7 +177,7 @@ class ClusterService:
         promote(self.member, r.ID, partial(self._respond, call), call, strict=self.strict, authorization=_token(call))
 
     def _propose(self, call: Call, change: ConfChange, done: Done | None = None) -> None:
-        self.member.propose_conf_change(change, abort_on_error(call, done or partial(self._respond, call)))
+        self.member.propose_conf_change(change, abort_on_error(call, done or partial(self._respond, call)), call)
 
     def _respond(self, call: Call, result: Result) -> None:
         if isinstance(result, MembershipResult):

@@ -152,7 +152,7 @@ class KVService:
         if r.serializable:
             read(None)
         else:
-            self.member.linearizable(read, call)
+            self.member.linearizable(read, call, len(body))
 
     def _run_range(self, call: Call, r: rpc.RangeRequest, start_time: float, error: EtcdError | None) -> None:
         if error is None:
@@ -239,7 +239,7 @@ class KVService:
             self.guard.propose(call, "delete_range", body, r, partial(self._respond, call))
 
     def txn(self, call: Call, body: bytes) -> None:
-        """Propose a Txn request to the Raft log.
+        """Propose a Txn request to the Raft log, or serve it as a read if it is read-only.
 
         Kubernetes sends its writes as simple compare-and-put transactions. A fast path recognizes that form of
         transaction and skips the general validation, because a transaction of that form is known to be valid.
@@ -267,7 +267,7 @@ class KVService:
         elif txn.is_serializable(r):
             self._read_txn(call, r, None)
         else:
-            self.member.linearizable(partial(self._read_txn, call, r), call)
+            self.member.linearizable(partial(self._read_txn, call, r), call, len(body))
 
     def _read_txn(self, call: Call, r: rpc.TxnRequest, error: EtcdError | None) -> None:
         if error is not None:

@@ -24,6 +24,8 @@ MAX_QUEUED_JOBS: Final = 4096
 
 A full queue takes minutes to process.
 """
+MAX_QUEUED_BYTES: Final = 16 << 20
+"""The maximum total length of the passwords in the queue."""
 
 T = TypeVar("T")
 
@@ -41,7 +43,7 @@ class PasswordWorker:
         self._worker = worker
         self._cost = allowed_cost(cost)
         self._random = random
-        self._waiting = 0
+        self._waiting = self._size = 0
         self._stopped = False
 
     def hash(self, password: str, call: WaitingCall, done: Callable[[bytes | EtcdError], object]) -> None:
@@ -51,7 +53,7 @@ class PasswordWorker:
         hash.
         """
         salt = self._random(SALT_BYTES)
-        self._submit(lambda: hash_password(password.encode(), self._cost, salt), call, done)
+        self._submit(lambda: hash_password(password.encode(), self._cost, salt), len(password), call, done)
 
     def compare(
         self, password: str, stored: bytes, call: WaitingCall, done: Callable[[bool | EtcdError], object]
@@ -61,28 +63,34 @@ class PasswordWorker:
         The callback ``done`` receives True if the password matches, False if it does not, or an error. ``call`` is the
         RPC that needs the result.
         """
-        self._submit(lambda: verify_password(password.encode(), stored), call, done)
+        self._submit(lambda: verify_password(password.encode(), stored), len(password), call, done)
 
     def close(self) -> None:
         """Stop the thread. This blocks until the current job has finished, and drops the queued jobs."""
         self._stopped = True
         self._worker.close()
 
-    def _submit(self, work: Callable[[], T], call: WaitingCall, done: Callable[[T | EtcdError], object]) -> None:
-        if self._stopped or self._waiting >= MAX_QUEUED_JOBS:
+    def _submit(
+        self, work: Callable[[], T], size: int, call: WaitingCall, done: Callable[[T | EtcdError], object]
+    ) -> None:
+        if self._stopped or self._waiting >= MAX_QUEUED_JOBS or self._size > MAX_QUEUED_BYTES:
             done(Stopped() if self._stopped else TooManyRequests())
             return
         self._waiting += 1
+        self._size += size
         results: list[T] = []
 
         def job() -> None:
             if call.open and not self._stopped:
                 results.append(work())
 
-        self._worker.submit(job, abort_on_error(call, partial(self._finish, results, done)))
+        self._worker.submit(job, abort_on_error(call, partial(self._finish, size, results, done)))
 
-    def _finish(self, results: list[T], done: Callable[[T | EtcdError], object], error: BaseException | None) -> None:
+    def _finish(
+        self, size: int, results: list[T], done: Callable[[T | EtcdError], object], error: BaseException | None
+    ) -> None:
         self._waiting -= 1
+        self._size -= size
         if isinstance(error, EtcdError):
             done(error)
         elif error is not None:

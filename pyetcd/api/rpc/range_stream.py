@@ -44,7 +44,7 @@ def range_stream(guard: Guard, call: Call, body: bytes) -> None:
     elif r.serializable:
         begin(guard, call, r, None)
     else:
-        guard.member.linearizable(partial(begin, guard, call, r), call)
+        guard.member.linearizable(partial(begin, guard, call, r), call, len(body))
 
 
 def begin(guard: Guard, call: Call, r: Any, error: EtcdError | None) -> None:

@@ -34,7 +34,7 @@ def wait_for_token(guard: Guard, method: Method, start: Start) -> Start:
 
 def _start(guard: Guard, start: Callable[..., Any], call: Call, message: bytes) -> None:
     if guard.auth.enabled and guard.token_may_be_too_new(call):
-        guard.member.linearizable(partial(_resume, start, call, message), call)
+        guard.member.linearizable(partial(_resume, start, call, message), call, len(message))
     else:
         start(call, message)
 

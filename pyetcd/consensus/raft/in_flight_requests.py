@@ -12,6 +12,11 @@ LOST_AFTER_TICKS: Final = 1000
 READ_RETRY_TICKS: Final = 5
 """Ticks after which a ReadIndex request is retried, as in etcd."""
 
+MAX_IN_FLIGHT_BYTES: Final = 320 << 20
+"""The bytes of in-flight proposals above which the oldest are discarded.
+
+A member lets fewer bytes wait (member/queue_limits.py), so the callers of those proposals have timed out.
+"""
 MAX_FORWARDED_BYTES: Final = 64 << 20
 """The maximum bytes of forwarded proposals that may wait for a leader."""
 
@@ -85,9 +90,11 @@ class InFlightProposals:
     def tick(self) -> None:
         """Advance the clock by one Raft tick, and forget each proposal whose age has reached ``LOST_AFTER_TICKS``."""
         self._now += 1
+        size = sum(map(len, self._requests))
         for data, (since, _) in list(self._requests.items()):
-            if since > self._now - LOST_AFTER_TICKS:
+            if since > self._now - LOST_AFTER_TICKS and size <= MAX_IN_FLIGHT_BYTES:
                 break
+            size -= len(data)
             del self._requests[data]
 
 

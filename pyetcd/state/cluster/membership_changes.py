@@ -14,6 +14,7 @@ from pyetcd.errors import (
     MemberExists,
     MemberNotFound,
     MemberNotLearner,
+    NotEnoughStarted,
     PeerURLExists,
     SingleVoterOnly,
     TooManyLearners,
@@ -58,6 +59,7 @@ def check(membership: Membership, change: ConfChange) -> None:
     Raises:
         StateConflict: If the change conflicts with the membership. The subclass gives the reason, such as
             MemberNotFound or PeerURLExists.
+        NotEnoughStarted: If the change would remove the last voter.
         SingleVoterOnly: If the change would add a voter, but this server supports only one voter.
         LookupError: If the type of the change is not supported.
     """
@@ -78,6 +80,8 @@ def check(membership: Membership, change: ConfChange) -> None:
         _check_urls(membership, MemberInfo.from_json(change.context))
     elif change.type != ConfChangeType.REMOVE_NODE:
         raise LookupError(f"membership change {change.type} of member {change.node_id:x} is not supported")
+    elif tuple(membership.conf_state().voters) == (change.node_id,):
+        raise NotEnoughStarted
 
 
 def _check_addition(membership: Membership, change: ConfChange, known: MemberInfo | None) -> None:

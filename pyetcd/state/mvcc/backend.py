@@ -116,6 +116,9 @@ class Backend(Protocol):
     def commit_eventually(self) -> None:
         """Request a commit, which the backend may postpone if only a few small changes are pending."""
 
+    def is_stalled(self) -> bool:
+        """Return whether the disk is so far behind that the caller must postpone all work that writes in bulk."""
+
     def begin_staged_batch(self, start: bytes) -> StagedBatch:
         """Begin a batch of new revisions that is too large for one write.
 

@@ -128,6 +128,9 @@ class MemoryBackend:
             self._unflushed.append(self._open)
             self._open = []
 
+    def is_stalled(self) -> bool:
+        return False
+
     def commit_eventually(self) -> None:
         self.commit()
 

@@ -143,7 +143,7 @@ def test_election_observer_is_disconnected_if_its_unread_events_are_compacted() 
 def test_election_observe_and_leader_rpcs_end_if_a_linearizable_read_fails() -> None:
     """Observe ends with status OK, whereas Leader returns the error."""
     standing = ConcurrencyMember()
-    standing.member.linearizable = lambda action, call: action(NoLeader())  # type: ignore[method-assign,assignment]
+    standing.member.linearizable = lambda action, call, size: action(NoLeader())  # type: ignore[method-assign,assignment]
     assert standing.observe().status == OK
     request = election.LeaderRequest(name=b"e")
     leader = standing.ask(standing.elections.leader, request, election.LeaderResponse)

@@ -35,7 +35,7 @@ class Behind(AuthWorld):
 
     def fall_behind(self) -> None:
         late = PendingReads(self.member.consensus, self.world.loop, 7.0)
-        late.add = lambda action, call: self.waiting.append(action)  # type: ignore[method-assign]
+        late.add = lambda action, call, size: self.waiting.append(action)  # type: ignore[method-assign]
         self.member.reads = late
 
     def ask_leader(self) -> None:

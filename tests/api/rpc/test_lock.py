@@ -70,6 +70,7 @@ def test_canceling_a_lock_request_that_has_acquired_the_lock_does_not_delete_the
     standing = ConcurrencyMember()
     call: Any = RecordedCall(lock.LockResponse)
     standing.locks.lock(call, lock.LockRequest(name=b"l", lease=2).SerializeToString())
+    standing.world.loop.run()
     call.reset()
     standing.world.settle()
     assert standing.keys() == [b"l/2"]
@@ -98,7 +99,7 @@ def test_waiter_leaves_the_lock_queue_after_a_no_leader_error() -> None:
     standing = ConcurrencyMember()
     standing.lock(1)
     second = standing.lock(2)
-    standing.member.linearizable = lambda action, call: action(NoLeader())  # type: ignore[method-assign,assignment]
+    standing.member.linearizable = lambda action, call, size: action(NoLeader())  # type: ignore[method-assign,assignment]
     standing.unlock(b"l/1")
     assert second.status == refused("etcdserver: no leader")
     assert standing.keys() == []

@@ -24,6 +24,7 @@ from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.kv import to_query
 from pyetcd.state.apply.result import ApplyResult
+from pyetcd.state.apply.state_machine import has_put
 from pyetcd.state.mvcc.range_types import RangeResult
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Code
@@ -139,7 +140,9 @@ class InternalClient:
 
     def _propose(self, call: Call, field: str, request: Any, on_done: OnApplied, on_error: OnError | None) -> None:
         done = partial(self._done, call, on_done, on_error)
-        self.guard.propose(call, field, request.SerializeToString(), request, done)
+        # A waiter's key is deleted after its client has left, and would otherwise block the lock or the election.
+        is_cleanup = field == "delete_range" or (field == "txn" and not has_put(request))
+        self.guard.propose(call, field, request.SerializeToString(), request, done, is_cleanup)
 
     def _done(
         self, call: Call, on_done: Callable[[T], object], on_error: OnError | None, result: T | EtcdError
@@ -176,7 +179,7 @@ class InternalClient:
                 done = partial(self._done, call, on_done, on_error)
                 run_in_slices(self.member.store.range_steps(to_query(r)), self.member.soon, done, call)
 
-        self.member.linearizable(confirmed, call)
+        self.member.linearizable(confirmed, call, len(r.key) + len(r.range_end))
 
 
 def fail_request(call: Call, error: EtcdError | str) -> None:
