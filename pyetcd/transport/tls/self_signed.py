@@ -6,7 +6,6 @@ The server reuses the certificate after a restart.
 from __future__ import annotations
 
 import datetime
-import os
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -15,16 +14,16 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from pyetcd.errors import naming
+from pyetcd.durable_files import write_atomically
 from pyetcd.log_interface import LineLog
-from pyetcd.transport.tls.certificate_files import TLSError
+from pyetcd.transport.tls.certificate_files import TLSError, check_pair
 
-_DIRECTORY_MODE, _KEY_MODE = 0o700, 0o600
+_DIRECTORY_MODE = 0o700
 _PEM = serialization.Encoding.PEM
 
 
 def self_signed(directory: Path, hosts: Iterable[str], years: int, log: LineLog) -> tuple[str, str]:
-    """Return ``(certificate path, key path)`` in ``directory``, and create both files if either is missing.
+    """Return ``(certificate path, key path)`` in ``directory``, and create both files unless they are a valid pair.
 
     A new certificate is valid for the names and addresses in ``hosts``. Its validity period in years is ``years``.
 
@@ -36,9 +35,21 @@ def self_signed(directory: Path, hosts: Iterable[str], years: int, log: LineLog)
         raise TLSError(problem)
     directory.mkdir(parents=True, exist_ok=True, mode=_DIRECTORY_MODE)
     cert, key = directory.absolute() / "cert.pem", directory.absolute() / "key.pem"
-    if not (cert.exists() and key.exists()):
+    if not _is_valid_pair(cert, key, log):
         _make(cert, key, hosts, years, log)
     return str(cert), str(key)
+
+
+def _is_valid_pair(cert: Path, key: Path, log: LineLog) -> bool:
+    """Return whether both files exist and match. A crash between the two writes can leave a mismatched pair."""
+    try:
+        check_pair(cert.read_bytes(), key.read_bytes())
+    except FileNotFoundError:
+        return False
+    except TLSError as problem:
+        log.warn("replacing an unusable self-signed certificate", path=str(cert), error=str(problem))
+        return False
+    return True
 
 
 def _make(cert: Path, key: Path, hosts: Iterable[str], years: int, log: LineLog) -> None:
@@ -47,12 +58,10 @@ def _make(cert: Path, key: Path, hosts: Iterable[str], years: int, log: LineLog)
     not_after = end.isoformat(timespec="milliseconds").replace("+00:00", "Z")
     log.warn("automatically generate certificates", certificate_validity_bound_not_after=not_after)
     private = ec.generate_private_key(ec.SECP521R1())
-    with naming(cert):
-        cert.write_bytes(_certificate(private, hosts, begin, end).public_bytes(_PEM))
+    write_atomically(cert, _certificate(private, hosts, begin, end).public_bytes(_PEM).decode().rstrip())
     log.info("created cert file", path=str(cert))
     content = private.private_bytes(_PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption())
-    with naming(key), open(os.open(key, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, _KEY_MODE), "wb") as file:
-        file.write(content)
+    write_atomically(key, content.decode().rstrip())
     log.info("created key file", path=str(key))
 
 
