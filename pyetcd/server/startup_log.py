@@ -120,7 +120,7 @@ def _urls(config: Config) -> dict[str, Any]:
         "advertise-client-urls": _texts(config.advertise_client_urls),
         "listen-client-urls": _texts(config.listen_client_urls),
         "listen-metrics-urls": _texts(config.listen_metrics_urls),
-        "local-address": "",
+        "local-address": config.local_address,
         "cors": sorted(config.cors),
         "host-whitelist": sorted(config.host_whitelist),
     }

@@ -10,7 +10,8 @@ from contextlib import suppress
 import pytest
 
 from pyetcd.consensus.rafthttp.dialer import Dialer
-from pyetcd.server.peers.connection_pool import ConnectionPool
+from pyetcd.consensus.rafthttp.peer_client import MAX_CONNECTIONS, PeerClient
+from pyetcd.consensus.rafthttp.task_group import gather
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from tests.transport.net.on_reactor import run, turn
 
@@ -54,9 +55,9 @@ def peer() -> Iterator[Answering]:
 
 def ask(peer: Answering, questions: int, pause: float = 0) -> None:
     async def scene(reactor: LoopReactor) -> None:
-        connections = ConnectionPool(Dialer(reactor, 60))
+        connections = PeerClient(Dialer(reactor, 60))
         for _ in range(questions):
-            answer = await connections.request("GET", peer.url, "/", {}, b"")
+            answer = await connections.request("GET", [peer.url], "/")
             assert answer.body == b"ok"
             await turn(reactor, pause)
         connections.close()
@@ -74,3 +75,14 @@ def test_peer_request_reconnects_after_the_peer_closes_the_connection(pause: flo
     peer.patience = 1
     ask(peer, 10, pause)
     assert peer.connections == 10
+
+
+def test_concurrent_peer_requests_share_a_limited_number_of_connections(peer):
+    async def scene(reactor):
+        client = PeerClient(Dialer(reactor, 60), timeout=60)
+        responses = await gather(client.request("GET", [peer.url], "/") for _ in range(200))
+        client.close()
+        assert [response.body for response in responses] == [b"ok"] * 200
+
+    run(scene)
+    assert peer.connections <= MAX_CONNECTIONS

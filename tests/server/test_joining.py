@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import signal
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
 
+from pyetcd.consensus.rafthttp.http_client import HTTPResponse
+from pyetcd.consensus.rafthttp.peer_client import PeerClient
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
@@ -66,12 +69,12 @@ def test_joining_member_does_not_query_itself(monkeypatch: pytest.MonkeyPatch) -
             {"id": 2, "peerURLs": ["http://127.0.0.1:2"]}]  # fmt: skip
     asked = []
 
-    def answer(url: str, path: str, *_: object) -> tuple[dict[str, str], object]:
-        asked.append(url)
+    async def answer(_client, _method, urls, path, *_):
+        asked.extend(urls)
         answers = {"/members": rows, "/version": {"etcdcluster": "3.7.0"}, "/downgrade/enabled": False}
-        return {"x-etcd-cluster-id": "7"}, answers[path]
+        return HTTPResponse(200, {"x-etcd-cluster-id": "7"}, json.dumps(answers[path]).encode())
 
-    monkeypatch.setattr(existing_cluster, "get_json", answer)
+    monkeypatch.setattr(PeerClient, "request", answer)
     flags = ["--name=b", "--initial-advertise-peer-urls=http://127.0.0.1:2",
              "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2"]  # fmt: skip
     config, _ = load_config(["test"], parse_command_line(flags), {}, Logger(LogOutput([])))

@@ -36,6 +36,7 @@ from pyetcd.api.rpc.authorization import caller_for_token
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.learner_promotion import count_rejection, promote, rejection_reason
 from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
+from pyetcd.consensus.rafthttp import lease_batch
 from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
 from pyetcd.consensus.rafthttp.headers import CLUSTER_MISMATCH, INCOMPATIBLE, MemberIdentity, PeerRejection
 from pyetcd.consensus.rafthttp.transport import Transport
@@ -91,6 +92,7 @@ def peer_site(
         "/members/hashkv": WithBody(peer.hash_kv),
         "/leases": WithBody(peer.renew, rejects_large=False),
         "/leases/internal": WithBody(peer.time_to_live, rejects_large=False),
+        lease_batch.PATH: WithBody(peer.renew_batch),
         "/downgrade/enabled": peer.downgrade,
         "/raft": peer.pipeline,
         "/raft/probing": peer.probing,
@@ -199,6 +201,13 @@ class PeerHandlers:
         self._mismatches = MismatchLog(log)
         self._cluster = {"X-Etcd-Cluster-Id": f"{member.membership.cluster_id:x}"}
 
+    def _check_cluster(self, request: Request, done: Done) -> bool:
+        """Reject a request from another cluster and return False. Old members send no cluster ID, and are accepted."""
+        if request.headers.get("x-etcd-cluster-id", "") in ("", *self._cluster.values()):
+            return True
+        done(http_error(*CLUSTER_MISMATCH))
+        return False
+
     def members(self, request: Request, done: Done) -> None:
         if request.method != "GET":
             done(method_not_allowed())
@@ -264,7 +273,7 @@ class PeerHandlers:
     # -- hashes ----------------------------------------------------------------------------------------------------
 
     def hash_kv(self, request: Request, done: Done) -> None:
-        if not _check_method("GET", done, request):
+        if not _check_method("GET", done, request) or not self._check_cluster(request, done):
             return
         try:
             revision = parse_requested_revision(request.body or b"")
@@ -318,6 +327,29 @@ class PeerHandlers:
         else:
             body = rpc.LeaseKeepAliveResponse(ID=id, TTL=ttl).SerializeToString()
             done(Response(200, body, {"Content-Type": "application/protobuf"}))
+
+    def renew_batch(self, request: Request, done: Done) -> None:
+        """Renew the leases that need no wait of their own, so that an expired lease cannot delay the other leases."""
+        if not _check_method("POST", done, request) or not self._check_cluster(request, done):
+            return
+        ids, leadership = lease_batch.decode(request.body or b""), self._member.leadership
+        respond = partial(self._respond_batch, ids, done)
+        if not ids:
+            done(http_error(400, _BAD_REQUEST))
+        elif not leadership.is_primary:
+            respond(NotPrimaryLessor())
+        elif self._member.now() < leadership.confirmed_until:
+            respond(None)
+        else:
+            leadership.when_confirmed(respond, WaitingRequest(done))
+
+    def _respond_batch(self, ids: Iterable[int], done: Done, error: EtcdError | None) -> None:
+        if error is not None:
+            done(_lease_error(500, error))
+            return
+        member = self._member
+        ttls = [0 if member.applier.has_waiting_revoke(id) else renew_immediately(member, id) for id in ids]
+        done(Response(200, lease_batch.encode(ttls), {"Content-Type": "application/octet-stream"}))
 
     def time_to_live(self, request: Request, done: Done) -> None:
         parsed_request = _decode_post(leases.LeaseInternalRequest, request, done)

@@ -5,6 +5,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
@@ -17,7 +18,7 @@ from pyetcd.api.rpc.lease_forwarding import LeaseForwarder
 from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
 from pyetcd.api.rpc.proposal_result import send_result
 from pyetcd.api.rpc.quota import fits_quota
-from pyetcd.errors import EtcdError, NotPrimaryLessor
+from pyetcd.errors import EtcdError, NotPrimaryLessor, TooManyRequests
 from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
@@ -31,6 +32,13 @@ MAX_CACHED_REQUESTS: Final = 4096
 """The size of the cache of decoded renewals. Clients renew the same leases repeatedly, often on new streams."""
 MAX_CACHED_REQUEST_BYTES: Final = 11
 """The maximum size in bytes of a request that contains only an ID. Larger requests are not cached."""
+MAX_FORWARDED_PER_STREAM: Final = 256
+"""The number of concurrently forwarded renewals of one stream. Go clients use one stream for all their leases."""
+MAX_QUEUED_RENEWALS: Final = (32 << 20) // 200
+"""The number of renewals that may be queued on all streams together, which is 32 MiB at about 200 bytes each."""
+_SHORT_QUEUE: Final = 16
+"""A stream may always queue this many renewals, so that another client's backlog does not make the stream fail."""
+_RENEWALS_PER_ITERATION: Final = 512
 
 _INT63: Final = (1 << 63) - 1
 _parse_keep_alive: Final = rpc.LeaseKeepAliveRequest.FromString
@@ -49,6 +57,7 @@ class LeaseService:
         self.leader = LeaseForwarder(member)
         self.quota = member.machine.quota
         self.sessions: dict[KeepAliveSession, None] = {}
+        self.queued_renewals = 0
         self.request_cache: dict[bytes, tuple[int, bytes]] = {}
 
     def methods(self) -> list[Method]:
@@ -102,6 +111,7 @@ class LeaseService:
             return
         if self.member.auth.enabled and not check_or_fail(call, self._check_time_to_live, call, r):
             return
+        r = rpc.LeaseTimeToLiveRequest(ID=r.ID, keys=r.keys)  # A waiting request must not hold unknown fields.
         leadership = self.member.leadership
         if leadership.is_caught_up():
             self._read_time_to_live(call, r, None)
@@ -143,7 +153,7 @@ class LeaseService:
         self._respond_time_to_live(call, response)
 
     def _forward_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest) -> None:
-        self.leader.time_to_live(r, abort_on_error(call, partial(self._respond_time_to_live, call)))
+        call.on_cancel = self.leader.time_to_live(r, abort_on_error(call, partial(self._respond_time_to_live, call)))
 
     def _respond_time_to_live(self, call: Call, response: rpc.LeaseTimeToLiveResponse | EtcdError) -> None:
         if isinstance(response, EtcdError):
@@ -188,20 +198,33 @@ class LeaseService:
         return known
 
 
+class _StartedRenewal:
+    """A renewal whose response has not been sent. ``result`` is the TTL or an error, or None until it is known."""
+
+    __slots__ = ("cancel", "response_prefix", "result")
+
+    def __init__(self, response_prefix: bytes) -> None:
+        self.response_prefix = response_prefix
+        self.result: int | EtcdError | None = None
+        self.cancel: Callable[[], None] | None = None
+
+
 class KeepAliveSession:
     """The handler of one LeaseKeepAlive stream, which responds to the renewal requests in the order of arrival.
 
-    If a renewal has to wait (see :class:`Renewal`), all later requests on the stream also wait. After the client
-    half-closes the stream, the stream ends when all requests have been answered.
+    If a renewal has to wait on the leader (see :class:`Renewal`), all later requests on the stream also wait. A
+    follower forwards the renewals of different leases concurrently. After the client half-closes the stream, the stream
+    ends when all requests have been answered.
     """
 
-    __slots__ = ("_ended", "_member", "_service", "_waiting", "call")
+    __slots__ = ("_ended", "_member", "_service", "_started", "_waiting", "call")
 
     def __init__(self, service: LeaseService, call: Call) -> None:
         self._service = service
         self._member = service.member
         self.call = call
         self._waiting: deque[tuple[int, bytes]] | None = None  # created when the first request has to wait
+        self._started: dict[int, _StartedRenewal] | None = None  # by lease ID
         self._ended = False
         call.on_cancel = self.closed
 
@@ -221,30 +244,50 @@ class KeepAliveSession:
         member = self._member
         # Build the header before renewing, so that its revision is not later than a revocation that wins the race.
         response_prefix = member.header(member.store.revision) + echo
-        if self._waiting or not self._renew(id, response_prefix):
-            if self._waiting is None:
-                self._waiting = deque()
-            self._waiting.append((id, response_prefix))
+        if self._waiting or (self._started and not self._may_start(id)):
+            self._enqueue(id, response_prefix)
+        else:
+            self._renew(id, response_prefix)
 
     def half_close(self) -> None:
         self._ended = True
-        if not self._waiting:
+        if not self._waiting and not self._started:
             self.closed()
             self.call.finish()
 
     def closed(self) -> None:
         """Clean up after the client or the server has ended the stream."""
         self._service.sessions.pop(self, None)
+        if self._waiting:
+            self._service.queued_renewals -= len(self._waiting)
+        if self._started:
+            for renewal in self._started.values():
+                if renewal.cancel is not None:
+                    renewal.cancel()
         self._waiting = None
+        self._started = None
         self.call.on_cancel = None
 
-    def _renew(self, id: int, response_prefix: bytes) -> bool:
-        """Renew the lease ``id``, and send the keep-alive response.
+    def _enqueue(self, id: int, response_prefix: bytes) -> None:
+        if self._waiting is None:
+            self._waiting = deque()
+        if self._service.queued_renewals >= MAX_QUEUED_RENEWALS and len(self._waiting) >= _SHORT_QUEUE:
+            self._respond(response_prefix, TooManyRequests())
+        else:
+            self._waiting.append((id, response_prefix))
+            self._service.queued_renewals += 1
+
+    def _is_follower(self) -> bool:
+        return not (self._member.lessor.primary or self._member.engine.is_single_node)
+
+    def _may_start(self, id: int) -> bool:
+        started = self._started
+        return not started or (len(started) < MAX_FORWARDED_PER_STREAM and id not in started and self._is_follower())
+
+    def _renew(self, id: int, response_prefix: bytes) -> None:
+        """Renew the lease ``id``, and send the keep-alive response now or when it is this renewal's turn.
 
         ``response_prefix`` contains the encoded response fields that precede the TTL.
-
-        Return False if the response will be sent later, because the renewal has to wait or was forwarded to the leader.
-        Return True if the response was sent or the stream failed.
         """
         member = self._member
         try:
@@ -252,57 +295,74 @@ class KeepAliveSession:
                 self._service.guard.check_renewal(self.call, id)
             ttl = renew_immediately(member, id)
             if not ttl:
-                if not (member.lessor.primary or member.engine.is_single_node):
-                    self._forward(id)
-                    return False
-                ttl = Renewal(member, id, self._renewed_here, self.call, partial(self._permit, id)).start()
+                if self._is_follower():
+                    self._forward(id, self._track(id, response_prefix))
+                    return
+                ttl = Renewal(member, id, partial(self._renewed_here, id), self.call, partial(self._permit, id)).start()
                 if ttl == LATER:
-                    return False
+                    self._track(id, response_prefix)
+                    return
         except EtcdError as error:
-            self.closed()
-            fail(self.call, error)
-            return True
+            self._track(id, response_prefix).result = error
+            self._send_results()
+            return
         self.call.send(response_prefix + b"\x18" + varint(ttl) if ttl else response_prefix)
-        return True
+
+    def _track(self, id: int, response_prefix: bytes) -> _StartedRenewal:
+        if self._started is None:
+            self._started = {}
+        renewal = _StartedRenewal(response_prefix)
+        self._started[id] = renewal
+        return renewal
 
     def _permit(self, id: int) -> None:
         if self._member.auth.enabled:
             self._service.guard.check_renewal(self.call, id)
 
-    def _forward(self, id: int) -> None:
-        self._service.leader.renew(id, abort_on_error(self.call, self._renewed))
+    def _forward(self, id: int, renewal: _StartedRenewal) -> None:
+        renewal.cancel = self._service.leader.renew(id, abort_on_error(self.call, partial(self._renewed, id)))
 
-    def _renewed_here(self, ttl: int | EtcdError) -> None:
+    def _renewed_here(self, id: int, ttl: int | EtcdError) -> None:
         """Handle the result of a renewal that this member could not complete immediately.
 
         ``ttl`` is the lease's TTL or an error. If this member lost leadership while the renewal was waiting, forward
         the renewal to the new leader.
         """
-        if self._waiting and isinstance(ttl, NotPrimaryLessor):
-            self._forward(self._waiting[0][0])
+        if self._started and isinstance(ttl, NotPrimaryLessor):
+            self._forward(id, self._started[id])
         else:
-            self._renewed(ttl)
+            self._renewed(id, ttl)
 
-    def _renewed(self, ttl: int | EtcdError) -> None:
-        """Send the result of a renewal as the response to the oldest queued keep-alive request."""
-        if not self._waiting:
-            return
+    def _renewed(self, id: int, ttl: int | EtcdError) -> None:
+        if self._started:
+            self._started[id].result = ttl
+            self._send_results()
+            self._resume()
+
+    def _send_results(self) -> None:
+        """Send the responses in the order of the requests, up to the first renewal that has no result yet."""
+        while self._started:
+            id = next(iter(self._started))
+            result = self._started[id].result
+            if result is None:
+                return
+            self._respond(self._started.pop(id).response_prefix, result)
+
+    def _respond(self, response_prefix: bytes, ttl: int | EtcdError) -> None:
         if isinstance(ttl, EtcdError):
             self.closed()
             fail(self.call, ttl)
-            return
-        _, response_prefix = self._waiting.popleft()
-        self.call.send(response_prefix + b"\x18" + varint(ttl) if ttl else response_prefix)
-        self._resume()
+        else:
+            self.call.send(response_prefix + b"\x18" + varint(ttl) if ttl else response_prefix)
 
     def _resume(self) -> None:
         """Process the queued keep-alive requests in order, until the queue is empty or a request has to wait."""
-        while self._waiting:
-            id, response_prefix = self._waiting[0]
-            if not self._renew(id, response_prefix):
+        for _ in range(_RENEWALS_PER_ITERATION):
+            if not self._waiting or not self._may_start(self._waiting[0][0]):
+                if self._ended and self.call.open:
+                    self.half_close()
                 return
-            if self._waiting:
-                self._waiting.popleft()
-        if self._ended and self.call.open:
-            self.closed()
-            self.call.finish()
+            id, response_prefix = self._waiting.popleft()
+            self._service.queued_renewals -= 1
+            self._renew(id, response_prefix)
+        self._member.soon(abort_on_error(self.call, self._resume))

@@ -15,12 +15,15 @@ HTTP_OK: Final = 200
 
 
 class LeaseForwarder:
-    """Lets a follower renew and query leases by forwarding the requests to the leader."""
+    """Lets a follower renew and query leases by forwarding the requests to the leader.
+
+    Each method returns a function that cancels the request, or None if the request cannot be canceled.
+    """
 
     def __init__(self, member: Member) -> None:
         self._member = member
 
-    def renew(self, id: int, done: Callable[[int | EtcdError], object]) -> None:
+    def renew(self, id: int, done: Callable[[int | EtcdError], object]) -> Callable[[], None] | None:
         """Renew a lease. ``done`` receives its TTL in seconds, 0 if the lease does not exist, or an error."""
 
         def answered(response: Reply | EtcdError) -> None:
@@ -29,11 +32,13 @@ class LeaseForwarder:
             else:
                 done(rpc.LeaseKeepAliveResponse.FromString(response.body).TTL if response.status == HTTP_OK else 0)
 
-        self._member.peers.post_to_leader("/leases", rpc.LeaseKeepAliveRequest(ID=id).SerializeToString(), answered)
+        return self._member.peers.post_to_leader(
+            "/leases", rpc.LeaseKeepAliveRequest(ID=id).SerializeToString(), answered
+        )
 
     def time_to_live(
         self, request: rpc.LeaseTimeToLiveRequest, done: Callable[[rpc.LeaseTimeToLiveResponse | EtcdError], object]
-    ) -> None:
+    ) -> Callable[[], None] | None:
         """Request the TTL of a lease. ``done`` receives the response without its header, or an error."""
 
         def answered(response: Reply | EtcdError) -> None:
@@ -47,4 +52,4 @@ class LeaseForwarder:
             done(found)
 
         internal_request = leases.LeaseInternalRequest(LeaseTimeToLiveRequest=request)
-        self._member.peers.post_to_leader("/leases/internal", internal_request.SerializeToString(), answered)
+        return self._member.peers.post_to_leader("/leases/internal", internal_request.SerializeToString(), answered)

@@ -7,6 +7,7 @@ import ssl
 from contextlib import suppress
 from typing import Any, TypeVar
 from typing import Protocol as Structural
+from urllib.parse import urlsplit
 
 from twisted.internet.defer import CancelledError
 from twisted.internet.endpoints import TCP4ClientEndpoint, UNIXClientEndpoint
@@ -37,9 +38,13 @@ class Dialer:
     """Opens connections to peers.
 
     ``timeout`` limits each connection attempt, in seconds. To match etcd, pass the election timeout plus one second.
+    ``local_address`` is the source IP address of TCP connections. By default, the operating system chooses it.
     """
 
-    def __init__(self, reactor: Reactor, timeout: float, contexts: TLSContextProvider | None = None) -> None:
+    def __init__(
+        self, reactor: Reactor, timeout: float, contexts: TLSContextProvider | None = None, local_address: str = ""
+    ) -> None:
+        self._bind_address = (local_address, 0) if local_address else None
         self.reactor = reactor
         self._timeout = timeout
         self._contexts = contexts
@@ -50,17 +55,26 @@ class Dialer:
         Raises OSError if the host cannot be resolved or reached, if TLS cannot be established, or if the attempt times
         out.
         """
-        address = parse_url(url)
+        try:
+            address = parse_url(url)
+        except ValueError:
+            raise ConnectionError(f"cannot connect to {url}: expected a peer URL such as http://HOST:PORT") from None
         secure = address.scheme in ("https", "unixs")
-        opening = self._open_secure(address, protocol) if secure else self._open(address, protocol)
+        opening = self._open_secure(url, address, protocol) if secure else self._open(address, protocol)
         await with_timeout(self.reactor, self._timeout, opening)
         return protocol
 
-    async def _open_secure(self, address: Address, protocol: Protocol) -> None:
+    async def _open_secure(self, url: str, address: Address, protocol: Protocol) -> None:
         """Connect with TLS, and verify the server before ``protocol`` receives the connection."""
         if self._contexts is None:
             raise ConnectionError(f"cannot connect to a peer over {address.scheme}: peer TLS is not configured")
-        handshake = ClientHandshake(self._contexts.current(), address.host)
+        # As in Go, the name has no trailing dot or IPv6 zone, and unixs://HOST:PORT is verified against HOST.
+        server_name = (urlsplit(url).hostname or "").partition("%")[0].rstrip(".")
+        context = self._contexts.current()
+        try:
+            handshake = ClientHandshake(context, server_name)
+        except ValueError:
+            raise ConnectionError(f"cannot connect to {url}: {server_name!r} is not a valid host name") from None
         await self._open(address, handshake)
         transport = await handshake.done
         try:
@@ -97,7 +111,7 @@ class Dialer:
     def _endpoint(self, address: Address, host: str) -> Any:
         if address.path:
             return UNIXClientEndpoint(self.reactor, address.path, self._timeout)
-        return TCP4ClientEndpoint(self.reactor, host, address.port, self._timeout)
+        return TCP4ClientEndpoint(self.reactor, host, address.port, self._timeout, self._bind_address)
 
 
 class _SingleUseFactory(Factory):

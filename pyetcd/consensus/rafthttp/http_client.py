@@ -11,8 +11,9 @@ Twisted's HTTP client is not used, because it takes twice as long to read a chun
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncIterable, Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
 from twisted.internet.defer import TimeoutError as Late
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
 
 PROGRESS_TIMEOUT = 5.0
 """The maximum seconds for which a connection may make no progress in reading or writing."""
+REQUEST_ERRORS = (OSError, ValueError, LookupError, TypeError)
+"""The exceptions that a request and the parsing of its response can raise."""
 
 
 class HTTPResponse(NamedTuple):
@@ -33,6 +36,12 @@ class HTTPResponse(NamedTuple):
     status: int
     headers: dict[str, str]
     body: bytes = b""
+
+    def json(self) -> Any:
+        """Return the decoded body. Raises ConnectionError unless the status is 200, and ValueError for invalid JSON."""
+        if self.status != 200:
+            raise ConnectionError(self.body.decode("utf-8", "replace").strip() or f"HTTP status {self.status}")
+        return json.loads(self.body)
 
 
 def encode_request_headers(method: str, url: str, path: str, headers: Mapping[str, str]) -> bytes:
@@ -59,7 +68,8 @@ class PeerConnection:
     raises OSError if the connection cannot be opened, if the connection is lost, or if the response times out.
     """
 
-    def __init__(self, dialer: Dialer) -> None:
+    def __init__(self, dialer: Dialer, timeout: float | None = None) -> None:
+        self._timeout = timeout
         self._dialer = dialer
         self._url = ""
         self._exchange: HTTPExchange | None = None
@@ -85,7 +95,7 @@ class PeerConnection:
         try:
             response = exchange.request(method, path, headers, body, is_complete=body_stream is None)
             if body_stream is None:
-                response.addTimeout(PROGRESS_TIMEOUT, self._dialer.reactor)
+                response.addTimeout(self._timeout or PROGRESS_TIMEOUT, self._dialer.reactor)
             else:
                 await _write_blocks(exchange, body_stream)
             return HTTPResponse(*await response)

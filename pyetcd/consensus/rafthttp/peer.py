@@ -43,6 +43,8 @@ class Peer:
         self.remote = remote
         self.accepts_tables = False
         """Whether the peer's last request advertised RocksDB snapshots. The peer may restart as a different binary."""
+        self.snapshot_error = ""
+        """The reason why the last snapshot transfer to the peer failed."""
         self.status = status
         self.urls = Urls(urls)
         self._context = context
@@ -141,6 +143,7 @@ class Peer:
             self.status.activate()
             arrived = True
         except OSError as error:
+            self.snapshot_error = str(error)
             self.urls.failed(url)
             self.status.deactivate("post snapshot", error)
             self._lost()

@@ -12,6 +12,8 @@ from pyetcd.consensus.rafthttp.task_group import TaskGroup
 from pyetcd.consensus.rafthttp.urls import Urls
 
 MAX_QUEUED_MESSAGES = 64
+MAX_QUEUED_BYTES = 16 << 20
+"""The queue is full at this size. One message may exceed the limit, so that a message of any size can be sent."""
 _CONNECTIONS = 4
 
 
@@ -43,7 +45,7 @@ class Pipeline:
 
     def send(self, message: bytes) -> bool:
         """Queue a message. Return False if the message is dropped because the queue is full."""
-        if len(self._waiting) >= MAX_QUEUED_MESSAGES:
+        if len(self._waiting) >= MAX_QUEUED_MESSAGES or sum(map(len, self._waiting)) >= MAX_QUEUED_BYTES:
             return False
         self._waiting.append(message)
         if self._idle:

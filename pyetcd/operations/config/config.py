@@ -17,7 +17,7 @@ from pyetcd.operations.config.auto_compaction import Retention, parse_retention
 from pyetcd.operations.config.flags import FLAGS
 from pyetcd.operations.config.raw_flag_values import Settings
 from pyetcd.operations.config.tls_flags import client_tls, peer_tls
-from pyetcd.operations.config.urls import Url
+from pyetcd.operations.config.urls import Url, first_routable_ip
 from pyetcd.transport.tls.settings import TLSInfo
 
 DEFAULT_QUOTA = 2 << 30
@@ -155,6 +155,11 @@ class Config(NamedTuple):
     def election_seconds(self) -> float:
         """The effective election timeout, rounded down to a whole number of heartbeats."""
         return self.election_ticks * self.heartbeat_interval / 1000
+
+    @property
+    def local_address(self) -> str:
+        """The source address for connections to peers (SetMemberLocalAddr), or "" to let the system choose."""
+        return first_routable_ip(self.initial_advertise_peer_urls) if self.gate("SetMemberLocalAddr") else ""
 
     def gate(self, name: str) -> bool:
         """Return whether a feature gate is on."""

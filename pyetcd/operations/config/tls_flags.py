@@ -1,4 +1,7 @@
-"""Converts the client or peer TLS flags to a TLSInfo (docs/protocol/flags.md#server-flags)."""
+"""Computes the effective client and peer TLS settings (docs/protocol/flags.md#server-flags).
+
+Listeners, dialers and authentication all use the resulting TLSInfo, and must not interpret the flags again.
+"""
 
 from __future__ import annotations
 
@@ -35,10 +38,23 @@ def peer_tls(settings: Settings) -> TLSInfo:
     return _info(settings, "peer-", "peer-crl-file", "peer-cert-")
 
 
+def uses_auto_tls(settings: Settings, prefix: str) -> bool:
+    """Return whether automatic TLS is in effect. ``prefix`` is "peer-" for peer connections and "" for clients."""
+    has_files = settings.text(f"{prefix}cert-file") or settings.text(f"{prefix}key-file")
+    return settings.enabled(f"{prefix}auto-tls") and not has_files
+
+
 def _info(settings: Settings, prefix: str, crl: str, allowed: str) -> TLSInfo:
     text = settings.text
     more: dict[str, Any] = settings.values
-    return TLSInfo(
+    common = TLSInfo(
+        cipher_suites=settings.strings("cipher-suites"),
+        min_version=text("tls-min-version"),
+        max_version=text("tls-max-version"),
+    )
+    if uses_auto_tls(settings, prefix):  # As in etcd, automatic TLS replaces all certificate settings.
+        return common._replace(self_signed=True)
+    return common._replace(
         cert_file=text(f"{prefix}cert-file"),
         key_file=text(f"{prefix}key-file"),
         client_cert_file=text(f"{prefix}client-cert-file"),
@@ -49,7 +65,4 @@ def _info(settings: Settings, prefix: str, crl: str, allowed: str) -> TLSInfo:
         allowed_cns=more.get(f"{allowed}allowed-cn", ()),
         allowed_hostnames=more.get(f"{allowed}allowed-hostname", ()),
         skip_client_san_verification=more.get(f"{prefix}skip-client-san-verification", False),
-        cipher_suites=settings.strings("cipher-suites"),
-        min_version=text("tls-min-version"),
-        max_version=text("tls-max-version"),
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import NamedTuple
 
 from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
@@ -112,6 +113,14 @@ def _check_authority(authority: str, make_error: Callable[[str], ValueSyntaxErro
     if not _HOST_CHARACTERS.fullmatch(host):
         wrong = next(c for c in host if not _HOST_CHARACTERS.fullmatch(c))
         raise make_error(f"invalid character {quote(wrong)} in host name")
+    if "[" in host[1:]:
+        raise make_error("invalid IP-literal")
+    if host.startswith("["):
+        literal = host[1 : host.rindex("]")]
+        if not is_ip(literal.partition("%")[0]):
+            raise make_error(f"invalid host: ParseAddr({quote(literal)}): unable to parse IP")
+        if ":" not in literal:
+            raise make_error("invalid IP-literal")
 
 
 def parse_urls(texts: Iterable[str]) -> tuple[Url, ...]:
@@ -131,6 +140,18 @@ def is_ip(host: str) -> bool:
     except ValueError:
         return False
     return "%" not in host
+
+
+def first_routable_ip(urls: Iterable[Url]) -> str:
+    """Return the first host in ``urls`` that is an IP address other than a loopback or wildcard address, or ""."""
+    import ipaddress
+
+    for url in urls:
+        with suppress(ValueError):  # The host is a name or a socket path.
+            address = ipaddress.ip_address(url.hostname.replace("%25", "%"))
+            if not (address.is_loopback or address.is_unspecified):
+                return str(address)
+    return ""
 
 
 def check_bind_urls(urls: Iterable[Url]) -> None:

@@ -6,23 +6,20 @@ its votes and the log entries that it acknowledged, so the cluster could lose wr
 
 from __future__ import annotations
 
-import http.client
 import json
-import socket
 from collections.abc import Mapping, Sequence
-from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from pyetcd.cluster_version import FIRST_VERSION, ClusterVersion, parse_semver
+from pyetcd.consensus.rafthttp.http_client import HTTPResponse
 from pyetcd.errors import ConfigError
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import Resolver, parse_initial_cluster, resolve_host, same_urls
-from pyetcd.operations.config.peer_tls import peer_contexts
 from pyetcd.operations.config.urls import Url
-from pyetcd.server.joining.dns_and_peer_lookups import ConcurrentResolver, addresses, run_concurrently
+from pyetcd.server.joining.dns_and_peer_lookups import ConcurrentResolver
+from pyetcd.server.joining.startup_requests import startup_requests
 from pyetcd.state.cluster.membership import MemberInfo
-from pyetcd.transport.tls.client_contexts import ClientContexts
 
 _REQUEST_TIMEOUT = 10.0
 """Timeout in seconds for each response."""
@@ -31,8 +28,6 @@ _PROBE_TIMEOUT = 1.0
 
 The timeout is short and a missing response is not an error, because the other members may still be starting.
 """
-REQUEST_ERRORS = (OSError, ValueError, LookupError, TypeError, http.client.HTTPException)
-"""The exceptions that get_json() and the parsing of its result can raise."""
 UNREACHABLE = "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
 
 
@@ -52,18 +47,16 @@ def fetch_join_info(config: Config, resolve: Resolver = resolve_host) -> JoinInf
     cluster = parse_initial_cluster(config.initial_cluster)
     if config.name not in cluster:
         raise ConfigError(f'couldn\'t find local name "{config.name}" in the initial cluster configuration')
-    context = peer_contexts(config)
     urls = sorted(str(url) for entry, urls in cluster.items() if entry != config.name for url in urls)
-    found = next(
-        filter(None, run_concurrently(partial(_fetch_members, url, context, _REQUEST_TIMEOUT) for url in urls)), None
-    )
+    with startup_requests(config, _REQUEST_TIMEOUT) as requests:
+        found = next(requests.get(([url] for url in urls), "/members", _parse_members), None)
     if found is None:
         raise ConfigError(UNREACHABLE)
     cluster_id, members = found
     hosts = [url.hostname for urls in cluster.values() for url in urls]
     hosts += [urlsplit(url).hostname or "" for member in members for url in member.peer_urls]
     own = _match(config.name, cluster, members, ConcurrentResolver(hosts, resolve=resolve))
-    _check_versions(config, [member for member in members if member is not own], context)
+    _check_versions(config, [member for member in members if member is not own], cluster_id)
     _check_never_started(own, members)
     if (learners := sum(member.is_learner for member in members)) > config.max_learners:
         raise ConfigError(  # this member would refuse an addition in the log that the other members have applied
@@ -81,13 +74,11 @@ def check_not_bootstrapped(config: Config, own_id: int, members: Sequence[Member
     urls = sorted(url for member in members if member.id != own_id for url in member.peer_urls)
     if not urls:
         return
-    context = peer_contexts(config)
-    for _, running in filter(
-        None, run_concurrently(partial(_fetch_members, url, context, _PROBE_TIMEOUT) for url in urls)
-    ):
-        for member in running:
-            if member.id == own_id:
-                _check_never_started(member, running)
+    with startup_requests(config, _PROBE_TIMEOUT) as requests:
+        for _, running in requests.get(([url] for url in urls), "/members", _parse_members):
+            for member in running:
+                if member.id == own_id:
+                    _check_never_started(member, running)
 
 
 def _check_never_started(own: MemberInfo, members: Sequence[MemberInfo]) -> None:
@@ -126,87 +117,28 @@ def _match(
     return own
 
 
-def _fetch_members(url: str, context: ClientContexts, timeout: float) -> tuple[int, list[MemberInfo]] | None:
-    """Request the cluster ID and the members from ``url``. Return None if there is no valid response."""
-    try:
-        headers, body = get_json(url, "/members", context, timeout)
-        return int(headers["x-etcd-cluster-id"], 16), [MemberInfo.from_json(json.dumps(row).encode()) for row in body]
-    except REQUEST_ERRORS:
-        return None
+def _parse_members(response: HTTPResponse) -> tuple[int, list[MemberInfo]]:
+    """Return the cluster ID and the members from a response to ``/members``."""
+    members = [MemberInfo.from_json(json.dumps(row).encode()) for row in response.json()]
+    return int(response.headers["x-etcd-cluster-id"], 16), members
 
 
-def _check_versions(config: Config, members: Sequence[MemberInfo], context: ClientContexts) -> None:
+def _check_versions(config: Config, members: Sequence[MemberInfo], cluster_id: int) -> None:
     """Raise ConfigError if this server's version does not allow it to join the cluster, or if no peer responds.
 
     The cluster version must not be newer than this server's version. During a downgrade, this server must have the
     downgrade's target version.
     """
     own = parse_semver(config.release.version)
-    versions = list(filter(None, run_concurrently(partial(_fetch_version, member, context) for member in members)))
+    peers = [member.peer_urls for member in members]
+    with startup_requests(config, _REQUEST_TIMEOUT, cluster_id) as requests:
+        versions = list(requests.get(peers, "/version", _parse_cluster_version))
+        is_downgrading = next(requests.get(peers, "/downgrade/enabled", HTTPResponse.json), False)
     above = ClusterVersion(own.major, own.minor + 1)
-    lowest, highest = (above, above) if _is_downgrading(members, context) else (FIRST_VERSION, own)
+    lowest, highest = (above, above) if is_downgrading else (FIRST_VERSION, own)
     if not versions or not all(lowest <= version <= highest for version in versions):
         raise ConfigError("incompatible with current running cluster")
 
 
-def _fetch_version(member: MemberInfo, context: ClientContexts) -> ClusterVersion | None:
-    """Return the cluster version that a member reports, or None if the member does not respond."""
-    for url in member.peer_urls:
-        try:
-            return parse_semver(str(get_json(url, "/version", context, _REQUEST_TIMEOUT)[1]["etcdcluster"]))
-        except REQUEST_ERRORS:
-            continue
-    return None
-
-
-def _is_downgrading(members: Sequence[MemberInfo], context: ClientContexts) -> bool:
-    """Return whether a downgrade is enabled, according to the first member that responds."""
-    urls = [url for member in members for url in member.peer_urls]
-    responses = run_concurrently(partial(_fetch_downgrade, url, context) for url in urls)
-    return next((response for response in responses if response is not None), False)
-
-
-def _fetch_downgrade(url: str, context: ClientContexts) -> bool | None:
-    try:
-        return bool(get_json(url, "/downgrade/enabled", context, _REQUEST_TIMEOUT)[1])
-    except REQUEST_ERRORS:
-        return None
-
-
-def get_json(
-    url: str, path: str, context: ClientContexts, timeout: float = _REQUEST_TIMEOUT, body: bytes | None = None
-) -> tuple[Mapping[str, str], Any]:
-    """Send a GET request, and return ``(headers, parsed JSON body)``. Header names are lowercase.
-
-    This call blocks. ``timeout`` is in seconds, and applies separately to the name lookup, the connection and the
-    response. If the request fails or the response is invalid, the exception is one of the types in REQUEST_ERRORS.
-    """
-    parts = urlsplit(url)
-    kind = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
-    connection = kind(parts.netloc, timeout=timeout)
-    connection.sock = _connect(parts.hostname or "", connection.port, timeout)
-    try:
-        if parts.scheme == "https":
-            connection.sock = context.current().wrap_socket(connection.sock, server_hostname=parts.hostname)
-            context.verify_server(connection.sock)
-        connection.request("GET", path, body)
-        response = connection.getresponse()
-        if response.status != 200:
-            raise ConnectionError(f"{url}{path} returned HTTP status {response.status}")
-        return {name.lower(): value for name, value in response.getheaders()}, json.load(response)
-    finally:
-        connection.close()
-
-
-def _connect(host: str, port: int, timeout: float) -> socket.socket:
-    """Connect to the first reachable address of ``host``.
-
-    This function resolves the name itself, because the name lookup in http.client has no timeout.
-    """
-    failure: OSError = ConnectionError(f"no IP address found for {host}")
-    for address in addresses(host, timeout):
-        try:
-            return socket.create_connection((address, port), timeout)
-        except OSError as error:
-            failure = error
-    raise failure
+def _parse_cluster_version(response: HTTPResponse) -> ClusterVersion:
+    return parse_semver(str(response.json()["etcdcluster"]))

@@ -126,7 +126,10 @@ class Listeners:
 
     def _bind(self, listener: BoundListener, *, listen: bool = True) -> None:
         url = listener.url
-        address = Address(url.scheme, "", 0, url.socket_path) if url.is_socket else parse_url(str(url))
+        try:
+            address = Address(url.scheme, "", 0, url.socket_path) if url.is_socket else parse_url(str(url))
+        except ValueError as error:
+            raise CannotListen(f"listen tcp {url.host}: {error}") from None
         peers = [peer.sock for peer in self.peers if peer.sock is not None]
         listener.sock = bind(address, self._config.socket_reuse_port, listen=listen, other_sockets=peers)
         listener.address = host_port(listener.sock)
@@ -268,13 +271,11 @@ class Listeners:
     def _with_auto_tls(self, info: TLSInfo, auto_tls: bool, side: str, urls: Iterable[Url]) -> TLSInfo:
         """Return the TLS settings ``info``, with a self-signed certificate added if one is needed.
 
-        A self-signed certificate is needed if ``auto_tls`` (--auto-tls or --peer-auto-tls) is true and ``info`` has no
-        certificate.
+        ``auto_tls`` is the value of --auto-tls or --peer-auto-tls, and is used only for a warning.
         """
-        if not auto_tls:
-            return info
-        if not info.empty:
-            self._log.warn(f"ignoring {side} auto TLS since certs given")
+        if not info.self_signed:
+            if auto_tls:
+                self._log.warn(f"ignoring {side} auto TLS since certs given")
             return info
         from pathlib import Path
 
@@ -286,15 +287,7 @@ class Listeners:
             cert, key = self_signed(directory, _hosts(urls), self._config.self_signed_cert_validity, self._log)
         except TLSError as problem:
             raise AutoTLSError(f"failed to get {side} self-signed certs", str(problem)) from None
-        return TLSInfo(
-            cert_file=cert,
-            key_file=key,
-            client_cert_file=cert,
-            client_key_file=key,
-            cipher_suites=info.cipher_suites,
-            min_version=info.min_version,
-            max_version=info.max_version,
-        )
+        return info._replace(cert_file=cert, key_file=key, client_cert_file=cert, client_key_file=key)
 
     def _warn_plain(self, info: TLSInfo, files: str, auth: str, url: Url) -> None:
         field = {"peer-url" if "HTTP" in files else "client-url": str(url)}

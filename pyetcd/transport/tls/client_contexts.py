@@ -14,12 +14,16 @@ from pyetcd.transport.tls.settings import TLSInfo
 class ClientContexts:
     """Provides the TLS context for outgoing connections to other members.
 
-    ``verify`` is False if the members use self-signed certificates (--peer-auto-tls).
+    The server's certificate is verified unless ``verify`` is False or the members use self-signed certificates.
+
+    If ``match_common_name`` is True, the common name of a certificate without DNS names counts as a host name, as it
+    does in gRPC's Python client. etcd does not accept such certificates from peers.
     """
 
-    def __init__(self, info: TLSInfo, *, verify: bool = True) -> None:
+    def __init__(self, info: TLSInfo, *, verify: bool = True, match_common_name: bool = True) -> None:
         self._info = info
-        self._verify = verify
+        self._verify = verify and not info.self_signed
+        self._match_common_name = match_common_name
         self._files: tuple[bytes, ...] = ()
         self._context: ssl.SSLContext | None = None
 
@@ -41,7 +45,7 @@ class ClientContexts:
             raise ConnectionError(str(problem)) from None
         return self._context
 
-    def verify_server(self, tls: ssl.SSLObject | ssl.SSLSocket) -> None:
+    def verify_server(self, tls: ssl.SSLObject) -> None:
         """Check the certificate of the member that this member has connected to.
 
         Raises ConnectionError if the certificate does not match --peer-cert-allowed-cn or --peer-cert-allowed-hostname.
@@ -79,6 +83,7 @@ class ClientContexts:
         if self._pair[0]:
             load_pair(context, *self._pair)
         if self._verify:
+            context.hostname_checks_common_name = self._match_common_name
             require_trusted_cert(
                 context, read_ca_certs(info.trusted_ca_file) if info.trusted_ca_file else None, ssl.Purpose.SERVER_AUTH
             )

@@ -29,6 +29,8 @@ class TLSInfo(NamedTuple):
 
     The default minimum is TLS 1.2, and the default maximum is the newest version.
     """
+    self_signed: bool = False
+    """True if automatic TLS is in effect. The listener then generates the certificate, and peers are not verified."""
 
     @property
     def empty(self) -> bool:

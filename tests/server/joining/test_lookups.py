@@ -11,12 +11,13 @@ from typing import Any
 
 import pytest
 
+from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.initial_cluster import Resolver
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.joining import existing_cluster
-from pyetcd.server.joining.dns_and_peer_lookups import ConcurrentResolver, addresses, run_concurrently
+from pyetcd.server.joining.dns_and_peer_lookups import ConcurrentResolver
 
 SOON = 0.2
 OWN, SILENT = "http://127.0.0.1:1", "http://silent.test:2"
@@ -57,14 +58,14 @@ class Member(BaseHTTPRequestHandler):
 def test_member_joins_when_one_peer_name_cannot_be_resolved(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only lookups of the unresolvable name have a short timeout, so that all other requests can be slow."""
 
-    def look_up(host: str, timeout: float) -> list[str]:
-        return addresses(host, SOON if host == "silent.test" else timeout)
+    def connect(dialer, url, protocol, original=Dialer.connect):
+        return original(Dialer(dialer.reactor, SOON) if url == SILENT else dialer, url, protocol)
 
     def lookups(hosts: list[str], resolve: Resolver) -> Resolver:
         short, normal = ConcurrentResolver(hosts, SOON, resolve), ConcurrentResolver(hosts, resolve=resolve)
         return lambda host: short(host) if host == "silent.test" else normal(host)
 
-    monkeypatch.setattr(existing_cluster, "addresses", look_up)
+    monkeypatch.setattr(Dialer, "connect", connect)
     monkeypatch.setattr(existing_cluster, "ConcurrentResolver", lookups)
     server = ThreadingHTTPServer(("127.0.0.1", 0), Member)
     Thread(target=server.serve_forever, daemon=True).start()
@@ -79,20 +80,7 @@ def test_member_joins_when_one_peer_name_cannot_be_resolved(monkeypatch: pytest.
 
 
 @pytest.mark.usefixtures("names")
-def test_unanswered_lookup_times_out() -> None:
-    with pytest.raises(TimeoutError):
-        addresses("silent.test", SOON)
-    assert addresses("1.test") == addresses("127.0.0.1") == ["127.0.0.1"]
-
-
-@pytest.mark.usefixtures("names")
 def test_unanswered_lookup_does_not_delay_other_lookups() -> None:
     resolve = ConcurrentResolver(["silent.test", *(f"{number}.test" for number in range(9))], 60)
     assert {resolve(f"{number}.test") for number in range(9)} == {"127.0.0.1"}
     assert ConcurrentResolver(["silent.test"], SOON)("silent.test") == "silent.test"
-
-
-def test_first_result_of_concurrent_tasks_is_yielded_without_waiting_for_slower_tasks() -> None:
-    over = Event()
-    assert next(run_concurrently([over.wait, lambda: True])) is True
-    over.set()

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
+from pyetcd.consensus.rafthttp.http_client import HTTPResponse
+from pyetcd.consensus.rafthttp.peer_client import PeerClient
 from pyetcd.errors import ConfigError
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.server.joining import existing_cluster
 from pyetcd.server.joining.discovery import with_discovered_cluster
 from pyetcd.server.joining.existing_cluster import JoinInfo, fetch_join_info
 
@@ -35,12 +37,12 @@ def join(monkeypatch: pytest.MonkeyPatch) -> Join:
     def join(responses: dict[str, Any], *flags: str) -> JoinInfo:
         usual = {"/members": [A, B], "/version": {"etcdcluster": "3.7.0"}, "/downgrade/enabled": False}
 
-        def get_json(_url: str, path: str, *_: object) -> tuple[dict[str, str], object]:
+        async def request(_client, _method, _urls, path, *_):
             if (response := (usual | responses)[path]) is None:
                 raise ConnectionRefusedError
-            return {"x-etcd-cluster-id": "1f"}, response
+            return HTTPResponse(200, {"x-etcd-cluster-id": "1f"}, json.dumps(response).encode())
 
-        monkeypatch.setattr(existing_cluster, "get_json", get_json)
+        monkeypatch.setattr(PeerClient, "request", request)
         return fetch_join_info(configured(f"--initial-cluster=a={URL_A},b={URL_B}", *flags))
 
     return join

@@ -1,0 +1,60 @@
+"""A queue that a limited number of coroutines process in batches."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable
+from typing import Generic, TypeVar
+
+from pyetcd.consensus.rafthttp.task_group import TaskGroup
+from pyetcd.transport.net.twisted_event_loop import Reactor
+
+T = TypeVar("T")
+
+
+class WorkerQueue(Generic[T]):
+    """Passes up to ``batch_size`` items at a time to ``process``, with at most ``workers`` calls in progress.
+
+    At most one worker starts in each event loop iteration, which also spreads out the TLS handshakes of a burst.
+    """
+
+    def __init__(
+        self, reactor: Reactor, process: Callable[[list[T]], Awaitable[None]], workers: int, batch_size: int = 1
+    ) -> None:
+        self._process = process
+        self._workers = workers
+        self._batch_size = batch_size
+        self._items: OrderedDict[T, None] = OrderedDict()
+        self._tasks = TaskGroup(reactor)
+        self._running = 0
+        self._is_starting = False
+
+    def add(self, item: T) -> None:
+        self._items[item] = None
+        self._start_worker()
+
+    def discard(self, item: T) -> None:
+        """Remove ``item`` if it is still waiting."""
+        self._items.pop(item, None)
+
+    def clear(self) -> None:
+        """Remove all waiting items, and cancel the calls in progress."""
+        self._items.clear()
+        self._tasks.cancel()
+        self._is_starting = False
+
+    def _start_worker(self) -> None:
+        if self._items and not self._is_starting and self._running < self._workers:
+            self._is_starting = True
+            self._tasks.start(self._work())
+
+    async def _work(self) -> None:
+        self._is_starting = False
+        self._running += 1
+        try:
+            while self._items:
+                batch = [self._items.popitem(last=False)[0] for _ in range(min(self._batch_size, len(self._items)))]
+                self._start_worker()
+                await self._process(batch)
+        finally:
+            self._running -= 1
