@@ -21,7 +21,7 @@ from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLarge, Stopped, TooManyRequests
 from pyetcd.event_loop_interface import WaitingCall, abort_on_error
-from pyetcd.member.applier import Applier
+from pyetcd.member.applier import STALL_POLL_SECONDS, Applier
 from pyetcd.member.commit_index_broadcast import CommitBroadcaster
 from pyetcd.member.constructor_arguments import Limits, Loop, MemberCallbacks, State, Wal
 from pyetcd.member.latency_metrics import RequestTimings
@@ -607,5 +607,10 @@ class Member:
         """
         failure = error if isinstance(error, EtcdError) else DiskFailure(str(error))
         self.availability.disk_failed(failure)
+        if self.applier.busy:  # The entries that wait for the applier are stored, so their clients get their results.
+            self.pending.requests.clear()
+            self.pending.changes.clear()
+            self.later(STALL_POLL_SECONDS, partial(self._fail_all, failure))
+            return
         self.pending.fail_all(failure)
         self._notify_idle()

@@ -80,6 +80,18 @@ def test_failed_commit_of_a_compaction_stops_writes_and_releases_the_waiting_cli
     assert [type(each) for each in (*ended, world.refused(b"later"))] == [DiskFailure, DiskFailure]
 
 
+def test_failed_wal_write_does_not_fail_a_stored_write_that_waits_to_be_applied(world, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(type(world.backend), "is_stalled", lambda backend: True)
+        stored = world.put(b"stored")
+        world.settle()
+        lost = world.put(b"lost")
+        world.loop.run()
+        world.log.complete(DiskFailure())
+    world.loop.advance(1)
+    assert (stored[0].revision, type(lost[0]), world.member.store.get(b"lost")) == (13, DiskFailure, None)
+
+
 def test_exception_after_a_wal_write_stops_the_member(world, monkeypatch):
     monkeypatch.setattr(type(world.member.engine), "persisted", failing(KeyError()))
     world.put(b"k")
