@@ -1,53 +1,80 @@
 """Run random simulations, and print the first failure as a minimized script that reproduces the failure.
 
-usage: python -m tests.simulation [--seeds 500] [--first 1] [--worlds alone voters members guarded failover]
+usage: python -m tests.simulation [--seeds 500] [--first 1] [--cpu-seconds 30] [--worlds swarm voters]
        python -m tests.simulation --script "put a 1; crash; start"
 """
 
 from __future__ import annotations
 
 import argparse
+import gc
 import sys
+import time
+from collections import Counter
 from importlib.util import find_spec
+from math import inf
 
-from tests.simulation.failover_seeds import failover_script
-from tests.simulation.member_seeds import guarded_script, members_script
-from tests.simulation.seeds import find_violation, first_failure, format_failure, script
+from tests.simulation.activities import Overlaps, format_overlaps
+from tests.simulation.seeds import SHRINK_SECONDS, find_violation, format_failure, shrink
+from tests.simulation.swarm import failover_script, guarded_script, members_script, single_node_script, swarm_script
 from tests.simulation.voter_seeds import voters_script
 
 WORLDS = {
-    "alone": script,
-    "voters": voters_script,
+    "swarm": swarm_script,
+    "alone": single_node_script,
     "members": members_script,
     "guarded": guarded_script,
     "failover": failover_script,
+    "voters": voters_script,
 }
 
 
 def main() -> str | int:
-    parser = argparse.ArgumentParser(prog="python -m tests.simulation")
-    parser.add_argument("--seeds", type=int, default=500, help="Run this many seeds per world (default: 500).")
-    parser.add_argument("--first", type=int, default=1, help="Start with this seed (default: 1).")
-    parser.add_argument(
-        "--worlds", nargs="+", choices=WORLDS, default=available_worlds(), help="Run only these kinds of simulation."
-    )
-    parser.add_argument("--script", help="Run this script instead. See tests/simulation/script.py for the steps.")
-    options = parser.parse_args()
+    options = _parser().parse_args()
     if options.script:
         steps = options.script.split(";")
         found = find_violation(steps)
         return format_failure(steps, found) if found else 0
-    for seed in range(options.first, options.first + options.seeds):
+    gc.freeze()
+    gc.set_threshold(50_000)
+    overlaps: Overlaps = Counter()
+    count, limit = 0, 500 if options.seeds == options.cpu_seconds == inf else options.seeds
+    while count < limit and time.process_time() < options.cpu_seconds:
+        seed, count = options.first + count, count + 1
         for world in options.worlds:
-            if failure := first_failure(WORLDS[world], [seed]):
-                return f"world {world}, {failure}"
-    print(f"No violations in {options.seeds} seeds of each world: {', '.join(options.worlds)}")
+            if found := find_violation(steps := WORLDS[world](seed), overlaps):
+                spent = time.process_time()
+                print(f"Violation in seed {seed} after {spent:.1f} CPU seconds: {str(found)[:200]}", flush=True)
+                steps = shrink(steps, min(options.shrink_seconds, options.cpu_seconds - spent))
+                return f"world {world}, seed {seed}: {format_failure(steps, find_violation(steps) or found)}"
+    if overlaps:
+        print(format_overlaps(overlaps))
+    print(f"No violations in {count} seeds of each world: {', '.join(options.worlds)}")
     return 0
 
 
-def available_worlds() -> list[str]:
-    """Return the kinds of simulation that can run. Only ``alone``, the single node, runs without the Raft extension."""
-    return list(WORLDS) if find_spec("pyetcd.consensus.raft.raftcore") else ["alone"]
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="python -m tests.simulation")
+    add = parser.add_argument
+    add("--seeds", type=int, default=inf, help="Run this many seeds per world (default: 500 without --cpu-seconds).")
+    add("--first", type=int, default=1, help="Start with this seed (default: 1).")
+    add("--cpu-seconds", type=float, default=inf, help="Start no seed after this many CPU seconds (default: no limit).")
+    add(
+        "--shrink-seconds",
+        type=float,
+        default=SHRINK_SECONDS,
+        help="Minimize a failing script for at most this many CPU seconds (default: %(default)g).",
+    )
+    add(
+        "--worlds",
+        nargs="+",
+        choices=WORLDS,
+        default=["swarm" if find_spec("pyetcd.consensus.raft.raftcore") else "alone"],
+        help="Run these kinds of simulation (default: swarm, or alone without the Raft extension). "
+        "voters runs bare Raft cores. The other kinds are subsets of swarm.",
+    )
+    add("--script", help="Run this script instead. See tests/simulation/script.py for the steps.")
+    return parser
 
 
 if __name__ == "__main__":

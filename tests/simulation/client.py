@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from pyetcd.api.rpc.errors import status
 from pyetcd.errors import (
     ConnectionLost,
+    DamagedState,
     DeadlineExceeded,
     DiskFailure,
     LeaderChanged,
@@ -16,18 +18,24 @@ from pyetcd.errors import (
     ProposalDropped,
     Stopped,
     Timeout,
+    TooManyRequests,
 )
+from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.auth.store import ROOT
 from pyetcd.transport.http2.grpc_method import Code, Kind
 from tests.api.rpc.recorded_call import RecordedCall
-from tests.model import DeleteRange, Event, Op, Range
+from tests.model import COMPACTED, Op, Range, Txn
 from tests.simulation.history import History
 from tests.simulation.node import Node
-from tests.state.apply.translate import KINDS, answer, kv, request
+from tests.state.apply.translate import KINDS, answer, request
+
+if TYPE_CHECKING:
+    from tests.simulation.watcher import Watcher
 
 RPCS = {
     "range": (b"KV/Range", rpc.RangeResponse),
+    "range_stream": (b"KV/RangeStream", rpc.RangeStreamResponse),
     "put": (b"KV/Put", rpc.PutResponse),
     "delete_range": (b"KV/DeleteRange", rpc.DeleteRangeResponse),
     "txn": (b"KV/Txn", rpc.TxnResponse),
@@ -38,6 +46,12 @@ RPCS = {
     "time_to_live": (b"Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveResponse),
     "watch": (b"Watch/Watch", rpc.WatchResponse),
     "alarm": (b"Maintenance/Alarm", rpc.AlarmResponse),
+    "hash_kv": (b"Maintenance/HashKV", rpc.HashKVResponse),
+    "authenticate": (b"Auth/Authenticate", rpc.AuthenticateResponse),
+    "auth_user_delete": (b"Auth/UserDelete", rpc.AuthUserDeleteResponse),
+    "auth_user_change_password": (b"Auth/UserChangePassword", rpc.AuthUserChangePasswordResponse),
+    "auth_user_revoke_role": (b"Auth/UserRevokeRole", rpc.AuthUserRevokeRoleResponse),
+    "auth_role_delete": (b"Auth/RoleDelete", rpc.AuthRoleDeleteResponse),
     "auth_enable": (b"Auth/AuthEnable", rpc.AuthEnableResponse),
     "auth_disable": (b"Auth/AuthDisable", rpc.AuthDisableResponse),
     "auth_user_add": (b"Auth/UserAdd", rpc.AuthUserAddResponse),
@@ -51,13 +65,15 @@ CONNECTION_LOST = "connection lost"
 INDETERMINATE_ERRORS = (
     Stopped(),
     DiskFailure(),
+    DamagedState(),
     ProposalDropped(),
     DeadlineExceeded(),
     LeaderChanged(),
     LeaderFailed(),
 )
 TIMED_OUT = tuple(status(error)[1] for error in (Timeout(), ConnectionLost()))
-NO_LEADER = status(NoLeader())[1]
+NOT_PROPOSED = tuple(status(error)[1] for error in (NoLeader(), TooManyRequests()))
+UNREAD_BYTES = 1 << 30  # above every flow control limit
 INDETERMINATE_MESSAGES = (
     CONNECTION_LOST,
     *TIMED_OUT,
@@ -77,7 +93,8 @@ class Call(RecordedCall):
         self.message = message
         self.body = message.SerializeToString()
         self.began = client.node.clock.time
-        self.since = client.history.seen
+        self.session: Any = None
+        self.set_reading(client.is_reading)
         client.calls.append(self)
         if client.node.methods:
             client.node.exit_callbacks.append(self.drop_connection)
@@ -86,10 +103,24 @@ class Call(RecordedCall):
             self.drop_connection()
 
     def _arrive(self, method: Any) -> None:
+        if not self.open:
+            return
         if method.kind is Kind.BIDI:
-            method.start(self).message(self.body)
+            self.session = method.start(self)
+            self.session.message(self.body)
         else:
             method.start(self, self.body)
+
+    def set_reading(self, is_reading: bool) -> None:
+        """Open or close the flow control window."""
+        was_blocked = self.backlogged
+        self.backlogged, self.pending = not is_reading, 0 if is_reading else UNREAD_BYTES
+        if was_blocked and is_reading and self.open and self.on_drain is not None:
+            self.on_drain()
+
+    def reply_lazily(self, size: int, pieces: Iterator[bytes]) -> None:
+        """Read the response later, when the store may have changed."""
+        self.client.node.loop.later(0.5 if self.backlogged else 0.01, partial(super().reply_lazily, size, pieces))
 
     def drop_connection(self) -> None:
         self.fail(Code.UNAVAILABLE, CONNECTION_LOST)
@@ -124,7 +155,9 @@ class Request(Call):
 
     def __init__(self, client: Client, field: str, message: Any, op: Op = None) -> None:
         self.op = op
-        client.history.ask((field, message.SerializeToString()), op)
+        key = field, message.SerializeToString()
+        self._earlier = len(client.history.outcomes.get(key, ()))
+        client.history.ask(key, op)
         super().__init__(client, field, message)
 
     def on_response(self, response: Any) -> None:
@@ -134,8 +167,8 @@ class Request(Call):
 
     def on_status(self, text: str) -> None:
         client = self.client
-        if text == NO_LEADER or "not stored" in text:
-            client.history.denied[self.field, self.body] += 1
+        if text in NOT_PROPOSED or "not stored" in text:
+            client.history.deny((self.field, self.body))
         elif text in TIMED_OUT and client.node.loop.now() < self.began + REQUEST_TIMEOUT:
             elapsed = client.node.loop.now() - self.began
             client.history.report(
@@ -145,10 +178,52 @@ class Request(Call):
             self._check_outcome(text)
 
     def _check_outcome(self, outcome: Any) -> None:
-        if isinstance(self.op, Range):
-            self.client.history.read(self.op, outcome, self.since, self.user)
-        else:
-            self.client.history.wrote((self.field, self.body), outcome)
+        self.client.history.wrote((self.field, self.body), outcome, self._earlier)
+
+
+class Read(Request):
+    """A Range or a read-only Txn.
+
+    The response must include every entry that any member had applied when the read began. A serializable read must
+    include only the entries that its own member had applied.
+    """
+
+    def __init__(self, client: Client, op: Range | Txn, *, serializable: bool = False, field: str = "") -> None:
+        message, history = request(op), client.history
+        if serializable:
+            message.serializable = True
+        self.since = history.applied_index(client.node) if serializable else history.last_index
+        super().__init__(client, field or KINDS[type(op)], message, op)
+
+    def _check_outcome(self, outcome: Any) -> None:
+        history, node = self.client.history, self.client.node
+        if (applied := history.applied_index(node)) < self.since:
+            history.report(f"non-linearizable read: member {node.name} read at entry {applied}, before {self.since}")
+        history.read(self.op, outcome, self.since, self.user)
+
+
+class StreamedRead(Read):
+    """A RangeStream request. A compaction can end the stream."""
+
+    def __init__(self, client: Client, op: Range) -> None:
+        self._merged = rpc.RangeResponse()
+        super().__init__(client, op, field="range_stream")
+
+    def on_response(self, response: Any) -> None:
+        self._merged.MergeFrom(response.range_response)
+
+    def on_status(self, text: str) -> None:
+        if not text:
+            super().on_response(self._merged)
+        elif text != COMPACTED or not self.client.history.was_compacted(self.since):
+            super().on_status(text)
+
+
+class Hash(Call):
+    """A HashKV request."""
+
+    def on_response(self, response: Any) -> None:
+        self.client.history.hashed(self.client.node, response.hash_revision, response.compact_revision, response.hash)
 
 
 class Grant(Request):
@@ -188,61 +263,6 @@ class TimeToLive(Call):
             self.client.history.leases.reported_missing(response.ID, self.began)
 
 
-class WatchCall(Call):
-    """One connection of a watcher."""
-
-    watcher: Watcher
-
-    def on_response(self, response: Any) -> None:
-        self.watcher.on_response(response)
-
-    def on_status(self, text: str) -> None:
-        self.watcher.call = None
-
-
-class Watcher:
-    """A watcher that reconnects after its connection breaks. It must receive every event exactly once and in order."""
-
-    def __init__(self, client: Client, interval: DeleteRange, start: int) -> None:
-        self.client = client
-        self.interval = interval
-        self.start = start
-        self.got: list[Event] = []
-        self.call: WatchCall | None = None
-
-    def connect(self) -> None:
-        if self.call is not None or not self.client.node.methods:
-            return
-        start = self.got[-1].kv.mod + 1 if self.got else self.start
-        create = rpc.WatchCreateRequest(key=self.interval.key, range_end=self.interval.end, start_revision=start)
-        self.call = WatchCall(self.client, "watch", rpc.WatchRequest(create_request=create))
-        self.call.user = ROOT
-        self.call.watcher = self
-
-    def on_response(self, response: Any) -> None:
-        if response.created and not self.start:
-            self.start = response.header.revision + 1
-        self.got += [Event(event.type == 1, kv(event.kv), None) for event in response.events]
-        if response.compact_revision:  # Earlier events were compacted, so this watcher cannot receive them.
-            self.check(to_the_end=False)
-            self.start, self.got = response.compact_revision, []
-            self.client.node.loop.soon(self._reconnect)
-
-    def _reconnect(self) -> None:
-        if self.call is not None:
-            self.call.cancel()
-            self.call = None
-            self.connect()
-
-    def check(self, *, to_the_end: bool) -> None:
-        """Check that the received events have no gaps. With ``to_the_end``, the latest event must also have arrived."""
-        expected = self.client.history.events_in(self.interval, self.start)
-        if self.got != expected[: None if to_the_end else len(self.got)]:
-            self.client.history.report(
-                f"a watcher of {self.interval} from revision {self.start} received {self.got}, expected {expected}"
-            )
-
-
 class Client:
     """A client of one node.
 
@@ -250,6 +270,7 @@ class Client:
     """
 
     user = ROOT
+    is_reading = True
 
     def __init__(self, node: Node, history: History) -> None:
         self.node = node
@@ -264,7 +285,10 @@ class Client:
 
     def ask(self, op: Op) -> None:
         """Send a Range, Put, DeleteRange or Txn."""
-        Request(self, KINDS[type(op)], request(op), op)  # type: ignore[index]
+        if isinstance(op, Range):
+            Read(self, op)
+        else:
+            Request(self, KINDS[type(op)], request(op), op)  # type: ignore[index]
 
     def change(self, field: str, message: Any) -> None:
         """Send a request about alarms, users or roles."""
@@ -286,6 +310,19 @@ class Client:
     def keep(self, lease: int, then: Callable[[int], object] = lambda ttl: None) -> None:
         Renewal(self, lease, then)
 
-    def watch(self, interval: DeleteRange, start: int) -> None:
-        self.watchers.append(Watcher(self, interval, start))
-        self.watchers[-1].connect()
+    def add_user(self, name: str) -> None:
+        """Add a user without a password, and grant the user a new role of the same name."""
+        options = authpb.UserAddOptions(no_password=True)
+        self.change("auth_role_add", rpc.AuthRoleAddRequest(name=name))
+        self.change("auth_user_add", rpc.AuthUserAddRequest(name=name, options=options))
+        self.change("auth_user_grant_role", rpc.AuthUserGrantRoleRequest(user=name, role=name))
+
+    def stop_reading(self, seconds: float) -> None:
+        """Close the flow control windows of all requests for ``seconds``."""
+        self.set_reading(False)
+        self.node.clock.at(self.node.clock.time + seconds, partial(self.set_reading, True))
+
+    def set_reading(self, is_reading: bool) -> None:
+        self.is_reading = is_reading
+        for call in self.calls:
+            self.node.loop.soon(call.set_reading, is_reading)

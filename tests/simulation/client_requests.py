@@ -8,6 +8,7 @@ from pyetcd.state.apply.large_requests import MAX_SINGLE_STEP_KEYS
 from tests.datadriven import Command
 from tests.model import Compare, DeleteRange, Put, Range, Txn
 from tests.simulation.client import Client
+from tests.simulation.watcher import WATCH_OPTIONS, Watcher
 
 TXN_OPERATIONS = 128
 
@@ -18,7 +19,7 @@ def int_option(step: Command, name: str) -> int:
 
 
 def _arguments(step: Command) -> list[bytes]:
-    return [word.encode() for word in step.words if word not in ("together", "prev")]
+    return [word.encode() for word in step.words if word not in ("together", *WATCH_OPTIONS)]
 
 
 def _put(client: Client, step: Command) -> None:
@@ -53,22 +54,13 @@ def _bulk_put(client: Client, step: Command) -> None:
 
 
 def _watch(client: Client, step: Command) -> None:
-    client.watch(DeleteRange(*_arguments(step)), int_option(step, "from"))
+    Watcher(client, DeleteRange(*_arguments(step)), int_option(step, "from"), step.words)
 
 
 def _alarm(client: Client, step: Command) -> None:
     """Raise or disarm an alarm of member 1. The request can go to any node."""
     action = rpc.AlarmRequest.ACTIVATE if step.name == "alarm" else rpc.AlarmRequest.DEACTIVATE
     client.change("alarm", rpc.AlarmRequest(action=action, memberID=1, alarm=rpc.AlarmType.Value(step.words[0])))
-
-
-def _user(client: Client, step: Command) -> None:
-    """Add a user without a password, and grant the user a new role of the same name."""
-    (name,) = step.words
-    options = authpb.UserAddOptions(no_password=True)
-    client.change("auth_role_add", rpc.AuthRoleAddRequest(name=name))
-    client.change("auth_user_add", rpc.AuthUserAddRequest(name=name, options=options))
-    client.change("auth_user_grant_role", rpc.AuthUserGrantRoleRequest(user=name, role=name))
 
 
 def _allow(client: Client, step: Command) -> None:
@@ -86,7 +78,7 @@ def _forbid(client: Client, step: Command) -> None:
 REQUEST_STEPS = {
     "alarm": _alarm,
     "disarm": _alarm,
-    "user": _user,
+    "user": lambda client, step: client.add_user(step.words[0]),
     "allow": _allow,
     "forbid": _forbid,
     "auth-on": lambda client, step: client.change("auth_enable", rpc.AuthEnableRequest()),

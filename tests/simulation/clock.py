@@ -8,8 +8,11 @@ from __future__ import annotations
 import heapq
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from itertools import count
+
+from pyetcd.errors import DamagedState
 
 Action = Callable[[], object]
 
@@ -25,18 +28,23 @@ class Clock:
         self.time = 1000.0
         self._due: list[tuple[float, int, Action]] = []
         self._number = count()
+        self._end = 0.0
 
     def at(self, when: float, action: Action) -> None:
         """Schedule ``action`` for the time ``when``."""
-        heapq.heappush(self._due, (max(when, self.time), next(self._number), action))
+        heapq.heappush(self._due, (when if when > self.time else self.time, next(self._number), action))
 
     def run(self, seconds: float = 0.0) -> None:
         """Advance the clock, and run the actions that become due. With 0.0, run only the actions that are due now."""
-        end = self.time + seconds
-        while self._due and self._due[0][0] <= end:
-            self.time, _, action = heapq.heappop(self._due)
+        self._end, due = self.time + seconds, self._due
+        while due and due[0][0] <= self._end:
+            self.time, _, action = heapq.heappop(due)
             action()
-        self.time = end
+        self.time = max(self.time, self._end)
+
+    def interrupt(self) -> None:
+        """Make ``run`` return after the current action."""
+        self._end = 0.0
 
 
 class Thread:
@@ -47,7 +55,8 @@ class Thread:
         self._busy_until = 0.0
 
     def now(self) -> float:
-        return max(self.clock.time, self._busy_until)
+        time = self.clock.time
+        return time if time > self._busy_until else self._busy_until
 
     def spend(self, seconds: float) -> None:
         """Block this thread for ``seconds``, to simulate computation or a wait for the disk."""
@@ -66,13 +75,15 @@ class Loop(Thread):
         self._queue: deque[Action] = deque()
         self._is_scheduled = False
         self._paused = False
+        self.lag = 0.0  # the time until the next iteration, in which more actions can be queued
+        self.after_iteration: Action = bool
 
     def soon(self, action: Callable[..., object], *arguments: object) -> None:
         """Run an action in the next event loop iteration, after the actions that are already queued."""
-        self._queue.append(partial(action, *arguments))
+        self._queue.append(partial(action, *arguments) if arguments else action)
         if not self._is_scheduled:
             self._is_scheduled = True
-            self.clock.at(self.now(), self._run_iteration)
+            self.clock.at(self.now() + self.lag, self._run_iteration)
 
     def pause(self) -> None:
         """Stop running actions, as after SIGSTOP.  Messages, requests and timers queue up."""
@@ -89,7 +100,8 @@ class Loop(Thread):
 
     def failed(self, error: BaseException, _call: object) -> None:
         """Record an unexpected exception, which the simulation then reports as a violation."""
-        self.errors.append(error)
+        if not isinstance(error, DamagedState):  # An injected read error may fail a request.
+            self.errors.append(error)
 
     def run_on(self, thread: Thread, work: Action) -> None:
         """Run an action on one of the process's threads. The process exits if the action raises Killed."""
@@ -111,7 +123,7 @@ class Loop(Thread):
 
         The iteration is postponed while the thread is busy.
         """
-        if self.now() > self.clock.time:
+        if self._busy_until > self.clock.time:
             self.clock.at(self.now(), self._run_iteration)
             return
         self._is_scheduled = False
@@ -119,9 +131,8 @@ class Loop(Thread):
             return
         for _ in range(len(self._queue)):
             self.run_on(self, self._queue.popleft())
-        if self._queue and not self._is_scheduled:
-            self._is_scheduled = True
-            self.clock.at(self.now(), self._run_iteration)
+        if self.alive:
+            self.after_iteration()
 
 
 class Worker(Thread):
@@ -130,21 +141,28 @@ class Worker(Thread):
     def __init__(self, loop: Loop) -> None:
         super().__init__(loop.clock)
         self._loop = loop
+        self.lag = 0.0  # the time that each job waits before it starts
+        self.finished = 0
+        self._is_working = False
         self._jobs: deque[tuple[Action, Callable[[BaseException | None], object]]] = deque()
 
     def submit(self, job: Action, on_done: Callable[[BaseException | None], object]) -> None:
         self._jobs.append((job, on_done))
         if len(self._jobs) == 1:
-            self.clock.at(self._loop.running.now(), self._start_job)
+            self.clock.at(self._loop.running.now() + self.lag, self._start_job)
 
     def close(self) -> None:
-        """Do nothing, because there is no real thread to stop."""
+        """Run the remaining jobs without their callbacks. The process must exit afterward."""
+        for job, _ in list(self._jobs)[self._is_working :]:
+            with suppress(Exception):
+                job()
 
     def _start_job(self) -> None:
         self._loop.run_on(self, self._work)
 
     def _work(self) -> None:
         job, done = self._jobs[0]
+        self._is_working = True
         error: BaseException | None = None
         try:
             job()
@@ -155,5 +173,7 @@ class Worker(Thread):
     def _finish_job(self, done: Callable[[BaseException | None], object], error: BaseException | None) -> None:
         self._loop.soon(done, error)
         self._jobs.popleft()
+        self._is_working = False
+        self.finished += 1
         if self._jobs:
-            self._start_job()
+            self.clock.at(self.now() + self.lag, self._start_job)

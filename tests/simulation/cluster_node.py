@@ -34,8 +34,6 @@ class ClusterNode(Node):
     members_changed  called with the membership after each membership change that this node applies
     """
 
-    kept_entries = 5
-    """The number of applied entries that stay in memory.  A member that is further behind needs a snapshot."""
     has_old_reads = False
     """Whether this member, as a leader, treats read contexts as etcd 3.6 does."""
 
@@ -91,6 +89,7 @@ class ClusterNode(Node):
         return peers
 
     def follow_leader(self) -> None:
+        self.leadership_transfer.leader_changed()
         if self.member.is_leader:
             self.history.record_leader(self)
             self.network.elected(self.id)
@@ -106,8 +105,11 @@ class ClusterNode(Node):
         def installed(error: BaseException | None) -> None:
             if error is None:
                 self.history.restored(self, raftpb.Snapshot.FromString(snapshot).metadata.index)
+                self.history.audit(self)
+            self.is_installing, self.pending_change = False, 0
             done(error)
 
+        self.is_installing = True
         parts = self.member, self.compactor, self.compactor, self.wal, self.checkpoints, self.background
         SnapshotInstaller(*parts, NO_LOG, partial(StateInMemory, self)).install(snapshot, installed)
 

@@ -109,7 +109,7 @@ class Disk(FileOps):
         self.latency: Callable[[], float] = lambda: DEFAULT_LATENCY
         self.stalled_until = 0.0
         self.is_full = False
-        self.operations = 0
+        self.operations = self.removals = 0
         self._scheduled_errors: dict[int, BaseException] = {}
         directory.mkdir(parents=True)
         self._reset()
@@ -220,6 +220,7 @@ class Disk(FileOps):
     def remove(self, path: str) -> None:
         self._operation(0.0)
         super().remove(path)
+        self.removals += 1
         self._names.append(DirectoryVersion(self._scan_files(), self.loop.running.now()))
 
     def write_file(self, path: str, data: bytes, mode: int = 0o600) -> None:

@@ -43,16 +43,19 @@ class Durability:
         self._synced: list[Entry] = []  # the entries after that snapshot
         self._writing: list[Entry] = []  # a crash can keep any prefix of these
         self._votes = Votes(name, report)
+        self._state = self._synced_state = HardState()
         self._discarded_to = 0  # the highest index of an entry that was discarded recently
 
     @property
     def _last_index(self) -> int:
         return self._base + len(self._synced)
 
-    def writing(self, entries: list[Entry]) -> None:
+    def writing(self, entries: list[Entry], state: HardState | None) -> None:
+        self._state = state or self._state
         self._writing += entries
 
     def synced(self, entries: list[Entry]) -> None:
+        self._synced_state = self._state
         del self._writing[: len(entries)]
         if entries and entries[0].index <= self._last_index:
             self._discarded_to = max(self._discarded_to, self._last_index)
@@ -67,7 +70,11 @@ class Durability:
     def sent(self, message: bytes) -> None:
         """Check a raftpb.Message that leaves the member."""
         self._votes.sent(message)
-        if message[1] == raftpb.MsgAppResp:
+        if message[1] == raftpb.MsgVoteResp:
+            vote, (term, candidate, _) = raftpb.Message.FromString(message), self._synced_state
+            if not vote.reject and term <= vote.term and (term, candidate) != (vote.term, vote.to):
+                self._report(f"member {self._name} sent its vote in term {vote.term} before the vote was on disk")
+        elif message[1] == raftpb.MsgAppResp:
             response = raftpb.Message.FromString(message)
             if not response.reject and response.index > self._last_index:
                 self._report(f"member {self._name} acknowledged entry {response.index} before the entry was on disk")
@@ -75,6 +82,7 @@ class Durability:
     def recovered(self, applied: int, entries: list[Entry], state: HardState) -> None:
         """Check the hard state and the entries after index ``applied`` that the member recovered at startup."""
         self._votes.recovered(state)
+        self._state = self._synced_state = state
         self._synced, self._writing = self.check_log(applied, entries), []
 
     def check_log(self, applied: int, entries: list[Entry]) -> list[Entry]:

@@ -6,29 +6,28 @@ The model therefore provides the expected response to every request and the expe
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
 from math import inf
-from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
-from pyetcd.consensus.raft import Entry
+from pyetcd.consensus.raft import Entry, Ready
 from pyetcd.state.apply import entry_codec
 from pyetcd.storage.wal_reader import WalContents, read_wal
 from tests.model import KV, DeleteRange, Event, Model, Op, OpReply, Put, Range, Refused, Txn, in_range
+from tests.simulation.audit import Expected, differences, replicated_rows
 from tests.simulation.durability import Durability
 from tests.simulation.lease_rules import LeaseRules
+from tests.simulation.quorums import Quorums, Roster
 from tests.simulation.raft_rules import RaftRules
 from tests.simulation.rejections import OLD_REVISION, RejectionModel, Users
-from tests.state.apply import translate
 
 if TYPE_CHECKING:
     from tests.simulation.node import Node
 
 LEASE_EXISTS = "etcdserver: lease already exists"
+AUDIT_ENTRIES = 16  # the number of entries between two audits of a running member
 Outcome = OpReply | int | str
 Request = tuple[str, bytes]  # the name of the request's field in a log entry, and the serialized request
 
@@ -53,9 +52,20 @@ class History:
         self._applied_index: dict[str, int] = {}  # the last applied index of each node
         self._applied: list[Entry] = []  # the entries that any node has applied, starting at index 1
         self.rejections = RejectionModel(self.model)
-        # the revision, compact revision and users after each entry, by index
-        self._state_by_index = [(1, -1, self.rejections.users)]
         self.rules = RaftRules(report)
+        self.quorums = Quorums(report)
+        self.roster = self._previous_roster = Roster()
+        self._state_by_index = [self._expected()]
+        self._rows: dict[int, object] = {}  # the replicated rows of the first member that reached each index
+        self._hashes: dict[tuple[int, int], int] = {}  # by revision and compact revision
+
+    @property
+    def last_index(self) -> int:
+        """The highest index that any member has applied."""
+        return len(self._applied)
+
+    def applied_index(self, node: Node) -> int:
+        return self._applied_index.get(node.name, 0)
 
     # -- events of nodes --------------------------------------------------------------------------------------------
 
@@ -64,6 +74,7 @@ class History:
         self._applied_index[node.name] = applied
         self._logs[node.name] = {entry.index: entry for entry in contents.entries}
         self.rules.wrote(contents.entries)
+        self.quorums.stored(node.id, contents.entries)
         disk = self._disks.setdefault(node.name, Durability(node.name, partial(self._report_data_loss, node)))
         disk.recovered(applied, contents.entries, contents.hard_state)
 
@@ -71,14 +82,15 @@ class History:
         if not node.has_corrupt_wal:  # A corrupt last record is indistinguishable from a torn write.
             self.report(text)
 
-    def logged(self, node: Node, entries: list[Entry]) -> None:
+    def logged(self, node: Node, ready: Ready) -> None:
         """Record entries that are about to be written."""
-        self._logs[node.name].update({entry.index: entry for entry in entries})
-        self._disks[node.name].writing(entries)
+        self._logs[node.name].update({entry.index: entry for entry in ready.entries})
+        self._disks[node.name].writing(ready.entries, ready.hard_state)
 
     def saved(self, node: Node, entries: list[Entry]) -> None:
         """Record entries that are on disk."""
         self.rules.wrote(entries)
+        self.quorums.stored(node.id, entries)
         self._disks[node.name].synced(entries)
 
     def installed(self, node: Node, index: int) -> None:
@@ -87,21 +99,39 @@ class History:
 
     def sent(self, node: Node, message: bytes) -> None:
         self._disks[node.name].sent(message)
+        self.quorums.sent(node.id, message)
 
     def applied(self, node: Node, index: int) -> None:
-        log = self._logs[node.name]
-        for at in range(self._applied_index[node.name] + 1, index + 1):
+        log, before = self._logs[node.name], self._applied_index[node.name]
+        if index <= before:
+            self.report(f"member {node.name} applied entry {index} after entry {before}")
+        for at in range(before + 1, index + 1):
             if at > len(self._applied):
                 self._apply_entry(log[at], node)
             elif log[at].row() != self._applied[at - 1].row():
                 self.report(f"member {node.name} applied an entry at index {at} that differs from the committed entry")
         self.restored(node, index)
+        if index // AUDIT_ENTRIES != before // AUDIT_ENTRIES:
+            self.audit(node)
+
+    def audit(self, node: Node) -> None:
+        """Compare the node's entire state with the model. The node must not be in the middle of an entry."""
+        index = self._applied_index[node.name]
+        self._check_rows(node, index)
+        for difference in differences(node, self._state_by_index[index]):
+            self.report(f"at index {index}, member {node.name} has {difference}")
+
+    def _check_rows(self, node: Node, index: int) -> None:
+        rows = replicated_rows(node)
+        if self._rows.setdefault(index, rows) != rows:
+            self.report(f"at index {index}, member {node.name} has the rows {rows}, expected {self._rows[index]}")
 
     def restored(self, node: Node, index: int) -> None:
         """Check the node's revision at ``index``, which the node reached by applying entries or through a snapshot."""
         self._applied_index[node.name] = index
         self._try_recovery(node, index)
-        revision = self._state_by_index[index][0]
+        self._check_rows(node, index)
+        revision = self._state_by_index[index].revision
         if node.store.revision != revision:
             self.report(f"member {node.name} has revision {node.store.revision} at index {index}, expected {revision}")
 
@@ -113,13 +143,20 @@ class History:
 
     def record_leader(self, node: Node) -> None:
         self.rules.record_leader(node.name, node.member.engine.term)
+        roster = self._state_by_index[node.member.applied_index].roster
+        self.quorums.check_election(node.id, node.member.engine.term, roster)
         self._elected.setdefault(node.member.engine.term, node.loop.now())
 
     def check_leadership(self, node: Node) -> None:
         """Check the invariants of a leader, which fail much more often than a client happens to observe the effect."""
         member, term = node.member, node.member.engine.term
         if not member.is_leader:
+            if member.lessor.primary:
+                self.report(f"member {node.name} manages leases although it is not the leader")
             return
+        roster, peers = self._state_by_index[member.applied_index].roster, member.engine.matched().keys()
+        if peers != roster.voters | roster.learners:
+            self.report(f"leader {node.name} replicates to the members {sorted(peers)}, expected {roster}")
         if member.applier.term == term and not member.lessor.primary:
             self.report(f"leader {node.name} applied an entry of its own term but did not take over the leases")
         replaced = min((when for later, when in self._elected.items() if later > term), default=inf)
@@ -134,7 +171,11 @@ class History:
 
     def _apply_entry(self, entry: Entry, node: Node) -> None:
         self._applied.append(entry)
-        if entry.data and not entry.type:
+        self.quorums.check_commit(entry, (self.roster, self._previous_roster))
+        if entry.type:
+            roster = self.roster.after(entry)
+            self.roster, self._previous_roster = roster, self.roster if entry.term > 1 else roster
+        elif entry.data:
             field, message, caller = entry_codec.decode(entry.data)
             request = field, message.SerializeToString()
             try:
@@ -143,9 +184,23 @@ class History:
             except Refused as refused:
                 outcome = refused.text
             self.outcomes.setdefault(request, []).append(outcome)
-            self.states.update(self.model.states)
-            self.events.update(self.model.events)
-        self._state_by_index.append((self.model.revision, self.model.compacted, self.rejections.users))
+            self._check_count(request)
+            if (revision := self.model.revision) not in self.states:
+                self.states[revision], self.events[revision] = self.model.states[revision], self.model.events[revision]
+        self._state_by_index.append(self._expected())
+
+    def _expected(self) -> Expected:
+        model, rejections = self.model, self.rejections
+        return Expected(
+            model.revision,
+            model.compacted,
+            rejections.users,
+            self.states[model.revision],
+            frozenset(model.leases),
+            frozenset(rejections.alarms),
+            self.roster,
+            frozenset(rejections.tokens),
+        )
 
     def _execute(self, request: Request, message: Any, node: Node) -> Outcome:
         model, field = self.model, request[0]
@@ -176,44 +231,55 @@ class History:
         self.request_counts[request] += 1
         self.requests[request] = op
 
-    def read(self, op: Range, actual: Outcome, since: int, user: str) -> None:
-        """Check that a read is linearizable.
-
-        The response must match a state at or after revision ``since``, the highest revision that any client had seen
-        when the read began.
-        """
-        candidates = {*self._state_by_index[bisect_left(self._state_by_index, since, key=itemgetter(0)) :]}
+    def read(self, op: Range | Txn, actual: Outcome, since: int, user: str) -> None:
+        """Check that a read is linearizable. The response must match the state after entry ``since`` or a later one."""
+        candidates = dict.fromkeys(state[:3] for state in self._state_by_index[since:])
         if actual == OLD_REVISION and len({users for *_, users in candidates}) > 1:
             return
-        if actual not in (self._expected_read(op, user, *state) for state in candidates):
-            self.report(f"non-linearizable read: {op} returned {actual}, which matches no state since revision {since}")
+        possible = [state for state in candidates if isinstance(actual, str) or actual.revision == state[0]]
+        if actual not in (self._expected_read(op, user, *state) for state in possible):
+            self.report(f"non-linearizable read: {op} returned {actual}, which matches no state since entry {since}")
 
-    def _expected_read(self, op: Range, user: str, revision: int, compacted: int, users: Users) -> Outcome:
+    def _expected_read(self, op: Range | Txn, user: str, revision: int, compacted: int, users: Users) -> Outcome:
+        model = Model(revision, compacted, self.states)
         try:
-            users.check_reader(user, translate.request(op))
-            return Model(revision, compacted, self.states).range(op)
+            users.check_reader(user, op)
+            return model.range(op) if isinstance(op, Range) else model.txn(op)
         except Refused as refused:
             return refused.text
 
-    def wrote(self, request: Request, actual: Outcome) -> None:
-        """Check that the response to a write matches the model's result for the same entry."""
-        if actual not in self.outcomes.get(request, ()):
-            write = self.requests.get(request, request)
-            self.report(f"{write} returned {actual}, expected one of {self.outcomes.get(request)}")
+    def was_compacted(self, index: int) -> bool:
+        """Return whether the revision that was current at ``index`` has been compacted."""
+        return self._state_by_index[index].revision < self.model.compacted
 
-    def events_in(self, interval: DeleteRange, start: int) -> list[Event]:
-        """Return the events for the keys in ``interval`` from revision ``start`` on, without their previous values."""
-        changes = [event for revision in sorted(self.events) if revision >= start for event in self.events[revision]]
-        return [replace(e, prev=None) for e in changes if in_range(e.kv.key, interval.key, interval.end)]
+    def hashed(self, node: Node, revision: int, compacted: int, value: int) -> None:
+        if (first := self._hashes.setdefault((revision, compacted), value)) != value:
+            self.report(f"member {node.name} has the hash {value} at revision {revision}, expected {first}")
 
-    def check_denied(self) -> None:
-        """Check that no write was applied after its error said that the write had no effect.
+    def wrote(self, request: Request, actual: Outcome, earlier: int) -> None:
+        """Check that the response to a write matches the model's result for the same entry.
+
+        ``earlier`` is the number of identical requests that had been applied when the client sent this request.
+        """
+        if actual not in (outcomes := self.outcomes.get(request, [])[earlier:]):
+            self.report(f"{self.requests[request] or request} returned {actual}, expected one of {outcomes}")
+
+    def events_in(self, interval: DeleteRange, first: int, last: int) -> list[Event]:
+        """Return the events for the keys in ``interval`` from revision ``first`` through revision ``last``."""
+        changes = [event for revision in range(first, last + 1) for event in self.events.get(revision, ())]
+        return [event for event in changes if in_range(event.kv.key, interval.key, interval.end)]
+
+    def deny(self, request: Request) -> None:
+        """Record a write whose error said that the write had no effect."""
+        self.denied[request] += 1
+        self._check_count(request)
+
+    def _check_count(self, request: Request) -> None:
+        """Check that no write is applied twice, or after it was denied.
 
         Revocations are exempt, because the leader also revokes leases when they expire.
         """
-        for request, count in self.denied.items():
-            if (
-                request[0] != "lease_revoke"
-                and len(self.outcomes.get(request, ())) > self.request_counts[request] - count
-            ):
-                self.report(f"{self.requests[request] or request} was applied although it was reported as not stored")
+        sent, applied = self.request_counts[request], len(self.outcomes.get(request, ()))
+        if sent and request[0] != "lease_revoke" and applied > sent - self.denied[request]:
+            counts = f"applied {applied}, sent {sent}, reported as not stored {self.denied[request]}"
+            self.report(f"a write was applied too often ({counts}): {self.requests[request] or request}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyetcd.server.bootstrap import leased_keys
 from pyetcd.state.apply.state_machine import StateMachine
 from pyetcd.state.auth.store import AuthStore
-from pyetcd.state.auth.tokens import NoTokens
+from pyetcd.state.auth.tokens import NoTokens, TokenProvider
 from pyetcd.state.cluster.alarms import Alarms
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.lease.lessor import Lessor
@@ -15,7 +15,9 @@ from pyetcd.state.mvcc.store import Store
 CLUSTER_ID = 0x5678
 
 
-def load_machine(backend: Backend, checkpoint_interval: float | None = None) -> StateMachine:
+def load_machine(
+    backend: Backend, checkpoint_interval: float | None = None, tokens: TokenProvider | None = None
+) -> StateMachine:
     """Load a state machine as server/bootstrap.py does. ``checkpoint_interval`` applies to lease checkpoints."""
     store = Store(backend)
     store.load()
@@ -25,6 +27,6 @@ def load_machine(backend: Backend, checkpoint_interval: float | None = None) -> 
     alarms.load()
     membership = Membership(backend, CLUSTER_ID)
     membership.load()
-    auth = AuthStore(backend, NoTokens())
+    auth = AuthStore(backend, NoTokens() if tokens is None else tokens)
     auth.load()
     return StateMachine(store, lessor, alarms, membership, auth)

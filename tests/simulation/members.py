@@ -9,23 +9,24 @@ from pathlib import Path
 
 from pyetcd.state.auth.store import ROOT
 from pyetcd.state.cluster.membership import Membership
-from pyetcd.state.mvcc.backend import Bucket
 from tests.datadriven import Command
 from tests.model import Put
 from tests.simulation import traffic
+from tests.simulation.activities import Activities, is_active
 from tests.simulation.changes import MEMBERSHIP_STEPS
 from tests.simulation.client import Client
 from tests.simulation.client_requests import REQUEST_STEPS
 from tests.simulation.history import History
 from tests.simulation.network import STEPS, Network
 from tests.simulation.node import Node
+from tests.simulation.thresholds import DEFAULT_TUNING, Tuning
 from tests.simulation.world import World
 
 CHECKPOINT_SECONDS = 1.1  # A lease gets no checkpoint within the first second after a renewal.
+ROLES = ("leader", "follower", "learner", "any")
 ELECTION_SECONDS = 4.0
 SETTLE_SECONDS = 40.0
-REPLICATED_BUCKETS = (Bucket.ALARM, Bucket.AUTH, Bucket.AUTH_USERS, Bucket.AUTH_ROLES, Bucket.LEASE)
-QUIET_SECONDS = 12.0  # enough for all requests to finish and for lagging members to catch up
+QUIET_SECONDS = 30.0  # enough for all requests to finish and for lagging members to catch up
 REMOVED_SECONDS = 1.0  # the time between a member's removal and its exit
 
 
@@ -35,13 +36,22 @@ class Members(World):
     ``options`` are the options of the ``members`` step, which script.py documents.
     """
 
-    def __init__(self, directory: Path, seed: int = 0, size: int = 0, options: Collection[str] = ()) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        seed: int = 0,
+        size: int = 0,
+        options: Collection[str] = (),
+        tuning: Tuning = DEFAULT_TUNING,
+    ) -> None:
         super().__init__(directory, seed)
         self._options = options
-        self._traffic = traffic.Traffic(self.clock, self.random)
+        self._tuning = tuning._replace(kept_entries=10_000) if "long-log" in options else tuning
         self._targets: list[str] = []
-        self._is_settled = False
+        self._awaited: Command | None = None
+        self.activities = Activities(self._on_transition)
         self.history = History(self.report)
+        self._traffic = traffic.Traffic(self.clock, self.random, self.history.model)
         self.members: dict[str, Node] = {}
         self.clients: dict[str, Client] = {}
         self.removed: set[str] = set()
@@ -51,7 +61,7 @@ class Members(World):
         if size:
             for id in self._founders:
                 self._add_to_cluster(id, list(self._founders))
-            self.run(ELECTION_SECONDS)
+            self._run_until(lambda: len(self._serving()) == size, ELECTION_SECONDS, 0.2)
 
     @property
     def nodes(self) -> dict[str, Node]:
@@ -60,7 +70,7 @@ class Members(World):
 
     def add(self, name: str) -> None:
         """Add a single node."""
-        node = Node(name, len(self.members) + 1, self.clock, self.directory / name, self.history)
+        node = Node(name, len(self.members) + 1, self.clock, self.directory / name, self.history, self._tuning)
         self._add(node)
         self.run(1.0)
 
@@ -70,17 +80,18 @@ class Members(World):
         if id in self._cluster:
             return
         name, nodes = str(id), self._cluster
-        node_arguments = name, id, self.clock, self.directory / name, self.history
+        node_arguments = name, id, self.clock, self.directory / name, self.history, self._tuning
         nodes[id] = node = ClusterNode(nodes, self.network, founders, self._follow_membership, *node_arguments)
         node.has_old_reads = "old-reads" in self._options
-        if "long-log" in self._options:
-            node.kept_entries = 10_000
         self.network.ids.add(id)
         self._add(node)
 
     def _add(self, node: Node) -> None:
         node.checkpoint_interval = CHECKPOINT_SECONDS if "checkpoints" in self._options else None
-        node.config = node.config._replace(pre_vote="no-pre-vote" not in self._options)
+        node.config = node.config._replace(
+            pre_vote="no-pre-vote" not in self._options, heartbeat_interval=self._tuning.heartbeat_ms
+        )
+        node.observer = self.activities.observe
         self.members[node.name] = node
         self.clients[node.name] = client = Client(node, self.history)
         node.serving = client.connect
@@ -97,7 +108,7 @@ class Members(World):
 
     def _remove(self, name: str) -> None:
         self.removed.add(name)
-        if self.members[name].is_up:
+        if name in self.members and self.members[name].is_up:
             self.members[name].crash()
 
     def take(self, step: Command) -> None:
@@ -116,6 +127,9 @@ class Members(World):
             client.user = step.options.get("as", ROOT)
             if step.name in traffic.STEPS:
                 self._traffic.take(client, step)
+            elif step.name == "send":
+                for _ in range(int(step.words[0])):
+                    self._traffic.send(client, step.words[1:])
             else:
                 REQUEST_STEPS[step.name](client, step)
 
@@ -127,13 +141,16 @@ class Members(World):
         return max(leaders, key=lambda node: node.member.engine.term, default=None)
 
     def resolve(self, step: Command) -> Command:
-        """Replace ``target`` and ``on=leader`` with the name of a member."""
-        words = tuple(self._targets[-1] if word == "target" else word for word in step.words)
-        on = step.options.get("on")
-        if on not in ("target", "leader"):
-            return replace(step, words=words)
-        name = self._targets[-1] if on == "target" else self._choose("leader")
-        return replace(step, words=words, options={**step.options, "on": name})
+        """Replace ``target`` and roles such as ``on=leader`` with the name of a member."""
+        words, options = step.words, step.options
+        if step.name not in ("add", "target"):
+            words = tuple(map(self._name, words))
+        if "on" in options:
+            options = {**options, "on": self._name(options["on"])}
+        return replace(step, words=words, options=options)
+
+    def _name(self, word: str) -> str:
+        return self._targets[-1] if word == "target" else self._choose(word) if word in ROLES else word
 
     def _choose(self, role: str) -> str:
         """Return a member with this role, or any member if no member has the role."""
@@ -142,8 +159,30 @@ class Members(World):
             "leader": [leader.name] if leader else [],
             "follower": [name for name, node in self.nodes.items() if node is not leader],
             "earlier": self._targets[-2:],
+            "learner": [str(id) for id in self.history.roster.learners],
+            "any": [],
         }
         return self.random.choice(candidates[role] or list(self.nodes))
+
+    def _serving(self) -> list[Client]:
+        return [client for client in self.clients.values() if client.node.methods]
+
+    # -- state transitions ------------------------------------------------------------------------------------------
+
+    def _await(self, step: Command) -> None:
+        """Advance the clock to the end of the event loop iteration in which a member makes the transition."""
+        node = self.nodes.get(step.options.get("on", ""))
+        if node is None or not is_active(node, step.words[0]):
+            self._awaited = step
+            self.run(float(step.words[1]))
+            self._awaited = None
+
+    def _on_transition(self, node: Node, name: str) -> None:
+        step = self._awaited
+        if step is not None and step.words[0] == name and step.options.get("on", node.name) == node.name:
+            self._targets.append(node.name)
+            self.is_at_transition = True
+            self.clock.interrupt()
 
     # -- steps for the entire cluster -------------------------------------------------------------------------------
 
@@ -151,6 +190,10 @@ class Members(World):
     def _cluster_steps(self) -> dict[str, Callable[[Command], object]]:
         return {
             "target": lambda step: self._targets.append(self._choose(step.words[0])),
+            "await": self._await,
+            "await-quorum": lambda step: self._run_until(self._has_quorum, ELECTION_SECONDS, 0.1),
+            "load": lambda step: self._traffic.start_load(self._serving, float(step.words[0]), step.words[1:]),
+            "depose": lambda step: self._depose(step.words[0]),
             "await-leader": lambda step: self._await_leader(),
             "refuse": lambda step: self._refuse(int(step.words[0])),
             "slow-apply": self._slow_apply,
@@ -163,6 +206,16 @@ class Members(World):
     def _await_leader(self) -> None:
         before = self.leader()
         self._run_until(lambda: self.leader() not in (None, before), ELECTION_SECONDS, 0.02)
+
+    def _depose(self, name: str) -> None:
+        if (leader := self.leader()) is not None and leader.name == name:
+            self._refuse(leader.id)
+            self._await_leader()
+
+    def _has_quorum(self) -> bool:
+        leader = self.leader()
+        followers = {each.node.id for each in self._serving() if leader and each.node.member.leader == leader.id}
+        return self.history.roster.is_quorum(followers)
 
     def _run_until(self, condition: Callable[[], object], seconds: float, interval: float) -> bool:
         end = self.clock.time + seconds
@@ -191,66 +244,83 @@ class Members(World):
 
     def _start_all(self) -> None:
         for node in self.nodes.values():
+            if node.is_up and node.member.availability.failure:  # A single node is read-only until it restarts.
+                node.crash()
             if not node.is_up:
                 self.start(node)
 
     def _heal_all(self) -> None:
         for node in self.nodes.values():
-            node.disk.heal()
+            node.heal()
             self.set_latency(node)
-            if node.is_up:
-                node.slow_applies.seconds = 0.0
 
     def _end_faults(self) -> None:
         self._traffic.stop()
         self.network.heal()
         self._resume_all()
+        self._heal_all()
+
+    def _is_stranded(self) -> bool:
+        """Return whether a member missed a removal, and waits for the votes of removed members, as in etcd."""
+        ids = {node.id for node in self.nodes.values()}
+        views = [set(node.member.membership.conf_state().voters) for node in self.nodes.values() if node.is_up]
+        return not self.leader() and any(voters and len(voters & ids) <= len(voters) // 2 for voters in views)
 
     def _settle(self) -> None:
         """Check liveness: once all faults have ended, writes succeed and leases expire without any restart."""
         self._end_faults()
-        self._heal_all()
-        self._start_all()
-        model, revision = self.history.model, self.history.seen
+        model, revision = self.history.model, self.history.model.revision
 
         def is_settled() -> bool:
-            if self.history.seen == revision:
-                self.clients[self._choose("leader")].ask(Put(b"settled", b"%d" % self.clock.time))
+            self._start_all()
+            client = self.clients[self._choose("leader")]
+            client.user = ROOT
+            if self.history.rejections.alarms:
+                self._traffic.send(client, ["alarm"])
+            elif self.history.seen <= revision:
+                client.ask(Put(b"settled", b"%d" % self.clock.time))
             return self.history.seen > revision and not model.leases
 
-        if not self._run_until(is_settled, SETTLE_SECONDS, 1.0):
+        if not self._run_until(is_settled, SETTLE_SECONDS, 0.5) and not self._is_stranded():
             problem = f"leases {sorted(model.leases)} did not expire" if model.leases else "no write succeeded"
             self.report(f"{problem} within {SETTLE_SECONDS} s after the last fault")
-        self._is_settled = True
 
     # -- final checks -----------------------------------------------------------------------------------------------
 
     def finish(self) -> None:
+        """Check that the members converge, both before and after a power loss of the entire cluster."""
         self._end_faults()
-        self.run(0.0 if self._is_settled else QUIET_SECONDS)
+        self._converge()
         self.restart_all()
-        self.run(QUIET_SECONDS)
-        nodes = self.nodes.values()
-        for node in nodes:
-            self._check_node(node)
-        if len({_state(node) for node in nodes}) != 1:
-            self.report("the members have different states at the end of the simulation")
-        self.history.check_denied()
+        self._converge()
+
+    def _converge(self) -> None:
+        def is_quiet() -> bool:
+            self._start_all()
+            return not any(map(self._unfinished_work, self.nodes.values()))
+
+        if self._run_until(is_quiet, QUIET_SECONDS, 0.25):
+            for node in self.nodes.values():
+                node.loop.run_on(node.loop, partial(self._check_node, node))
+        elif not self._is_stranded():
+            work = {name: text for name, node in self.nodes.items() if (text := self._unfinished_work(node))}
+            self.report(f"members had unfinished work {QUIET_SECONDS} s after the last fault: {work}")
         self.check()
 
+    def _unfinished_work(self, node: Node) -> str:
+        if not node.methods or node.is_stopping:
+            return "shutdown" if node.is_stopping else "startup"
+        member, client = node.member, self.clients[node.name]
+        if member.applied_index < self.history.last_index or member.applier.busy:
+            return f"the entries after {member.applied_index}"
+        if member.hub.slow_count or not all(watcher.call and watcher.call.sent for watcher in client.watchers):
+            return "a watcher that is behind"
+        calls = (f"a {call.field} request from time {call.began}" for call in client.calls if call.field != "watch")
+        return next(calls, "")
+
     def _check_node(self, node: Node) -> None:
-        model, client = self.history.model, self.clients[node.name]
-        if node.store.revision != model.revision:
-            self.report(f"member {node.name} finished at revision {node.store.revision}, expected {model.revision}")
-        for watcher in client.watchers:
-            watcher.check(to_the_end=True)
-        for call in client.calls:
-            if call.field != "watch":
-                self.report(f"a {call.field} request that was sent at time {call.began} never finished")
-        node.store.check()
-
-
-def _state(node: Node) -> tuple[object, ...]:
-    """Return the part of the node's state that must be identical on all members."""
-    rows = tuple(tuple(node.backend.scan(bucket, b"", None)) for bucket in REPLICATED_BUCKETS)
-    return node.store.hash_kv(0), node.member.membership.conf_state(), rows
+        self.history.audit(node)
+        for watcher in self.clients[node.name].watchers:
+            watcher.check_complete()
+        result = node.store.hash_kv(0)
+        self.history.hashed(node, result.hash_revision, result.compact_revision, result.hash)

@@ -13,9 +13,9 @@ import time
 from collections.abc import Iterable
 from functools import cache
 
-from tests.simulation.failover_seeds import failover_script
 from tests.simulation.mutations import MUTATIONS, planted
 from tests.simulation.seeds import find_violation
+from tests.simulation.swarm import swarm_script
 from tests.simulation.world import Violation
 
 
@@ -23,7 +23,7 @@ def first_detection(name: str, seeds: Iterable[int]) -> tuple[int, Violation] | 
     """Return the first seed whose simulation fails with this mutation, and the violation."""
     for seed in seeds:
         with planted(name):
-            found = find_violation(failover_script(seed))
+            found = find_violation(swarm_script(seed))
         if found:
             return seed, found
     return None
@@ -31,7 +31,7 @@ def first_detection(name: str, seeds: Iterable[int]) -> tuple[int, Violation] | 
 
 @cache
 def unmutated_violation(seed: int) -> Violation | None:
-    return find_violation(failover_script(seed))
+    return find_violation(swarm_script(seed))
 
 
 def main() -> int | str:
@@ -51,7 +51,7 @@ def main() -> int | str:
         if detection is not None:
             seed, text = detection[0], str(detection[1])
             if baseline_violation := unmutated_violation(seed):
-                return f"seed {seed} of the failover simulation fails without any mutation: {baseline_violation}"
+                return f"seed {seed} fails without any mutation: {baseline_violation}"
             seeds, found = str(seed - options.first + 1), found + 1
         print(f"{name:34} {seeds:>6} {time.process_time() - mutation_started:6.1f}  {text[:70]}", flush=True)
     print(f"Found {found} of {len(names)} mutations in {time.process_time() - started:.0f} CPU seconds.")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -20,6 +21,7 @@ from pyetcd.api.rpc.password_worker import PasswordWorker
 from pyetcd.api.rpc.watch import WatchService
 from pyetcd.consensus.raft import Engine, Entry, HardState, Ready
 from pyetcd.errors import DiskFailure, EtcdError
+from pyetcd.log_interface import NO_LOG
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.constructor_arguments import Limits, MemberCallbacks, State
@@ -31,7 +33,9 @@ from pyetcd.operations.config.raw_flag_values import Settings
 from pyetcd.pb import membership_pb2 as membership
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.bootstrap import init_auth_revision
+from pyetcd.server.peers.leadership_transfer import LeadershipTransfer
 from pyetcd.server.peers.raft_engine_selection import bootstrap_engine, load_engine
+from pyetcd.state.auth.tokens import SimpleTokens
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
@@ -42,13 +46,14 @@ from pyetcd.storage.wal import WriteAheadLog, create_wal
 from pyetcd.storage.wal_reader import WalContents, read_wal
 from pyetcd.transport.http2.grpc_method import Method
 from tests.simulation.clock import Clock, Killed, Worker
+from tests.simulation.database import Database
 from tests.simulation.history import History
 from tests.simulation.machine import CLUSTER_ID, load_machine
 from tests.simulation.process import Process
 from tests.simulation.slow_applies import SlowApplies
+from tests.simulation.thresholds import Tuning
 
-SEGMENT_SIZE = 5000  # A segment holds only a few entries, so that the WAL rotates often.
-CHECKPOINT_ENTRIES = 10
+PROGRESS_SECONDS = 0.7
 RETRY_SECONDS = 0.05
 NO_DISK_USAGE: Any = None  # Only snapshot and size requests use the disk usage, and the simulation sends neither.
 
@@ -61,7 +66,10 @@ class ObservedWal:
         self.node = node
 
     def save(self, ready: Ready, done: Callable[[BaseException | None], object]) -> bool:
-        self.node.history.logged(self.node, ready.entries)
+        self.node.history.logged(self.node, ready)
+        for entry in ready.entries:
+            if entry.type and entry.term > 1:
+                self.node.pending_change = entry.index
 
         def saved(error: BaseException | None) -> None:
             if error is None:
@@ -82,49 +90,58 @@ class Node(Process):
     checkpoint_interval: float | None = None  # the interval of lease checkpoints, in seconds
     config = build_config(Settings())
 
-    def __init__(self, name: str, id: int, clock: Clock, directory: Path, history: History) -> None:
+    def __init__(self, name: str, id: int, clock: Clock, directory: Path, history: History, tuning: Tuning) -> None:
         super().__init__(name, clock, directory)
         self.id = id
         self.founders = [id]  # the members of a new cluster; empty if this member joins a running cluster
         self.history = history
-        self.backend = MemoryBackend(crashable=True)
+        self.tuning = tuning
+        self.backend = Database(tuning.combined_commits)
         self.accepted: MemoryBackend | None = None  # the state that a restart opens instead of the current state
         self.methods: dict[bytes, Method] = {}  # empty until the member is ready to serve
         self.serving: Callable[[], object] = lambda: None
+        self.observer: Callable[[Node], object] = bool  # runs after each event loop iteration
+        self._random_bytes = Random(id).randbytes
 
     def lose_unsynced(self, random: Random | None) -> None:
         self.methods = {}
+        self.backend.heal()
         self.backend.crash(random.randint(0, self.backend.unflushed) if random else 0)
 
     def stop(self) -> None:
         """Flush the database and exit, as a clean shutdown does."""
+        self.backend.heal()
+        if not self.store.has_draft:
+            self.backend.commit()
         self.backend.flush()
         self.crash()
 
     def open(self) -> None:
         """Open the member as server/bootstrap.py and server/member_builder.py do."""
         loop, backend = self.loop, self.backend
+        self._reset_activities()
         applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
         if applied == 0:
             init_auth_revision(backend)
         contents, engine = self._read_log(applied)
+        self.wal_writer = Worker(loop)
         self.wal = WriteAheadLog.open(
             contents,
-            Worker(loop),
+            self.wal_writer,
             loop.soon,
             files=self.disk,
             max_files=1,
-            segment_size=SEGMENT_SIZE,
+            segment_size=self.tuning.segment_bytes,
             now=lambda: loop.running.now(),
         )
         self.history.recovered(self, applied, contents)
-        machine = load_machine(backend, self.checkpoint_interval)
+        machine = load_machine(backend, self.checkpoint_interval, SimpleTokens(0.0, loop.now, self._random_bytes))
         machine.membership.single_voter_only = engine.is_single_node
         self.store = store = machine.store
         # Compactions are slow, so that faults can interrupt them.
-        self.compactor = compactor = Compactor(backend, loop, 0.1, batch_limit=3)
+        self.compactor = compactor = Compactor(backend, loop, 0.03, batch_limit=self.tuning.compaction_batch)
         self.member = Member(
-            State(machine, backend, WatchHub(store), compactor),
+            State(machine, backend, WatchHub(store, fragment_limit=self.tuning.fragment_bytes), compactor),
             engine,
             ObservedWal(self.wal, self),
             loop,
@@ -136,7 +153,26 @@ class Node(Process):
         if store.compaction is not None:
             compactor.add(store.compaction)
         self._open_checkpoints(applied)
+        self.leadership_transfer = LeadershipTransfer(self.member, NO_LOG)
+        self.history.audit(self)
         self._start_services()
+        loop.after_iteration = partial(self.observer, self)
+
+    def _reset_activities(self) -> None:
+        """Reset the attributes that activities.py reads."""
+        self.observed: tuple[object, ...] = ()
+        self.is_installing = self.is_stopping = False
+        self.snapshots_in_flight = 0
+        self.pending_change = 0  # the index of a membership change that is in the log but not applied
+        self.loop.lag = self.tuning.iteration_us / 1e6
+
+    def heal(self) -> None:
+        """End the faults of the disk, the database and the threads."""
+        self.disk.heal()
+        self.backend.heal()
+        if self.is_up:
+            self.slow_applies.seconds = self.background.lag = 0.0
+            self.loop.lag = self.tuning.iteration_us / 1e6
 
     def _on_fatal_error(self, error: BaseException) -> None:
         """Exit after a disk failure. Record any other error as a violation."""
@@ -154,7 +190,7 @@ class Node(Process):
             directory,
             metadata.Metadata(NodeID=self.id, ClusterID=CLUSTER_ID).SerializeToString(),
             self.disk,
-            SEGMENT_SIZE,
+            self.tuning.segment_bytes,
         )
         if not self.founders:
             return read_wal(directory), self._next_engine(HardState(), [], 0, [])
@@ -183,11 +219,13 @@ class Node(Process):
             on_failure=lambda error: None,
             files=self.disk,
             max_snapshots=2,
-            entries=CHECKPOINT_ENTRIES,
+            entries=self.tuning.checkpoint_entries,
         )
 
     def _applied(self, index: int, term: int) -> None:
         self.history.applied(self, index)
+        if index >= self.pending_change:
+            self.pending_change = 0
         self.checkpoints.applied(index, term, self.member.membership.conf_state)
 
     def _start_services(self) -> None:
@@ -197,7 +235,9 @@ class Node(Process):
         services = (
             KVService(member, self.compactor, 128, guard),
             LeaseService(member, guard),
-            WatchService(member, jitter=lambda: 0.0, permit=guard.watch_denial_reason),
+            WatchService(
+                member, progress_interval=PROGRESS_SECONDS, jitter=lambda: 0.0, permit=guard.watch_denial_reason
+            ),
             AuthService(guard, PasswordWorker(self.background, 4, bytes)),
             MaintenanceService(member, NO_DISK_USAGE, quota_bytes=0, guard=guard),
         )
@@ -213,6 +253,8 @@ class Node(Process):
         """Start serving after the member has applied an entry that it proposed itself, as the real server does."""
 
         def done(result: Result) -> None:
+            if self.is_stopping:
+                return
             if isinstance(result, DiskFailure):
                 raise Killed from result
             if isinstance(result, EtcdError):

@@ -14,6 +14,7 @@ from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.peer_interface import OnPeerResponse, Reply
 from pyetcd.pb import raft_pb2 as raftpb
 from pyetcd.server.peers.peer_requests import FINAL
+from pyetcd.server.peers.raft_log_retention import RaftLogRetention
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from tests.simulation.network import Network
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from tests.simulation.cluster_node import ClusterNode
     from tests.simulation.node import Node
 
-HEARTBEAT = 0.1
 RESPONSE_SECONDS = 0.5
 
 
@@ -36,12 +36,15 @@ class SimulatedPeers:
         self.network = network
         self.leader_changed = node.follow_leader
         self.install = node.install
+        self._retention = RaftLogRetention(node.tuning.kept_entries, 1, lambda id: nodes[id].is_up)
 
     def start(self) -> None:
         """Tick Raft, compact the in-memory log, and schedule the next tick."""
-        self.member.tick()
-        self.member.engine.compact(self.member.applied_index - self.node.kept_entries)
-        self.node.loop.later(HEARTBEAT, self._next_heartbeat)
+        member = self.member
+        member.tick()
+        if last := self._retention.next_truncation(member.applied_index, member.now(), member.engine.matched):
+            member.engine.compact(last)
+        self.node.loop.later(self.node.tuning.heartbeat_ms / 1000, self._next_heartbeat)
 
     def _next_heartbeat(self) -> None:
         """Check the leader between event loop iterations. The first ``start`` can run in the middle of an iteration."""
@@ -68,12 +71,20 @@ class SimulatedPeers:
             self.node.history.sent(self.node, message)
             if message[1] == raftpb.MsgSnap:
                 arrived = self._send(to, message, self._copy_database(message))
-                self.node.loop.later(RESPONSE_SECONDS, partial(self.member.engine.report_snapshot, to, arrived))
+                self._retention.snapshot_started(to, self.member.now())
+                self.node.snapshots_in_flight += 1
+                self.node.loop.later(RESPONSE_SECONDS, partial(self._snapshot_sent, to, arrived))
             else:
                 self._send(to, message, None)
 
+    def _snapshot_sent(self, to: int, arrived: bool) -> None:
+        self.node.snapshots_in_flight -= 1
+        self._retention.snapshot_sent(to, arrived, self.member.now())
+        self.member.engine.report_snapshot(to, arrived)
+
     def _copy_database(self, message: bytes) -> MemoryBackend:
         """Return a copy of the node's database, which must be at the index that the snapshot message names."""
+        self.node.backend.commit()  # as RocksBackend.snapshot does
         state = self.node.backend.copy()
         index = int.from_bytes(state.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
         snapshot_index = raftpb.Message.FromString(message).snapshot.metadata.index
@@ -90,13 +101,15 @@ class SimulatedPeers:
         if self.network.lose_appends and message[1] == raftpb.MsgApp and raftpb.Message.FromString(message).entries:
             return False
         # etcd 3.6 relies on the transport never to duplicate a ReadIndex request, which holds for TCP.
-        once = self.node.has_old_reads and message[1] == raftpb.MsgReadIndex
+        # Every version relies on the same for a proposal.
+        once = message[1] == raftpb.MsgProp or (self.node.has_old_reads and message[1] == raftpb.MsgReadIndex)
         arrive = partial(self._arrive, to, message, state)
         return self.network.send(self.node.id, to, self.node.loop.now(), arrive, once=once)
 
     def _arrive(self, to: int, message: bytes, state: MemoryBackend | None) -> None:
         node = self.nodes[to]
         if not node.is_up:
+            self.node.loop.soon(self.member.engine.report_unreachable, to)
             self.node.loop.soon(self.member.undelivered, message)
         elif self.node.id not in node.member.membership.removed:
             node.loop.soon(node.receive, message, state)

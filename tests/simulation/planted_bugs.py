@@ -17,6 +17,6 @@ def first_violation(generate_script: Callable[[int], list[str]], seeds: Iterable
 
 def acknowledge_before_write(log: ObservedWal, ready: Ready, done: Any) -> None:
     """A faulty replacement for the WAL wrapper's ``save``, which reports success before the entries are written."""
-    log.node.history.logged(log.node, ready.entries)
+    log.node.history.logged(log.node, ready)
     log.node.loop.soon(done, None)
     log.wal.save(ready, lambda error: None)

@@ -32,7 +32,8 @@ class Process:
 
     def start(self) -> None:
         """Start a new process with the files that are on the disk."""
-        self.loop = Loop(self.clock, self._on_exit)
+        errors, self.loop = self.loop.errors, Loop(self.clock, self._on_exit)
+        self.loop.errors = errors
         self.disk.mount(self.loop)
         self.loop.run_on(self.loop, self._open_or_exit)
 

@@ -1,28 +1,29 @@
 """Predicts which requests alarms and permissions reject. The model in tests/model.py implements neither feature.
 
-The simulation does not test the permission rules. It tests that all members make the same decision after the same
-entry. The prediction therefore uses a real AuthStore, which applies each entry once, never crashes, and is reloaded
-after every change.
+The permission rules are written independently of the server's. The users and roles are kept in a real AuthStore, which
+applies each entry once, never crashes, and is reloaded after every change.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from pyetcd.api.rpc.errors import status
-from pyetcd.errors import AuthOldRevision, Corrupt, EtcdError, NoSpace
+from pyetcd.errors import AuthOldRevision, Corrupt, EtcdError, NoSpace, PermissionDenied, UserEmpty
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.bootstrap import init_auth_revision
-from pyetcd.state.apply.auth import AuthApplier, PermissionChecks
+from pyetcd.state.apply.auth import AuthApplier
 from pyetcd.state.auth.caller_identity import Caller
-from pyetcd.state.auth.store import AuthStore
+from pyetcd.state.auth.permissions import READ, READWRITE, WRITE
+from pyetcd.state.auth.store import ROOT, AuthStore
 from pyetcd.state.auth.tokens import NoTokens
 from pyetcd.state.cluster.alarms import CORRUPT, NOSPACE
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
-from tests.model import Model, Op, Put, Refused, Txn
+from tests.model import Compare, DeleteRange, Model, Op, Put, Refused, Txn
 
 OLD_REVISION = status(AuthOldRevision())[1]
+Need = tuple[int, bytes, bytes]  # READ or WRITE, and a key range
 WRITES = ("put", "delete_range", "txn", "compaction", "lease_grant", "lease_revoke")
 
 
@@ -34,20 +35,52 @@ class Users:
         self.auth = AuthStore(backend, NoTokens())
         self.auth.load()
         self._model = model
-        self._checks = PermissionChecks(self.auth, self._keys)
 
     def _keys(self, lease: int) -> list[bytes]:
         newest = self._model.states[self._model.revision]
         return [kv.key for kv in newest.values() if lease and kv.lease == lease]
 
-    def check(self, field: str, message: Any, caller: Caller) -> None:
+    def check(self, field: str, message: Any, op: Op, caller: Caller) -> None:
         """Raise Refused unless the request is allowed."""
-        if self.auth.enabled:
-            _convert_error(lambda: self._checks.check(field, message, caller))
+        if not self.auth.enabled:
+            return
+        if field.startswith("auth_"):
+            _convert_error(lambda: self.auth.check_root(caller))
+        needs = self._lease_needs(message.ID, caller) if field == "lease_revoke" else self._needs(op, caller)
+        for need in needs:
+            if caller.revision < self.auth.revision:
+                raise Refused(OLD_REVISION if caller.revision else status(UserEmpty())[1])
+            if not self._allows(caller.username, *need):
+                raise Refused(status(PermissionDenied())[1])
 
-    def check_reader(self, name: str, message: Any) -> None:
+    def check_reader(self, name: str, op: Op) -> None:
         """Raise Refused unless the user may perform this read."""
-        self.check("range", message, Caller(name, self.auth.revision))
+        self.check("range", None, op, Caller(name, self.auth.revision))
+
+    def _needs(self, op: Op | Compare, caller: Caller) -> Iterator[Need]:
+        if isinstance(op, Txn):
+            for part in (*op.compare, *op.success, *op.failure):
+                yield from self._needs(part, caller)
+        elif isinstance(op, Put | DeleteRange):
+            yield from ((kind, op.key, getattr(op, "end", b"")) for kind in (WRITE, READ)[: 1 + op.prev_kv])
+            yield from self._lease_needs(getattr(op, "lease", 0), caller)
+        elif op is not None:
+            yield READ, op.key, op.end
+
+    def _lease_needs(self, lease: int, caller: Caller) -> list[Need]:
+        return [] if caller.username == ROOT else [(WRITE, key, b"") for key in self._keys(lease)]
+
+    def _allows(self, name: str, kind: int, key: bytes, end: bytes) -> bool:
+        """Return whether the user's permissions together cover the range. Scripts grant only bounded ranges."""
+        roles = self.auth.users[name].roles if name in self.auth.users else ()
+        if ROOT in roles:
+            return True
+        granted = [each for role in roles for each in self.auth.roles[role].keyPermission]
+        covered = key
+        for start, stop in sorted((each.key, each.range_end) for each in granted if each.permType in (kind, READWRITE)):
+            if start <= covered < stop:
+                covered = stop
+        return covered > key and covered >= end
 
     def after(self, field: str, message: Any) -> Users:
         """Return the users and roles after an Auth request. Raises Refused if the request fails."""
@@ -64,6 +97,7 @@ class RejectionModel:
         init_auth_revision(backend)
         self.users = Users(backend, model)
         self.alarms: set[tuple[int, int]] = set()
+        self.tokens: dict[str, str] = {}  # the user of each valid token, by prefix
 
     def check(self, field: str, message: Any, op: Op, caller: Caller) -> None:
         """Raise Refused when this entry must have no effect."""
@@ -72,7 +106,7 @@ class RejectionModel:
             raise Refused(status(Corrupt())[1])
         if NOSPACE in kinds and (field == "lease_grant" or _contains_put(op)):
             raise Refused(status(NoSpace())[1])
-        self.users.check(field, message, caller)
+        self.users.check(field, message, op, caller)
 
     def apply_entry(self, field: str, message: Any) -> None:
         """Apply an entry that changes alarms or users. Raises Refused if the entry fails."""
@@ -81,6 +115,12 @@ class RejectionModel:
             change((message.memberID, message.alarm))
         elif field.startswith("auth_"):
             self.users = self.users.after(field, message)
+            if field == "auth_disable":
+                self.tokens = {}
+            elif field in ("auth_user_delete", "auth_user_change_password"):
+                self.tokens = {prefix: name for prefix, name in self.tokens.items() if name != message.name}
+        elif field == "authenticate" and self.users.auth.enabled and message.name in self.users.auth.users:
+            self.tokens[message.simple_token] = message.name
 
 
 def _contains_put(op: Op) -> bool:

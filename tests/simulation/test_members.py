@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from tests.simulation.failover_seeds import failover_script
+from tests.simulation.member_seeds import corrupt_wal_script, guarded_script, members_script
 
 import tests.consensus.raft.extension  # noqa: F401  This import skips the file without the Raft extension.
 from tests.model import Put
-from tests.simulation.failover_seeds import failover_script
-from tests.simulation.member_seeds import corrupt_wal_script, guarded_script, members_script
 from tests.simulation.members import Members
 from tests.simulation.seeds import first_failure
 

@@ -7,9 +7,9 @@ import pytest
 import tests.consensus.raft.extension  # noqa: F401  This import skips the file without the Raft extension.
 from pyetcd.state.cluster.alarms import Alarms
 from pyetcd.state.watch.hub import WatchHub
-from tests.simulation.member_seeds import guarded_script
 from tests.simulation.planted_bugs import first_violation
 from tests.simulation.seeds import find_violation
+from tests.simulation.swarm import guarded_script
 
 
 def test_simulation_detects_a_bug_in_which_watchers_are_not_told_about_an_installed_snapshot(

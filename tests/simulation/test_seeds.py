@@ -16,7 +16,8 @@ from tests.simulation.disk import Disk
 from tests.simulation.node import ObservedWal
 from tests.simulation.planted_bugs import acknowledge_before_write, first_violation
 from tests.simulation.script import run_script
-from tests.simulation.seeds import first_failure, script, shrink
+from tests.simulation.seeds import first_failure, shrink
+from tests.simulation.swarm import single_node_script as script
 
 SEEDS = range(1, 101)
 
@@ -31,7 +32,7 @@ def test_simulation_is_deterministic_for_the_same_steps(tmp_path: Path) -> None:
         text = "\n".join(script(seed))
         one, other = (run_script(text, tmp_path / f"{seed}-{time}") for time in (1, 2))
         assert one.history.outcomes == other.history.outcomes
-        assert one.nodes["m"].disk.operations == other.nodes["m"].disk.operations
+        assert one.nodes["1"].disk.operations == other.nodes["1"].disk.operations
 
 
 def test_minimization_removes_steps_that_are_not_needed_to_reproduce_the_failure(

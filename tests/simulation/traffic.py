@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import count
 from random import Random
 
+from pyetcd.state.auth.store import ROOT
 from tests.datadriven import Command
-from tests.model import Put, Range
+from tests.model import Model, Put, Range
 from tests.simulation.client import Client
 from tests.simulation.clock import Clock
+from tests.simulation.workload import Workload
 
 FIRST_LEASE = 1000  # above the IDs that scripts use
 
@@ -18,11 +20,12 @@ FIRST_LEASE = 1000  # above the IDs that scripts use
 class Traffic:
     """The background clients of a simulation.  They do not wait for a response before they send the next request."""
 
-    def __init__(self, clock: Clock, random: Random) -> None:
+    def __init__(self, clock: Clock, random: Random, model: Model) -> None:
         self._clock = clock
         self._random = random
         self._numbers = count(FIRST_LEASE)
         self._stopped = False
+        self._workload = Workload(random, model, self._numbers)
 
     def take(self, client: Client, step: Command) -> None:
         """Start the client that a ``writer``, ``reader`` or ``holder`` step describes."""
@@ -32,6 +35,21 @@ class Traffic:
             "holder": Holder(client, step, self._random, self._numbers.__next__).act,
         }
         self._repeat(float(step.words[0]), actions[step.name])
+
+    def send(self, client: Client, kinds: Sequence[str]) -> None:
+        """Send a random request. Each of ``kinds`` names a method of Workload."""
+        client.user = ROOT
+        getattr(self._workload, self._random.choice(kinds).replace("-", "_"))(client)
+        client.user = ROOT
+
+    def start_load(self, clients: Callable[[], list[Client]], interval: float, kinds: Sequence[str]) -> None:
+        """Keep sending short bursts of random requests to random members."""
+
+        def burst() -> None:
+            for _ in range(self._random.choice((1, 1, 2, 4)) if (serving := clients()) else 0):
+                self.send(self._random.choice(serving), kinds)
+
+        self._repeat(interval, burst)
 
     def stop(self) -> None:
         self._stopped = True

@@ -23,6 +23,7 @@ class World:
         self.random = Random(seed)
         self.clock = Clock()
         self.violations: list[str] = []
+        self.is_at_transition = False  # Steps run without any other event in between, until the clock advances.
 
     @property
     def nodes(self) -> Mapping[str, Process]:
@@ -32,6 +33,7 @@ class World:
     def report(self, text: str) -> None:
         """Record a violation, which the next ``check`` raises."""
         self.violations.append(text)
+        self.clock.interrupt()
 
     def set_latency(self, node: Process, seconds: float = 0.0) -> None:
         """Set the duration of each synced write. 0.0 selects the default, a random time of about a millisecond."""
@@ -44,6 +46,7 @@ class World:
 
     def run(self, seconds: float = 0.0) -> None:
         """Advance the clock. Raises Violation if an invariant is violated."""
+        self.is_at_transition = False
         self.clock.run(seconds)
         self.check()
 
