@@ -212,8 +212,9 @@ def any_unchanged_since(index: Index, revision: int) -> Generator[None, None, bo
 
     This generator yields None periodically so that other work can run, and finally returns True or False.
     """
-    bound, live, first = packed_after(revision), index.live, b""
+    bound, first = packed_after(revision), b""
     while True:
+        live = index.live  # A large write can replace and free the tree between two steps.
         i, _ = live.position(first)
         if any(min(leaf.revs) < bound for leaf in live.leaves[i : i + LEAVES] if leaf.revs):
             return True
