@@ -15,6 +15,11 @@ from itertools import count
 from pyetcd.errors import DamagedState
 
 Action = Callable[[], object]
+MAX_ACTIONS = 300_000  # in one call of Clock.run
+
+
+class Violation(AssertionError):
+    """The simulation violated an invariant."""
 
 
 class Killed(BaseException):
@@ -37,9 +42,13 @@ class Clock:
     def run(self, seconds: float = 0.0) -> None:
         """Advance the clock, and run the actions that become due. With 0.0, run only the actions that are due now."""
         self._end, due = self.time + seconds, self._due
-        while due and due[0][0] <= self._end:
+        for _ in range(MAX_ACTIONS):
+            if not due or due[0][0] > self._end:
+                break
             self.time, _, action = heapq.heappop(due)
             action()
+        else:
+            raise Violation(f"the members were still busy after {MAX_ACTIONS} events, which indicates a livelock")
         self.time = max(self.time, self._end)
 
     def interrupt(self) -> None:

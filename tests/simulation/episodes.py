@@ -78,9 +78,9 @@ class Episodes:
         chosen = list(dict.fromkeys(self._random.sample(names, self._pick(1, 2, 3, 3))))
         # A member that is cut off or stopping cannot begin the activities that need a new entry.
         chosen.sort(key=lambda name: (name in ("snapshot-install", "election")) + 2 * (name == "shutdown"))
-        role = "leader" if "snapshot-send" in chosen else "follower" if "snapshot-install" in chosen else "any"
+        role = "leader" if "snapshot-send" in chosen else self._pick("any", "any", "follower")
         steps = self._faults.condition() if self._size > 1 and self._chance(0.15) else []
-        steps += [f"target {role}"]
+        steps += [f"target {role}", f"slow-worker {self._pick(0, 0.05, 0.2, 0.5, 0.8)} on=target"]
         for name in chosen:
             steps += self._begin(name)
         name = self._pick(*chosen, chosen[-1])
@@ -95,7 +95,6 @@ class Episodes:
         """Return steps that start an activity on the target, usually make it last, and wait for its beginning."""
         pick, writes = self._pick, f"send 5 {self._kinds} on=leader"
         slow_disk = f"slow-disk {pick(0.02, 0.05, 0.2)} on=target"
-        slow_worker = f"slow-worker {pick(0, 0.05, 0.2, 0.5)} on=target"
         slow_apply = f"slow-apply {pick(0.02, 0.1, 0.3)} on=target"
         slow_loop = f"slow-loop {pick(0.005, 0.02)} on=target"
         seconds = 0.3
@@ -103,7 +102,7 @@ class Episodes:
             case "wal-write":
                 steps = [slow_disk, f"send 3 put big-value on={pick('leader', 'target')}"]
             case "checkpoint":
-                steps = [pick(slow_worker, slow_worker, slow_disk), "send 10 put on=leader"]
+                steps = [*pick([], [], [slow_disk]), "send 10 put on=leader"]
             case "compaction":
                 steps = ["send 2 fill on=leader", "wait 0.05", "send 3 read hash on=target", "send 1 compact on=leader"]
             case "sliced-apply":
@@ -116,11 +115,15 @@ class Episodes:
             case "lease-expiry":
                 return ["send 2 lease on=leader", f"await {pick(name, name, 'lease-checkpoint')} 2.6"]
             case "snapshot-install":
-                steps, seconds = [slow_worker, *self._fall_behind("target")], 1.5
+                steps, seconds = self._fall_behind("target"), 1.5
             case "snapshot-send":
-                steps, seconds = ["target follower", *self._fall_behind("target"), "target leader"], 1
+                steps = ["target follower", *self._fall_behind("target"), "target leader"]
+                seconds = 1
             case "membership-change":
-                steps = [*pick([], [slow_apply, writes]), *self._change(), *pick([], [], self._racing_change())]
+                delay = pick(
+                    [], [slow_disk], ["delay 0.1"], *[[slow_apply, "send 1 large on=leader", writes, "wait 0.01"]] * 2
+                )
+                steps = [*delay, *self._change(), *pick([], [], self._racing_change())]
             case _:
                 steps = pick(["isolate leader"], ["refuse leader"], ["crash on=leader"], ["lead follower on=leader"])
                 seconds = 2

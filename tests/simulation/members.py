@@ -313,7 +313,7 @@ class Members(World):
         member, client = node.member, self.clients[node.name]
         if member.applied_index < self.history.last_index or member.applier.busy:
             return f"the entries after {member.applied_index}"
-        if member.hub.slow_count or not all(watcher.call and watcher.call.sent for watcher in client.watchers):
+        if member.hub.slow_count or not all(watcher.call and watcher.is_watching for watcher in client.watchers):
             return "a watcher that is behind"
         calls = (f"a {call.field} request from time {call.began}" for call in client.calls if call.field != "watch")
         return next(calls, "")

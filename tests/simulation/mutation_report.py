@@ -13,10 +13,10 @@ import time
 from collections.abc import Iterable
 from functools import cache
 
+from tests.simulation.clock import Violation
 from tests.simulation.mutations import MUTATIONS, planted
 from tests.simulation.seeds import find_violation
 from tests.simulation.swarm import swarm_script
-from tests.simulation.world import Violation
 
 
 def first_detection(name: str, seeds: Iterable[int]) -> tuple[int, Violation] | None:

@@ -1,4 +1,4 @@
-"""Bugs that are planted on purpose to measure the simulation (``make simulate-mutations``).
+"""Bugs that are planted on purpose as a regression test of the simulation (``make simulate-mutations``).
 
 Each mutation replaces methods of the server's code for as long as it is active, so it needs the pure-Python build.
 The Raft core is written in Rust.  Its bugs are planted by changing the messages that enter and leave the core.

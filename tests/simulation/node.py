@@ -84,6 +84,20 @@ class ObservedWal:
         return done_now
 
 
+class CompactorLoop:
+    """The compactor's event loop. The compactor polls while a draft exists, which must take simulated time."""
+
+    def __init__(self, node: Node) -> None:
+        self._loop, self._store = node.loop, node.store
+        self.now, self.later, self.failed = node.loop.now, node.loop.later, node.loop.failed
+
+    def soon(self, action: Callable[[], object]) -> None:
+        if self._store.has_draft:
+            self.later(RETRY_SECONDS, action)
+        else:
+            self._loop.soon(action)
+
+
 class Node(Process):
     """A member, its disk, and the RPC methods that its clients call."""
 
@@ -139,7 +153,9 @@ class Node(Process):
         machine.membership.single_voter_only = engine.is_single_node
         self.store = store = machine.store
         # Compactions are slow, so that faults can interrupt them.
-        self.compactor = compactor = Compactor(backend, loop, 0.03, batch_limit=self.tuning.compaction_batch)
+        self.compactor = compactor = Compactor(
+            backend, CompactorLoop(self), 0.03, batch_limit=self.tuning.compaction_batch
+        )
         self.member = Member(
             State(machine, backend, WatchHub(store, fragment_limit=self.tuning.fragment_bytes), compactor),
             engine,
@@ -149,6 +165,7 @@ class Node(Process):
             Limits(),
             MemberCallbacks(crash=self._on_fatal_error, committed=self._applied, disk_failed=lambda error: None),
         )
+        compactor.on_error = self.member.background_work_failed
         self.slow_applies = SlowApplies(self.member, loop.spend)
         if store.compaction is not None:
             compactor.add(store.compaction)

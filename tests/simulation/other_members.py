@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from tests.simulation.node import Node
 
 RESPONSE_SECONDS = 0.5
+SNAPSHOT_REPORT_SECONDS = (0.05, 0.5, 3.0, 6.0)  # until the sender learns that its snapshot has arrived
 
 
 class SimulatedPeers:
@@ -73,7 +74,8 @@ class SimulatedPeers:
                 arrived = self._send(to, message, self._copy_database(message))
                 self._retention.snapshot_started(to, self.member.now())
                 self.node.snapshots_in_flight += 1
-                self.node.loop.later(RESPONSE_SECONDS, partial(self._snapshot_sent, to, arrived))
+                seconds = self.network.random.choice(SNAPSHOT_REPORT_SECONDS) if arrived else RESPONSE_SECONDS
+                self.node.loop.later(seconds, partial(self._snapshot_sent, to, arrived))
             else:
                 self._send(to, message, None)
 

@@ -10,10 +10,10 @@ from math import inf
 from pathlib import Path
 
 from tests.simulation.activities import Overlaps
+from tests.simulation.clock import Violation
 from tests.simulation.disk import close_files_in
 from tests.simulation.members import Members
 from tests.simulation.script import run_script
-from tests.simulation.world import Violation
 
 MEMORY_DIRECTORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # File operations cost less there.
 SHRINK_SECONDS = 20.0

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 
 from pyetcd.member.applier import MAX_APPLY_SECONDS
 from pyetcd.member.member import Member
@@ -30,8 +29,5 @@ class SlowApplies:
             self._spend(MAX_APPLY_SECONDS * 1.01)
         return self._member.now()
 
-    def schedule_work(self, work: Callable[[], object]) -> None:
-        if self.seconds:
-            self._member.later(self.seconds, partial(self._member.schedule_work, work))
-        else:
-            self._member.schedule_work(work)
+    def schedule_work(self, work: Callable[[], object], delay: float = 0.0) -> None:
+        self._member.schedule_work(work, max(delay, self.seconds))

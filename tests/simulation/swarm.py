@@ -74,3 +74,16 @@ def guarded_script(seed: int) -> list[str]:
 
 def failover_script(seed: int) -> list[str]:
     return swarm_script(seed, (3, 3, 3, 5), ["failovers", "leases", "partitions", "pauses"])
+
+
+def corrupt_wal_script(seed: int) -> list[str]:
+    """Return a script in which the WAL of one of three members is corrupted. The other members must keep serving.
+
+    This fault is not a feature of the swarm, because Raft's guarantees assume that synced data survives.
+    """
+    random = Random(seed)
+    steps = [f"seed {seed}", "members 3", "load 0.1 put big-value txn get compact", "wait 1"]
+    steps += [f"damage-log on=any seed={seed}"]
+    for _ in range(3):
+        steps += ["wait 1", f"{random.choice(('crash', 'cut-power'))} on=any", "wait 0.1", "start-all"]
+    return steps

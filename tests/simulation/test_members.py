@@ -2,31 +2,30 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from pathlib import Path
 
 import pytest
-from tests.simulation.failover_seeds import failover_script
-from tests.simulation.member_seeds import corrupt_wal_script, guarded_script, members_script
 
-import tests.consensus.raft.extension  # noqa: F401  This import skips the file without the Raft extension.
-from tests.model import Put
+from tests.simulation.activities import format_overlaps, missing_pairs
 from tests.simulation.members import Members
 from tests.simulation.seeds import first_failure
+from tests.simulation.swarm import corrupt_wal_script, swarm_script
 
 
-@pytest.mark.parametrize("seeds", [range(1, 21), pytest.param(range(21, 71), marks=pytest.mark.all)], ids=str)
+@pytest.mark.parametrize("seeds", [range(1, 11), range(11, 21)], ids=str)
 def test_random_cluster_simulations_keep_invariants(seeds: range) -> None:
-    assert not first_failure(members_script, seeds)
+    assert not first_failure(swarm_script, seeds)
 
 
-@pytest.mark.parametrize("seeds", [range(1, 11), pytest.param(range(11, 31), marks=pytest.mark.all)], ids=str)
-def test_simulations_that_use_alarms_and_auth_and_lease_checkpoints_violate_no_invariant(seeds: range) -> None:
-    assert not first_failure(guarded_script, seeds)
-
-
-@pytest.mark.parametrize("seeds", [range(1, 8), pytest.param(range(8, 71), marks=pytest.mark.all)], ids=str)
-def test_simulated_failovers_under_load_violate_no_invariant(seeds: range) -> None:
-    assert not first_failure(failover_script, seeds)
+@pytest.mark.all
+def test_random_seeds_overlap_every_pair_of_background_activities() -> None:
+    overlaps = Counter()
+    for first in range(21, 221, 10):
+        assert not first_failure(swarm_script, range(first, first + 10), overlaps)
+        if not missing_pairs(overlaps):
+            return
+    pytest.fail(f"Extend episodes.py so that it produces the missing pairs.\n{format_overlaps(overlaps)}")
 
 
 @pytest.mark.all

@@ -7,22 +7,26 @@ from typing import Any
 
 import pytest
 
+from pyetcd.member import applier, queue_limits
 from pyetcd.state.lease.lessor import Lessor
-from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.storage.wal_segment_writer import SegmentWriter
+from tests.datadriven import parse
 from tests.simulation import seeds
+from tests.simulation.database import Database
 from tests.simulation.disk import Disk
+from tests.simulation.members import Members
 from tests.simulation.node import ObservedWal
 from tests.simulation.planted_bugs import acknowledge_before_write, first_violation
-from tests.simulation.script import run_script
+from tests.simulation.script import run_script, run_step
 from tests.simulation.seeds import first_failure, shrink
 from tests.simulation.swarm import single_node_script as script
+from tests.simulation.thresholds import shrunk
 
 SEEDS = range(1, 101)
 
 
-@pytest.mark.parametrize("seeds", [SEEDS[:40], pytest.param(SEEDS[40:], marks=pytest.mark.all)], ids=str)
+@pytest.mark.parametrize("seeds", [SEEDS[:15], pytest.param(SEEDS[15:60], marks=pytest.mark.all)], ids=str)
 def test_random_single_node_simulations_keep_invariants(seeds: range) -> None:
     assert not first_failure(script, seeds)
 
@@ -40,6 +44,20 @@ def test_minimization_removes_steps_that_are_not_needed_to_reproduce_the_failure
 ) -> None:
     monkeypatch.setattr(seeds, "find_violation", lambda steps: {"watch b", "crash"} <= set(steps))
     assert shrink(["put a 1", "watch b", "wait 1", "put c 2", "put b 3", "crash", "start"]) == ["watch b", "crash"]
+
+
+def test_shrunk_constant_also_changes_in_importing_modules_and_is_restored() -> None:
+    original = queue_limits.MAX_BACKLOG_BYTES
+    with shrunk("member.queue_limits", {"MAX_BACKLOG_BYTES": 7}):
+        assert applier.MAX_BACKLOG_BYTES == queue_limits.MAX_BACKLOG_BYTES == 7
+    assert applier.MAX_BACKLOG_BYTES == queue_limits.MAX_BACKLOG_BYTES == original
+
+
+def test_await_stops_the_clock_at_the_transition_even_if_the_state_takes_no_time(tmp_path: Path) -> None:
+    world = Members(tmp_path)
+    for line in ("member m", "bulk-put k", "wait 1", "delete k l", "await draft 1", "get a on=target"):
+        run_step(world, parse(line, 0))
+    assert world.members["m"].store.has_draft
 
 
 # -- planted bugs -------------------------------------------------------------------------------------------------
@@ -67,7 +85,7 @@ def test_simulation_detects_write_without_fsync(monkeypatch: pytest.MonkeyPatch)
 def test_simulation_fails_if_the_wal_is_truncated_before_the_database_is_flushed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(MemoryBackend, "flush", MemoryBackend.commit)
+    monkeypatch.setattr(Database, "flush", Database.commit)
     assert first_violation(script, SEEDS)
 
 

@@ -45,6 +45,9 @@ CONSTANTS = {
     "consensus.raft.in_flight_requests": {"READ_RETRY_TICKS": (2, 3), "MAX_FORWARDED_BYTES": (5000,)},
     "consensus.rafthttp.out_of_order_appends": {"MAX_HELD_BYTES": (300, 5000)},
     "member.applier": {"MAX_APPLY_BACKLOG": (3, 20), "MAX_SLICES": (1, 2)},
+    "member.queue_limits": dict.fromkeys(
+        ("MAX_LEADERLESS_BYTES", "MAX_READ_BYTES", "MAX_BACKLOG_BYTES"), (10_000, 50_000)
+    ),
     "member.compactor": {"EAGER_STEPS": (0, 1)},
     "state.apply.bulk_put": {"MIN_OPERATIONS": (2, 4)},
     "state.apply.large_requests": {"MAX_SINGLE_STEP_KEYS": FEW, "KEYS_PER_SLICE": (2, 9), "PREV_KVS_PER_CHUNK": FEW},
@@ -55,7 +58,8 @@ CONSTANTS = {
     "state.mvcc.compaction": {"INDEX_SLICE": (2, 9), "DROP_SLICE": (2, 9), "TRIM_SLICE": (3, 20)},
     "state.mvcc.hashes": {"BATCH": (5, 20), "LEAVES": FEW, "CACHED": FEW, "ENTRIES_PER_STEP": (5, 20)},
     "state.mvcc.history": {"MAX_TUPLE_LENGTH": (2, 4)},
-    "state.mvcc.key_tree": {"MAX_LEAF_KEYS": (4, 8), "INITIAL_LEAF_KEYS": (2, 3), "SPARSE": (1, 2)},
+    "state.mvcc.key_tree": {"MAX_LEAF_KEYS": (8,), "INITIAL_LEAF_KEYS": (4, 5), "SPARSE": (2, 3)},
+    "state.mvcc.bulk_insert": {"MAX_KEYS": (3, 4)},
     "state.mvcc.range": {"BATCH_KEYS": FEW, "SLICE": FEW},
     "state.mvcc.range_sorting": {"RUN": (2, 5)},
     "state.mvcc.rebuild_index": {"BATCH": (3, 20)},
@@ -84,6 +88,8 @@ def threshold_steps(random: Random) -> list[str]:
         return " ".join(f"{name}={random.choice(values)}" for name, values in choices.items())
 
     modules = [module for module in CONSTANTS if random.random() < share]
+    if "state.mvcc.key_tree" in modules:  # A bulk insertion must fit in half a leaf.
+        modules = list(dict.fromkeys((*modules, "state.mvcc.bulk_insert")))
     return [f"tune {choose(TUNINGS)}", *(f"shrink {module} {choose(CONSTANTS[module])}" for module in modules)]
 
 

@@ -37,6 +37,7 @@ class Watcher:
         self.client = client
         self.interval = interval
         self.call: WatchCall | None = None
+        self.is_watching = False
         self._options = options
         self._filters = [at for at, name in enumerate(("no-put", "no-delete")) if name in options]
         self._next = start  # the first revision that has not arrived
@@ -57,7 +58,7 @@ class Watcher:
             progress_notify="progress" in self._options,
             fragment="fragment" in self._options,
         )
-        self._fragments = []
+        self._fragments, self.is_watching = [], False
         self.call = WatchCall(self.client, "watch", rpc.WatchRequest(create_request=create))
         self.call.user = ROOT
         self.call.watcher = self
@@ -76,12 +77,18 @@ class Watcher:
 
     def on_response(self, response: Any) -> None:
         if response.created:
+            self.is_watching = True
             self._next = self._next or response.header.revision + 1
         elif response.compact_revision:
             if response.compact_revision <= self._next:
                 self._report(f"was canceled at revision {self._next} by a compaction at {response.compact_revision}")
-            self._next = response.compact_revision
+            self._next, self.is_watching = response.compact_revision, False
             self.client.node.loop.soon(self.reconnect)
+        elif response.canceled:
+            if "damaged" not in response.cancel_reason:
+                self._report(f"was canceled: {response.cancel_reason}")
+            self.is_watching = False
+            self.client.node.loop.later(RECONNECT_SECONDS, self.reconnect)
         else:
             self._fragments += map(_event, response.events)
             if not response.fragment:

@@ -7,12 +7,8 @@ from pathlib import Path
 from random import Random
 
 from tests.datadriven import Command
-from tests.simulation.clock import Clock
+from tests.simulation.clock import Clock, Violation
 from tests.simulation.process import Process
-
-
-class Violation(AssertionError):
-    """The simulation violated an invariant."""
 
 
 class World:
