@@ -215,12 +215,12 @@ def vote_ignores_last_term() -> list[Change]:
 def read_without_quorum() -> list[Change]:
     """A leader serves linearizable reads from its own state without confirming its leadership."""
 
-    def linearizable(member: Member, original: Any, action: Any, call: Any = None) -> None:
+    def linearizable(member: Member, original: Any, action: Any, *arguments: Any) -> None:
         engine = member.engine
         if engine.role is Role.LEADER and member.leadership.is_primary and engine.applied_index == engine.commit_index:
             action(None)
         else:
-            original(member, action, call)
+            original(member, action, *arguments)
 
     return [(Member, "linearizable", linearizable)]
 

@@ -132,7 +132,7 @@ def _world(steps: list[Command], directory: Path, seed: int, tuning: Tuning) -> 
 
 def run_step(world: World, step: Command) -> None:
     """Run the actions that are due, and then run one step."""
-    if "together" not in step.words and not world.is_at_transition:
+    if "together" not in step.words and step.name != "await" and not world.is_at_transition:
         world.run()
     step = world.resolve(step)
     if step.name == "wait":

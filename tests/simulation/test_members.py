@@ -7,13 +7,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.model import Put
 from tests.simulation.activities import format_overlaps, missing_pairs
 from tests.simulation.members import Members
 from tests.simulation.seeds import first_failure
 from tests.simulation.swarm import corrupt_wal_script, swarm_script
 
 
-@pytest.mark.parametrize("seeds", [range(1, 11), range(11, 21)], ids=str)
+@pytest.mark.parametrize("seeds", [range(1, 13), pytest.param(range(13, 51), marks=pytest.mark.all)], ids=str)
 def test_random_cluster_simulations_keep_invariants(seeds: range) -> None:
     assert not first_failure(swarm_script, seeds)
 
@@ -21,7 +22,7 @@ def test_random_cluster_simulations_keep_invariants(seeds: range) -> None:
 @pytest.mark.all
 def test_random_seeds_overlap_every_pair_of_background_activities() -> None:
     overlaps = Counter()
-    for first in range(21, 221, 10):
+    for first in range(51, 251, 10):
         assert not first_failure(swarm_script, range(first, first + 10), overlaps)
         if not missing_pairs(overlaps):
             return

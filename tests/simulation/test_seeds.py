@@ -55,9 +55,9 @@ def test_shrunk_constant_also_changes_in_importing_modules_and_is_restored() -> 
 
 def test_await_stops_the_clock_at_the_transition_even_if_the_state_takes_no_time(tmp_path: Path) -> None:
     world = Members(tmp_path)
-    for line in ("member m", "bulk-put k", "wait 1", "delete k l", "await draft 1", "get a on=target"):
+    for line in ("member m", "bulk-put k", "wait 1", "delete k l", "await sliced-apply 1", "get a on=target"):
         run_step(world, parse(line, 0))
-    assert world.members["m"].store.has_draft
+    assert world.members["m"].member.applier.busy
 
 
 # -- planted bugs -------------------------------------------------------------------------------------------------
