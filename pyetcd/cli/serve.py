@@ -60,6 +60,7 @@ def _start(command: Sequence[str], settings: Settings) -> int:
 
     exit_on_stop_signals()
     if is_etcd_alias(command[0]):
+        settings.accepts_experimental = True
         show_as_etcd(command[1:])
     from pyetcd.operations.config.load import load_config
     from pyetcd.server.datadir.layout import lock_and_check, with_data_dir

@@ -23,8 +23,6 @@ from pyetcd.storage.wal import SLOW_SYNC_SECONDS, WriteAheadLog
 from pyetcd.storage.wal_reader import WalContents
 from pyetcd.storage.worker_thread import ThreadWorker, Worker
 
-DEFAULT_SNAPSHOT_COUNT = 10_000
-
 
 class Snapshot(Protocol):
     """A point-in-time view of the database buckets."""
@@ -125,7 +123,7 @@ class DiskStorage:
             applied=applied,
             on_failure=self._checkpoint_failed,
             on_saved=self._checkpoint_saved,
-            entries=_checkpoint_interval(config.snapshot_count),
+            entries=_checkpoint_interval(config.snapshot_count if config.is_snapshot_count_set else 0),
             files=files,
             max_snapshots=config.max_snapshots,
         )
@@ -171,7 +169,7 @@ class DiskStorage:
 def _checkpoint_interval(snapshot_count: int) -> int:
     """Return the number of log entries between database checkpoints, given the value of --snapshot-count.
 
-    If the flag is 0 or has etcd's default value, return pyetcd's own default.
+    If the value is 0, return pyetcd's own default.
     """
     # Add one, because etcd takes a snapshot only when the number of new entries exceeds the flag's value.
-    return ENTRIES if snapshot_count in (0, DEFAULT_SNAPSHOT_COUNT) else snapshot_count + 1
+    return snapshot_count + 1 if snapshot_count else ENTRIES

@@ -31,6 +31,7 @@ class Config(NamedTuple):
     data_dir: str
     wal_dir: str  # "" if the WAL is inside the data directory
     snapshot_count: int
+    is_snapshot_count_set: bool
     snapshot_catchup_entries: int
     heartbeat_interval: int  # milliseconds, like the flag
     election_timeout: int  # milliseconds, like the flag
@@ -185,6 +186,7 @@ def build_config(settings: Settings) -> Config:
         "auto_compaction_retention": _retention(settings),
         "client_tls": client_tls(settings),
         "feature_gates": dict(settings.gates()),
+        "is_snapshot_count_set": "snapshot-count" in settings.explicit,
         **_keepalive(settings),
         "peer_tls": peer_tls(settings),
         "watch_progress_notify_interval": _progress_interval(settings.seconds("watch-progress-notify-interval")),

@@ -2,10 +2,10 @@
 
 The rules are the same as in etcd:
 
-- Keys are case-insensitive, and unknown keys are ignored.
+- Keys are case-insensitive, and unknown keys are ignored. pyetcd also logs a warning for each unknown key.
 - The value ``null`` keeps the default.
 - Durations are integers in nanoseconds.
-- The TLS settings are in the sections ``client-transport-security`` and ``peer-transport-security``.
+- The TLS, discovery and socket settings are in sections (file_keys.py).
 - Keys are read in sorted order. The first value of the wrong type fails with the message of Go's JSON decoder.
 """
 
@@ -15,7 +15,10 @@ from typing import Any
 
 from pyetcd.errors import ConfigError, reason
 from pyetcd.go_compat.flag_values import ValueSyntaxError
-from pyetcd.operations.config.flags import DURATION, FLAGS, Flag, Value, ValueKind
+from pyetcd.operations.config.experimental_flags import replacement
+from pyetcd.operations.config.feature_gates import DEFAULTS
+from pyetcd.operations.config.file_keys import SECTIONS, SETTING_AT, KeyPath
+from pyetcd.operations.config.flags import DURATION, FLAGS, SIZE, Flag, Value, ValueKind
 from pyetcd.operations.config.raw_flag_values import FatalExit, Settings
 from pyetcd.operations.config.urls import parse_urls
 
@@ -33,7 +36,7 @@ _TYPES = {
     "snapshot-catchup-entries": "uint64",
     "v2-deprecation": "config.V2DeprecationEnum",
 }
-_LISTS = frozenset(("log-outputs", "cipher-suites"))
+_LISTS = frozenset(("log-outputs", "cipher-suites", "discovery-endpoints"))
 _OUTER = frozenset(
     (
         "listen-peer-urls",
@@ -46,25 +49,14 @@ _OUTER = frozenset(
         "feature-gates",
     )
 )
-_TLS_KEYS = frozenset(
-    ("self-signed-cert-validity", "cipher-suites", "tls-min-version", "tls-max-version", "cors", "host-whitelist")
-)
-_SECURITY_KEYS = {
-    "cert-file": "string",
-    "key-file": "string",
-    "client-cert-file": "string",
-    "client-key-file": "string",
-    "client-cert-auth": "bool",
-    "trusted-ca-file": "string",
-    "auto-tls": "bool",
-    "allowed-cn": "[]string",
-    "allowed-hostname": "[]string",
-    "skip-client-san-verification": "bool",
-}
+_UNCHECKED = ("raft-read-timeout", "raft-write-timeout", "discovery-fallback")
+"""Settings without an effect for which etcd has no key. etcd therefore accepts a file with any value for them."""
 
 
-def read_config_file(path: str) -> Settings:
+def read_config_file(path: str, *, accepts_experimental: bool = False) -> Settings:
     """Return the settings in the configuration file at ``path``.
+
+    If ``accepts_experimental`` is true, the ``experimental-*`` keys of etcd 3.5 and 3.6 set their replacements.
 
     Raises:
         FatalExit: If a string that needs parsing, such as a list of URLs, is invalid. etcd exits without writing to its
@@ -77,9 +69,9 @@ def read_config_file(path: str) -> Settings:
         return settings
     if not isinstance(content, dict):
         raise _type_error(content, "", "Go value of type embed.configYAML", into="")
-    for key in sorted(content, key=str):
-        _read_key(settings, str(key), content[key])
-    settings.explicit.update(str(key) for key in content)
+    _read_section(settings, (), content)
+    if accepts_experimental:
+        _read_experimental(settings, content)
     discovers = settings.strings("discovery-endpoints") or settings.text("discovery-srv")
     if discovers and not settings.changed("initial-cluster"):
         settings.values["initial-cluster"] = ""
@@ -104,18 +96,6 @@ def _load(path: str) -> Any:
         raise ConfigError(f"error converting YAML to JSON: yaml: {error}") from None
 
 
-def _has_key(flag: Flag) -> bool:
-    """Return whether a flag has a top-level key in the configuration file.
-
-    A flag without a top-level key is either set in a nested section or cannot be set in the file.
-    """
-    if flag.group in ("Security", ""):
-        return flag.name in _TLS_KEYS
-    if flag.name.startswith("discovery-"):
-        return flag.name in ("discovery-srv", "discovery-srv-name")
-    return not flag.name.startswith(("raft-", "socket-"))
-
-
 def _go_type(flag: Flag) -> str:
     if flag.name in _LISTS:
         return "[]string"
@@ -124,19 +104,51 @@ def _go_type(flag: Flag) -> str:
     return _TYPES.get(flag.name, flag.kind.json)
 
 
-def _read_key(settings: Settings, key: str, value: Any) -> None:
-    name = key.lower()
-    if name in ("client-transport-security", "peer-transport-security"):
-        return _read_security(settings, name, value)
-    if name == "discovery-config":
-        return _read_discovery(settings, value)
-    flag = FLAGS.get(name)
-    if flag is None or value is None or not _has_key(flag):
-        return None
-    owner = "configYAML.configJSON" if name in _OUTER else "configYAML.Config"
-    checked = _check_type(value, _go_type(flag), f"{owner}.{name}")
-    _store(settings, flag, checked)
-    return None
+def _read_section(settings: Settings, section: KeyPath, content: dict[Any, Any]) -> None:
+    for key in sorted(content, key=str):
+        path, value = (*section, str(key).lower()), content[key]
+        if path in SETTING_AT:
+            _read_value(settings, SETTING_AT[path], path, value)
+        elif path not in SECTIONS:
+            settings.unknown_keys.append(".".join((*section, str(key))))
+        elif isinstance(value, dict):
+            _read_section(settings, path, value)
+        elif value is not None:
+            raise _type_error(value, SECTIONS[path], _go_field(path))
+
+
+def _read_value(settings: Settings, name: str, path: KeyPath, value: Any) -> None:
+    if value is None:
+        return
+    settings.explicit.add(name)
+    flag = FLAGS.get(name) or FLAGS[f"peer-{name.removeprefix('client-')}"]._replace(name=name)
+    if name in ("compat-release", "discovery-token") or (flag.kind is SIZE and isinstance(value, str)):
+        try:  # YAML reads an unquoted value such as 3.5 as a number.
+            settings.set_from_text(flag, str(value) or str(flag.default))
+        except ValueSyntaxError as error:
+            raise ConfigError(f"cannot set {name} to {value!r}: {error}. See --{name} in 'pyetcd --help'") from None
+    elif name not in _UNCHECKED:
+        _store(settings, flag, _check_type(value, _go_type(flag), _go_field(path)))
+
+
+def _read_experimental(settings: Settings, content: dict[Any, Any]) -> None:
+    """Apply the ``experimental-*`` keys. If the file also sets a key's replacement, the key stays unknown."""
+    for key, value in content.items():
+        name = replacement(str(key).lower())
+        if not name or name in settings.explicit or name in settings.gates():
+            continue
+        settings.unknown_keys.remove(key)
+        if name not in DEFAULTS:
+            _read_value(settings, name, (key,), value)
+        elif value is not None:
+            settings.values["feature-gates"] = settings.gates() | {name: _check_type(value, "bool", _go_field((key,)))}
+
+
+def _go_field(path: KeyPath) -> str:
+    """Return the name that Go's JSON decoder uses for a key in its error messages."""
+    owner = SECTIONS[path[:-1]].partition(".")[2] if len(path) > 1 else "configYAML"
+    embedded = "configJSON" if path[0] in _OUTER or path[0].endswith("-transport-security") else "Config"
+    return ".".join((owner, embedded, *path))
 
 
 def _store(settings: Settings, flag: Flag, value: Any) -> None:
@@ -169,39 +181,6 @@ def _parse_string_value(flag: Flag, text: str) -> Value:
             raise ConfigError(str(error)) from None
         name = "advertise-peer-urls" if flag.name == "advertise-client-urls" else flag.name
         raise FatalExit(f"unexpected error setting up {name}: {error}\n") from None
-
-
-def _read_security(settings: Settings, section: str, value: Any) -> None:
-    if value is None:
-        return
-    if not isinstance(value, dict):
-        raise _type_error(value, "embed.securityConfig", f"configYAML.configJSON.{section}")
-    prefix = "peer-" if section.startswith("peer-") else ""
-    for key in sorted(value, key=str):
-        go_type = _SECURITY_KEYS.get(str(key).lower())
-        if go_type is None or value[key] is None:
-            continue
-        found = _check_type(value[key], go_type, f"securityConfig.configJSON.{section}.{str(key).lower()}")
-        name = _security_flag(prefix, str(key).lower())
-        if not found:
-            continue
-        settings.values[name] = tuple(found) if isinstance(found, list) else found
-
-
-def _security_flag(prefix: str, key: str) -> str:
-    if key.startswith("allowed-"):
-        return f"{prefix or 'client-'}cert-{key}"
-    return prefix + key
-
-
-def _read_discovery(settings: Settings, value: Any) -> None:
-    """Read the token and the endpoints from the ``discovery-config`` section. Its other keys are ignored."""
-    if isinstance(value, dict):
-        for key, found in value.items():
-            if str(key).lower() in ("discovery-token", "token") and found:
-                settings.values["discovery-token"] = str(found)
-            if str(key).lower() == "endpoints" and found:
-                settings.values["discovery-endpoints"] = tuple(str(item) for item in found)
 
 
 def _check_type(value: Any, go_type: str, field_path: str) -> Any:

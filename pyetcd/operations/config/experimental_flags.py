@@ -36,7 +36,15 @@ def translate_flag(argument: str) -> str:
     flag, equals, value = argument.partition("=")
     if not flag.startswith((f"-{PREFIX}", f"--{PREFIX}")):
         return argument
-    name = flag.lstrip("-").removeprefix(PREFIX)
-    if name in _GATES:
-        return f"--feature-gates={_GATES[name]}={value if equals else 'true'}"
-    return f"--{name}{equals}{value}" if name in _RENAMED else argument
+    name = replacement(flag.lstrip("-"))
+    if name in _GATES.values():
+        return f"--feature-gates={name}={value if equals else 'true'}"
+    return f"--{name}{equals}{value}" if name else argument
+
+
+def replacement(setting: str) -> str:
+    """Return the flag or the feature gate that replaced an experimental setting, or "" for any other name."""
+    if not setting.startswith(PREFIX):
+        return ""
+    name = setting.removeprefix(PREFIX)
+    return name if name in _RENAMED else _GATES.get(name, "")

@@ -17,6 +17,8 @@ ALPHA = (
     "StopGRPCServiceOnDefrag",
 )
 BETA = ("FastLeaseKeepAlive", "TxnModeWriteWithSharedBuffer")
+WITHOUT_EFFECT = ("FastLeaseKeepAlive", "LeaseCheckpointPersist", "PriorityRequest", "TxnModeWriteWithSharedBuffer")
+"""The gates that are accepted for compatibility, but do not change pyetcd's behavior."""
 _STAGES = {"AllAlpha": ALPHA, "AllBeta": BETA}
 
 DEFAULTS: dict[str, bool] = {**dict.fromkeys(ALPHA, False), **dict.fromkeys(BETA, True)}

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from pyetcd.go_compat import flag_values
 from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
-from pyetcd.operations.config.feature_gates import KNOWN_GATES, parse_gates
+from pyetcd.operations.config.feature_gates import KNOWN_GATES, WITHOUT_EFFECT, parse_gates
 from pyetcd.operations.config.urls import Url, parse_urls
 
 Value = str | int | float | bool | tuple[str, ...] | tuple[Url, ...] | dict[str, bool]
@@ -150,7 +150,13 @@ _group(
         S,
         "Separate directory for the write-ahead log (WAL). If not set, the WAL is stored in the data directory.",
     ),
-    ("snapshot-count", UINT, 10_000, S, "Number of applied Raft entries between snapshots."),
+    (
+        "snapshot-count",
+        UINT,
+        10_000,
+        S,
+        "Number of applied Raft entries between snapshots. If this flag is not set or is 0, pyetcd uses 50000.",
+    ),
     (
         "snapshot-catchup-entries",
         UINT,
@@ -250,7 +256,8 @@ _group(
         GATES,
         {},
         S,
-        f"Optional features to turn on or off, as NAME=true,NAME=false. The names are {', '.join(KNOWN_GATES)}.",
+        f"Optional features to turn on or off, as NAME=true,NAME=false. The names are {', '.join(KNOWN_GATES)}. "
+        f"These gates are accepted for compatibility, with no effect: {', '.join(WITHOUT_EFFECT)}.",
         "",
     ),
 )
@@ -368,11 +375,11 @@ _group(
         "client-cert-file",
         STRING,
         "",
-        S,
+        A,
         "Certificate file that upstream etcd presents when it acts as a client of its own API. If not set, etcd uses "
         "--cert-file. pyetcd only checks that the certificate and its key are valid.",
     ),
-    ("client-key-file", STRING, "", S, "Private key file for --client-cert-file."),
+    ("client-key-file", STRING, "", A, "Private key file for --client-cert-file."),
     ("client-crl-file", STRING, "", S, "Certificate revocation list (CRL) file for client certificates."),
     (
         "client-cert-allowed-hostname",

@@ -17,6 +17,7 @@ from pyetcd.operations.config.config import Config, build_config
 from pyetcd.operations.config.config_file import read_config_file
 from pyetcd.operations.config.default_host import default_host, with_default_host
 from pyetcd.operations.config.environment import apply_environment
+from pyetcd.operations.config.ignored_settings import warn_ignored
 from pyetcd.operations.config.logging_flags import build_logger
 from pyetcd.operations.config.raw_flag_values import FatalExit, Settings, UnsetAdvertiseClientUrls
 from pyetcd.operations.config.urls import Url
@@ -45,12 +46,13 @@ def load_config(
             opened.
     """
     log, config_error = log_override or Logger(), None
+    command_line = settings
     try:
         if settings.positional:
             raise ConfigError(f"{quote(settings.positional[0])} is not a valid flag")
         path = settings.text("config-file") or environ.get("ETCD_CONFIG_FILE", "")
         if path:
-            settings, log = _from_file(path, log_override)
+            settings, log = _from_file(path, settings.accepts_experimental, log_override)
         else:
             settings = _from_command_line(settings, environ, log)
             log = log_override or build_logger(settings)
@@ -67,16 +69,18 @@ def load_config(
         if log_override is None:
             log.close()
         raise FatalExit("", reason=str(config_error))
-    return _build(settings, log), log
+    config = _build(settings, log)
+    warn_ignored(command_line, settings, config, log)
+    return config, log
 
 
-def _from_file(path: str, log_override: Logger | None) -> tuple[Settings, Logger]:
+def _from_file(path: str, accepts_experimental: bool, log_override: Logger | None) -> tuple[Settings, Logger]:
     """Read and validate the configuration file at ``path``, and return ``(settings, logger)``.
 
     If ``log_override`` is given, that logger is used and returned. Otherwise, a new logger is built from the file's log
     settings.
     """
-    settings = read_config_file(path)
+    settings = read_config_file(path, accepts_experimental=accepts_experimental)
     log = log_override or build_logger(settings)
     # The check can log warnings even if it then fails. The messages after the check appear only for a valid file.
     check_settings(settings, log)

@@ -38,11 +38,15 @@ class Settings:
         explicit: The names of the flags that were set on the command line, in the environment or in the configuration
             file.
         positional: The command-line arguments that are not flags.
+        unknown_keys: The keys of the configuration file that were ignored.
+        accepts_experimental: Whether ``experimental-*`` keys in the configuration file take effect.
     """
 
     values: dict[str, Value] = field(default_factory=defaults)
     explicit: set[str] = field(default_factory=set)
     positional: list[str] = field(default_factory=list)
+    unknown_keys: list[str] = field(default_factory=list)
+    accepts_experimental: bool = False
 
     def set_from_text(self, flag: Flag, text: str) -> None:
         """Set a flag from its text. Raises ValueSyntaxError if the text is not valid for the flag's type."""

@@ -77,7 +77,7 @@ def test_flag_is_marked_as_supported_if_and_only_if_the_server_reads_it() -> Non
     assert read == set(Config._fields)
     elsewhere = {"logger", "config-file", "version"} | CLIENT_FLAGS | PEER_FLAGS | COMMON_FLAGS | LOGGING_FLAGS
     served = {flag.field for name, flag in FLAGS.items() if flag.support is Support.SERVED and name not in elsewhere}
-    assert served == read - {"client_tls", "peer_tls"}
+    assert served == read - {"client_tls", "peer_tls", "is_snapshot_count_set"}
 
 
 @pytest.mark.parametrize("name, hint", get_type_hints(Config).items())
