@@ -31,7 +31,7 @@ def test_server_started_through_an_etcd_symlink_is_named_etcd_in_the_process_lis
             Path(f"/proc/{server.pid}/{file}").read_text() for file in ("comm", "cmdline", "environ")
         )
     assert name == "etcd\n"
-    assert command.startswith(f"etcd --data-dir={server.data_dir} ") and "secret" not in command.split("--name")[1]
+    assert command.startswith(f"etcd\0--data-dir={server.data_dir}\0") and "secret" not in command.split("--name")[1]
     assert "MARKER=kept" in variables.split("\0")
 
 
