@@ -14,6 +14,7 @@ from pyetcd.state.auth.tokens import NoTokens, SimpleTokens, TokenProvider
 from pyetcd.state.mvcc.backend import Backend
 
 INVALID_OPTIONS = "auth: invalid auth options"
+JWT_OPTIONS = frozenset(("sign-method", "pub-key", "priv-key", "ttl"))
 DEFAULT_JWT_TTL = 300.0
 
 

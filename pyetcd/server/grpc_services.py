@@ -30,6 +30,7 @@ from pyetcd.operations.config.initial_cluster import added_member
 from pyetcd.operations.debug import http2_header_log
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.operations.request_telemetry.telemetry_setup import RequestObservers, must_time_every_call
+from pyetcd.server.auth_log import log_auth_events, warn_about_auth_flags
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.storage_usage import StorageUsage
 from pyetcd.server.twisted_event_loop import ServerLoop
@@ -98,6 +99,8 @@ def build_services(
     sessions = InternalClient(member, config.max_txn_ops, guard)
     kv = KVService(member, compactor, config.max_txn_ops, guard, times_every_read=must_time_every_call(config))
     health = HealthService()
+    warn_about_auth_flags(config, log)
+    log_auth_events(member, log)
     pause = health.pause if config.gate("StopGRPCServiceOnDefrag") else bool
     services: list[Service] = [
         kv,

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Final
 from google.protobuf.message import Message
 
 from pyetcd.api.rpc.decode_requests import decode
-from pyetcd.api.rpc.errors import fail
+from pyetcd.api.rpc.errors import fail, status
 from pyetcd.api.rpc.proposal_result import send_result
 from pyetcd.emulated_versions import CURRENT, Release
-from pyetcd.errors import AuthFailed, EtcdError
+from pyetcd.errors import AuthFailed, EtcdError, NoPasswordUser
 from pyetcd.pb import raft_internal_pb2 as internal
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult
@@ -105,7 +105,7 @@ class AuthService:
             r.password = ""
             self._propose(call, "auth_user_add", r)
         else:
-            self._hash_then_propose(call, "auth_user_add", r)
+            self._hash_then_propose(call, "auth_user_add", r, len(body))
 
     def user_change_password(self, call: Call, body: bytes) -> None:
         """Hash the new password and propose the change.
@@ -116,13 +116,13 @@ class AuthService:
         if r is None:
             return
         if r.password:
-            self._hash_then_propose(call, "auth_user_change_password", r)
+            self._hash_then_propose(call, "auth_user_change_password", r, len(body))
         else:
             self._propose(call, "auth_user_change_password", r)
 
-    def _hash_then_propose(self, call: Call, field: str, r: WithPassword) -> None:
+    def _hash_then_propose(self, call: Call, field: str, r: WithPassword, size: int) -> None:
         password, r.password = r.password, ""
-        self.passwords.hash(password, call, partial(self._hashed, call, field, r))
+        self.passwords.hash(password, call, partial(self._hashed, call, field, r), size)
 
     def _hashed(self, call: Call, field: str, r: WithPassword, record: bytes | EtcdError) -> None:
         if isinstance(record, EtcdError):
@@ -139,7 +139,7 @@ class AuthService:
     def authenticate(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.AuthenticateRequest, body)
         if r is not None:
-            self.member.linearizable(partial(self._begin_login, call, r), call)
+            self.member.linearizable(partial(self._begin_login, call, r), call, len(body))
 
     def _begin_login(self, call: Call, r: rpc.AuthenticateRequest, error: EtcdError | None) -> None:
         if error is not None:
@@ -173,18 +173,26 @@ class Login:
         try:
             stored = service.auth.password_hash(self._name)
         except EtcdError as error:
-            fail(call, error)
+            self._reject(error)
             return
         self._revision = service.auth.revision
         service.passwords.compare(self._password, stored, call, self._compared)
 
     def _compared(self, right: bool | EtcdError) -> None:
         if right is not True:
-            fail(self.call, right or AuthFailed())
+            if right is False:
+                self._service.auth.on_event("info", "invalid password", {"user-name": self._name})
+            self._reject(right or AuthFailed())
             return
         service = self._service
         request = internal.InternalAuthenticateRequest(name=self._name, simple_token=service.auth.tokens.prefix())
         service.member.propose("authenticate", request.SerializeToString(), request, self._applied, None, self.call)
+
+    def _reject(self, error: EtcdError) -> None:
+        if isinstance(error, (AuthFailed, NoPasswordUser)):
+            fields = {"user": self._name, "error": status(error)[1].replace("etcdserver: ", "auth: ")}
+            self._service.auth.on_event("warn", "invalid authentication was requested", fields)
+        fail(self.call, error)
 
     def _applied(self, result: Result) -> None:
         """Respond to the client with the result of the applied Authenticate entry, which is an auth token or an error.

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final
 
 from pyetcd.api.rpc.errors import check_or_fail, status
@@ -29,13 +30,16 @@ _LONGEST_INDEX: Final = 20  # digits
 CommonName = Callable[["Call"], "str | None"]
 
 
-def caller_for_token(token: bytes, auth: AuthStore) -> Caller:
+def caller_for_token(token: bytes, auth: AuthStore, *, log_rejection: bool = True) -> Caller:
     """Return the caller to whom ``token`` was issued.
 
     Raises InvalidAuthToken if the token is unknown, invalid or expired.
     """
     found = auth.tokens.find(token.removeprefix(BEARER), auth.revision)
     if found is None:
+        if log_rejection:
+            fingerprint = sha256(token.removeprefix(BEARER)).hexdigest()[:12]
+            auth.on_event("warn", "invalid auth token", {"token-fingerprint": fingerprint})
         raise InvalidAuthToken
     return found
 

@@ -46,14 +46,17 @@ class PasswordWorker:
         self._waiting = self._size = 0
         self._stopped = False
 
-    def hash(self, password: str, call: WaitingCall, done: Callable[[bytes | EtcdError], object]) -> None:
+    def hash(
+        self, password: str, call: WaitingCall, done: Callable[[bytes | EtcdError], object], request_size: int = 0
+    ) -> None:
         """Hash a password on the worker thread.
 
         The callback ``done`` receives the hash, or an error such as PasswordTooLong. ``call`` is the RPC that needs the
-        hash.
+        hash. ``request_size`` is the size in bytes of the request that ``done`` holds while the job waits.
         """
         salt = self._random(SALT_BYTES)
-        self._submit(lambda: hash_password(password.encode(), self._cost, salt), len(password), call, done)
+        size = max(len(password), request_size)
+        self._submit(lambda: hash_password(password.encode(), self._cost, salt), size, call, done)
 
     def compare(
         self, password: str, stored: bytes, call: WaitingCall, done: Callable[[bool | EtcdError], object]

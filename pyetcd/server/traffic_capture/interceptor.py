@@ -86,7 +86,7 @@ class CaptureInterceptor:
         for header in TOKEN_HEADERS:
             if (token := call.metadata.get(header)) is not None:
                 with suppress(InvalidAuthToken):
-                    return caller_for_token(token, self._auth).username, "token"
+                    return caller_for_token(token, self._auth, log_rejection=False).username, "token"
                 return "", "token"
         name = peer_common_name(call.peer) if self._trusts_certificates else None
         return ("", "") if name is None or call.metadata.get(FROM_GATEWAY) is not None else (name, "certificate")

@@ -5,6 +5,7 @@ records.py stores the users and roles in the backend.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from pyetcd.errors import (
@@ -38,18 +39,23 @@ ROOT: Final = "root"
 """The name of the user and of the role that may do everything."""
 
 
+def _ignore_event(level: str, message: str, fields: Mapping[str, object]) -> None: ...
+
+
 class AuthStore(AuthRecords):
     """The auth state: users, roles and tokens.
 
-    The attribute ``enabled`` tells whether authentication is enabled.
+    The attribute ``enabled`` tells whether authentication is enabled. The callback ``on_event`` receives the level,
+    the message and the fields of each event that etcd logs. Events never contain passwords, password hashes or tokens.
     """
 
-    __slots__ = ("enabled", "root_without_permissions", "tokens")
+    __slots__ = ("enabled", "on_event", "root_without_permissions", "tokens")
 
     def __init__(self, backend: Backend, tokens: TokenProvider) -> None:
         super().__init__(backend)
         self.root_without_permissions = False  # if set, RoleGet reports the root role as etcd did before 3.6
         self.tokens = tokens
+        self.on_event: Callable[[str, str, Mapping[str, object]], None] = _ignore_event
         self.enabled = False
 
     def load(self) -> None:
@@ -128,8 +134,11 @@ class AuthStore(AuthRecords):
         if caller.revision == 0:
             raise UserEmpty
         if caller.revision < self.revision:
+            revisions = {"current node auth revision": self.revision, "request auth revision": caller.revision}
+            self.on_event("warn", "request auth revision is less than current node auth revision", revisions)
             raise AuthOldRevision
         if caller.username not in self.users:
+            self.on_event("error", "cannot find a user for permission check", {"user-name": caller.username})
             raise PermissionDenied
         return self.permissions(caller.username)
 
@@ -141,6 +150,7 @@ class AuthStore(AuthRecords):
         The auth revision does not change.
         """
         if self.enabled:
+            self.on_event("info", "authentication is already enabled; ignored auth enable request", {})
             return
         root = self.users.get(ROOT)
         if root is None:
@@ -150,6 +160,7 @@ class AuthStore(AuthRecords):
         self._backend.put(Bucket.AUTH, ENABLED_KEY, b"\x01")
         self.enabled = True
         self.tokens.enable()
+        self.on_event("info", "enabled authentication", {})
 
     def disable(self) -> None:
         """Disable authentication and invalidate all tokens."""
@@ -159,6 +170,7 @@ class AuthStore(AuthRecords):
         self._commit()
         self.enabled = False
         self.tokens.disable()
+        self.on_event("info", "disabled authentication", {})
 
     def replace(self, r: mirror.MirroredAuth) -> None:
         """Replace the auth state with ``r``, the auth state of another cluster.
@@ -179,6 +191,7 @@ class AuthStore(AuthRecords):
         if r.enabled != self.enabled:
             self.enabled = r.enabled
             (self.tokens.enable if r.enabled else self.tokens.disable)()
+            self.on_event("info", "enabled authentication" if r.enabled else "disabled authentication", {})
 
     # -- authentication -----------------------------------------------------------------------------------------------
 
@@ -224,16 +237,19 @@ class AuthStore(AuthRecords):
             user.password = hash_from_request(r)
         self._put_user(user)
         self._commit()
+        self.on_event("info", "added a user", {"user-name": r.name})
 
     def delete_user(self, name: str) -> None:
         if self.enabled and name == ROOT:
+            self.on_event("error", "cannot delete 'root' user", {"user-name": name})
             raise InvalidAuthManagement
         if name not in self.users:
             raise UserNotFound
-        del self.users[name]
+        user = self.users.pop(name)
         self._backend.delete(Bucket.AUTH_USERS, name.encode())
         self._commit()
         self.tokens.invalidate_user(name)
+        self.on_event("info", "deleted a user", {"user-name": name, "user-roles": list(user.roles)})
 
     def change_password(self, r: rpc.AuthUserChangePasswordRequest) -> None:
         """Change a password. A user that was created with no_password remains without a password."""
@@ -242,6 +258,7 @@ class AuthStore(AuthRecords):
         self._put_user(user)
         self._commit()
         self.tokens.invalidate_user(r.name)
+        self.on_event("info", "changed a password of a user", {"user-name": r.name, "user-roles": list(user.roles)})
 
     def grant_role(self, name: str, role: str) -> None:
         """Grant a role to a user. The ``root`` role does not have to exist, and a repeated grant has no effect."""
@@ -249,20 +266,36 @@ class AuthStore(AuthRecords):
         if role != ROOT and role not in self.roles:
             raise RoleNotFound
         if role in user.roles:
+            fields = {"user-name": name, "user-roles": list(user.roles), "duplicate-role-name": role}
+            self.on_event("warn", "ignored grant role request to a user", fields)
             return
         user.roles[:] = sorted((*user.roles, role), key=str.encode)
         self._put_user(user)
         self._commit()
+        fields = {"user-name": name, "user-roles": list(user.roles), "added-role-name": role}
+        self.on_event("info", "granted a role to a user", fields)
 
     def revoke_role(self, name: str, role: str) -> None:
         if self.enabled and name == ROOT and role == ROOT:
+            self.on_event("error", "'root' user cannot revoke 'root' role", {"user-name": name, "role-name": role})
             raise InvalidAuthManagement
         user = self._user(name)
         if role not in user.roles:
             raise RoleNotGranted
+        old_roles = list(user.roles)
         user.roles.remove(role)
         self._put_user(user)
         self._commit()
+        self.on_event(
+            "info",
+            "revoked a role from a user",
+            {
+                "user-name": name,
+                "old-user-roles": old_roles,
+                "new-user-roles": list(user.roles),
+                "revoked-role-name": role,
+            },
+        )
 
     def roles_of(self, name: str) -> list[str]:
         """Return the names of a user's roles in ascending order. Raises UserNotFound if the user does not exist."""
@@ -281,10 +314,12 @@ class AuthStore(AuthRecords):
             raise RoleExists
         self._put_role(authpb.Role(name=name.encode()))
         self._commit()
+        self.on_event("info", "created a role", {"role-name": name})
 
     def delete_role(self, name: str) -> None:
         """Delete a role and revoke it from every user."""
         if self.enabled and name == ROOT:
+            self.on_event("error", "cannot delete 'root' role", {"role-name": name})
             raise InvalidAuthManagement
         if name not in self.roles:
             raise RoleNotFound
@@ -296,6 +331,7 @@ class AuthStore(AuthRecords):
                 user.roles.remove(name)
                 self._put_user(user)
         self._commit()
+        self.on_event("info", "deleted a role", {"role-name": name})
 
     def grant_permission(self, r: rpc.AuthRoleGrantPermissionRequest) -> None:
         check_grant(r)
@@ -303,12 +339,17 @@ class AuthStore(AuthRecords):
         grant(role, r.perm)
         self._put_role(role)
         self._commit()
+        kind = {0: "READ", 1: "WRITE", 2: "READWRITE"}.get(r.perm.permType, "")
+        # etcd logs the role as a user.
+        fields = {"user-name": r.name, "permission-name": kind, "key": r.perm.key, "range-end": r.perm.range_end}
+        self.on_event("info", "granted/updated a permission to a user", fields)
 
     def revoke_permission(self, name: str, key: bytes, range_end: bytes) -> None:
         role = self._role(name)
         revoke(role, key, range_end)
         self._put_role(role)
         self._commit()
+        self.on_event("info", "revoked a permission on range", {"role-name": name, "key": key, "range-end": range_end})
 
     def permissions_of(self, name: str) -> list[authpb.Permission]:
         """Return the permissions of the role ``name`` for a RoleGet response.
