@@ -21,6 +21,7 @@ from pyetcd.transport.net.address import format_address, set_tcp_options
 from pyetcd.transport.net.tls_client import ClientHandshake
 from pyetcd.transport.net.tls_transport import TLSTransport
 from pyetcd.transport.tls.certificate_files import TLSError
+from pyetcd.transport.tls.listener_policy import presented_chain
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.endpoints import TCP4ClientEndpoint, UNIXClientEndpoint, connectProtocol
 from twisted.internet.error import ConnectError
@@ -136,7 +137,8 @@ class Link:
         _attach(self._transports[0], handshake)
         secure = await handshake.done
         der = handshake.tls.getpeercert(binary_form=True)
-        identity = certificates.identity_for(der, member_uses_tls=self._route.member.secure)
+        chain = presented_chain(handshake.tls, der) if der else []
+        identity = certificates.identity_for(der, member_uses_tls=self._route.member.secure, chain=chain)
         secure.attach_protocol(self._client)
         return identity, handshake.tls.selected_alpn_protocol()
 

@@ -83,20 +83,20 @@ class Certificates:
         assert self._listener is not None
         return self._listener.current()
 
-    def identity_for(self, der: bytes | None, *, member_uses_tls: bool) -> Identity:
+    def identity_for(self, der: bytes | None, *, member_uses_tls: bool, chain: Sequence[bytes] = ()) -> Identity:
         """Return the certificate that the proxy presents to the member on behalf of a client.
 
-        ``der`` is the client's verified certificate, or None if the client sent no certificate. Raises TLSError if the
-        client must be rejected.
+        ``der`` is the client's verified certificate, or None if the client sent no certificate. ``chain`` has all
+        certificates that the client sent. Raises TLSError if the client must be rejected.
         """
         if der is None:
             return self.anonymous
         try:
-            client = x509.load_der_x509_certificate(der)
+            client, *others = map(x509.load_der_x509_certificate, (der, *chain))
         except ValueError:
             raise TLSError("the client's certificate is malformed") from None
         if self._crl_file:
-            check_revoked(self._crl_file, [client])
+            check_revoked(self._crl_file, [client, *others])
         if not member_uses_tls:
             return self.anonymous
         name = read_certificate(client).common_name

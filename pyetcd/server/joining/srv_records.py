@@ -22,6 +22,8 @@ from pyetcd.server.joining.resolvers import ResolverConfig, read_resolv_conf
 
 RESOLVERS = "/etc/resolv.conf"
 PORT = 53
+EDNS_PAYLOAD_BYTES = 1232
+"""The largest UDP response, as in Go. Without EDNS0, a response above 512 bytes needs TCP."""
 _SERVICES = (("https", "etcd-server-ssl"), ("http", "etcd-server"))
 
 
@@ -112,7 +114,7 @@ def _lookup_one(name: str, resolvers: ResolverConfig) -> list[tuple[str, int]]:
     Raises NotFound if the name has no SRV records or no name server responds.
     """
     try:
-        query = dns.message.make_query(name, dns.rdatatype.SRV)
+        query = dns.message.make_query(name, dns.rdatatype.SRV, use_edns=0, payload=EDNS_PAYLOAD_BYTES)
     except dns.exception.DNSException:  # a label is empty or too long
         raise NotFound(": no such host") from None
     problem = ""

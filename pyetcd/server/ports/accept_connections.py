@@ -12,7 +12,6 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, DeferredList
-from twisted.internet.threads import deferToThreadPool
 
 from pyetcd.api.http.http2_request import StreamResponseWriter
 from pyetcd.operations.logs import messages
@@ -27,6 +26,7 @@ from pyetcd.transport.net.handshake_limiter import HandshakeQueue
 from pyetcd.transport.net.http2_session import ConnectionFactory
 from pyetcd.transport.net.listener import listen_on
 from pyetcd.transport.net.server_port import Port, ProtocolDetection, TLSOptions
+from pyetcd.transport.net.shared_lookups import SharedLookups
 from pyetcd.transport.net.twisted_event_loop import ReactorLoop
 
 if TYPE_CHECKING:
@@ -45,6 +45,7 @@ class Ports:
         self._log = parts.log
         self._reactor = parts.loop.reactor
         self._ports: list[Port] = []
+        self._lookups = SharedLookups(self._reactor)
         self._handshakes = HandshakeQueue(ReactorLoop(self._reactor))
 
     def open_clients(self) -> None:
@@ -168,10 +169,11 @@ class Ports:
         security: TLSPolicy = TLSPolicy(contexts, rejected, verify_address=checks, run_on_thread=self._run_on_thread)
         return TLSOptions(security, self._handshakes, grpc, required=not listener.plain)
 
-    def _run_on_thread(self, job: Callable[[], object], done: Callable[[BaseException | None], None]) -> None:
+    def _run_on_thread(self, job: partial[None], done: Callable[[BaseException | None], None]) -> Callable[[], None]:
         """Run a DNS lookup on a thread, so that it does not block the event loop."""
-        waiting = deferToThreadPool(self._reactor, self._reactor.getThreadPool(), job)
+        waiting = self._lookups.run(job.func, *job.args)
         waiting.addCallbacks(lambda _: done(None), lambda failure: done(failure.value))
+        return waiting.cancel
 
     def _rejected(self, message: str, rejection: Rejection) -> None:
         fields: dict[str, Any] = {"remote-addr": rejection.remote, "server-name": rejection.server_name}

@@ -17,10 +17,10 @@ from typing import Any
 
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.base import DelayedCall, ReactorBase
-from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
 from pyetcd.transport.net.reactor.reactor import LoopReactor
+from pyetcd.transport.net.shared_lookups import SharedLookups
 from pyetcd.transport.net.twisted_event_loop import Reactor
 
 IDLE_SECONDS = 1.0
@@ -41,6 +41,7 @@ class ApplicationReactor:
         if not isinstance(reactor, LoopReactor):
             self.callLater = _MonotonicTimers(reactor).call_later
             self.soon = reactor.callFromThread
+            self._lookups = SharedLookups(reactor)
             self.resolve_host = self._resolve_host
 
     def __getattr__(self, name: str) -> Any:
@@ -53,9 +54,8 @@ class ApplicationReactor:
         """
         if isIPAddress(host) or isIPv6Address(host):
             return [host]
-        pool = self._reactor.getThreadPool()
         try:
-            rows = await deferToThreadPool(self._reactor, pool, socket.getaddrinfo, host, None, 0, socket.SOCK_STREAM)
+            rows = await self._lookups.run(socket.getaddrinfo, host, None, 0, socket.SOCK_STREAM)
         except UnicodeError:
             raise ConnectionError(f"{host} is not a valid host name") from None
         return [str(row[4][0]) for row in rows]

@@ -52,6 +52,7 @@ class ServerHandshake(Protocol):
         self._paused = False
         self._done = False
         self._cancel_timeout: Callable[[], None] = lambda: None
+        self._cancel_check: Callable[[], None] | None = None
 
     # -- the transport calls these ---------------------------------------------------------------------------------
 
@@ -82,6 +83,8 @@ class ServerHandshake(Protocol):
         self._reject(f"read {self._endpoints()}: read: {cause}" if cause else EOF)
         self._done = True
         self._tls = None
+        if self._cancel_check is not None:
+            self._cancel_check()
         self._port.remove_other(self)
 
     def shut_down(self) -> None:
@@ -148,7 +151,8 @@ class ServerHandshake(Protocol):
         else:
             self._flush()
             self._handshaken = True
-            self._policy.check_client(tls, address_host(self.transport.getPeer()), self._client_checked)
+            address = address_host(self.transport.getPeer())
+            self._cancel_check = self._policy.check_client(tls, address, self._client_checked)
 
     def _flush(self) -> None:
         data = self._outgoing.read()

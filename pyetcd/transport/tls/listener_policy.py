@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 from cryptography import x509
@@ -44,8 +45,11 @@ class Rejection(NamedTuple):
     """True if the client merely disconnected."""
 
 
-RunOnThread = Callable[[Callable[[], object], Callable[[BaseException | None], None]], None]
-"""A function ``run_on_thread(job, done)`` that runs ``job`` on another thread and calls ``done`` back on this one."""
+RunOnThread = Callable[[partial[None], Callable[[BaseException | None], None]], Callable[[], None] | None]
+"""A function ``run_on_thread(job, done)`` that runs ``job`` on another thread and calls ``done`` back on this one.
+
+It may return a function that stops waiting for the job. ``done`` then receives an error.
+"""
 
 
 class TLSPolicy:
@@ -90,7 +94,7 @@ class TLSPolicy:
 
     def check_client(
         self, tls: ssl.SSLObject, address: str, done: Callable[[Certificate | ClientRejected | None], None]
-    ) -> None:
+    ) -> Callable[[], None] | None:
         """Decide whether to accept a client after its TLS handshake.
 
         The callback ``done`` receives one of three values:
@@ -99,25 +103,26 @@ class TLSPolicy:
         - The client's certificate, if the client is accepted with a certificate.
         - None, if the client is accepted and no certificate was requested or presented.
 
-        If the check needs a DNS lookup, the callback runs after this method has returned.
+        If the check needs a DNS lookup, the callback runs after this method has returned. The return value is then a
+        function that cancels the check.
         """
         leaf = tls.getpeercert(binary_form=True) if self._info.demands_certificate else None
         if leaf is None:
             done(None)
-            return
+            return None
         certificate = None
         try:
-            chain = _chain(tls, leaf)
+            chain = [x509.load_der_x509_certificate(der) for der in presented_chain(tls, leaf)]
             certificate = read_certificate(chain[0])
             check_allowed(certificate, self._info.allowed_cns, self._info.allowed_hostnames)
             names = check_address(certificate, address) if self._verify_address else ()
         except (TLSError, ValueError) as problem:
             done(ClientRejected(str(problem), None, certificate))
-            return
+            return None
         if names:
-            self._check_dns_names(names, certificate, chain, address, done)
-        else:
-            done(self._unless_revoked(certificate, chain))
+            return self._check_dns_names(names, certificate, chain, address, done)
+        done(self._unless_revoked(certificate, chain))
+        return None
 
     def _unless_revoked(self, certificate: Certificate, chain: list[x509.Certificate]) -> Certificate | ClientRejected:
         if self._info.crl_file:
@@ -134,7 +139,7 @@ class TLSPolicy:
         chain: list[x509.Certificate],
         address: str,
         done: Callable[[Certificate | ClientRejected | None], None],
-    ) -> None:
+    ) -> Callable[[], None] | None:
         def answered(problem: BaseException | None) -> None:
             done(
                 self._unless_revoked(certificate, chain)
@@ -142,15 +147,15 @@ class TLSPolicy:
                 else ClientRejected(str(problem), None, certificate)
             )
 
-        self._run_on_thread(lambda: check_names(address, names), answered)
+        return self._run_on_thread(partial(check_names, address, names), answered)
 
 
-def _chain(tls: ssl.SSLObject, leaf: bytes) -> list[x509.Certificate]:
-    """Return the certificate chain that the client sent, starting with the client's own certificate."""
+def presented_chain(tls: ssl.SSLObject, leaf: bytes) -> list[bytes]:
+    """Return the DER certificates that the client sent, starting with the client's own certificate."""
     # This method is public since Python 3.13. In earlier versions, only the private _sslobj has it.
     ask: Any = getattr(tls, "get_unverified_chain", None) or getattr(tls._sslobj, "get_unverified_chain", None)  # type: ignore[attr-defined]
     sent = [_der(item) for item in (ask() if ask is not None else None) or []]
-    return [x509.load_der_x509_certificate(der) for der in (sent if leaf in sent else [leaf, *sent])]
+    return sent if leaf in sent else [leaf, *sent]
 
 
 def _der(item: Any) -> bytes:

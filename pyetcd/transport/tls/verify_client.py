@@ -13,6 +13,7 @@ from cryptography import x509
 
 from pyetcd.transport.tls.certificate_files import TLSError, read_file
 from pyetcd.transport.tls.client_certificate import Certificate
+from pyetcd.transport.tls.reverse_dns import host_names
 
 _cached_lists: dict[str, tuple[bytes, frozenset[int]]] = {}
 
@@ -80,11 +81,13 @@ def check_names(address: str, names: tuple[str, ...]) -> None:
     """
     error_text = ""
     try:
-        if _reverse_lookup_matches(socket.gethostbyaddr(address), names):
+        if _reverse_lookup_matches(host_names(address), names):
             return
     except OSError:
         error_text = f" (lookup {address}: no such host)"
     for name in names:
+        if name.startswith("*."):
+            continue
         try:
             found = {str(entry[4][0]) for entry in socket.getaddrinfo(name, None)}
         except (OSError, UnicodeError):
@@ -96,11 +99,10 @@ def check_names(address: str, names: tuple[str, ...]) -> None:
     raise TLSError(f'tls: "{address}" does not match any of DNSNames [{listed}]{error_text}')
 
 
-def _reverse_lookup_matches(found: tuple[str, list[str], list[str]], names: tuple[str, ...]) -> bool:
+def _reverse_lookup_matches(known: Iterable[str], names: tuple[str, ...]) -> bool:
     """Return whether a reverse DNS lookup has found a host name that matches any of ``names``.
 
-    ``found`` is the result of ``socket.gethostbyaddr``. A wildcard in ``names`` matches any number of labels.
+    ``known`` has the results of the lookup. A wildcard in ``names`` matches any number of labels.
     """
-    known = [found[0], *found[1]]
     endings = tuple(name[1:] for name in names if name.startswith("*."))
     return any(name in names or (endings and name.endswith(endings)) for name in known)

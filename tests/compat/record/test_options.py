@@ -84,6 +84,9 @@ def test_proxy_rejects_a_tls_client_for_which_it_has_no_matching_certificate(
     for client in (authority.issue("bob", "bob"), authority.issue("nameless"), other.issue("root", "root"), revoked):
         with pytest.raises(TLSError, match=r"--client-identity|revoked"):
             forwarded_with(client)
+    chain = [ssl.PEM_cert_to_DER_cert(Path(each.cert).read_text()) for each in (alice, revoked)]
+    with pytest.raises(TLSError, match="revoked"):
+        certificates.identity_for(chain[0], member_uses_tls=True, chain=chain)
 
 
 def test_recording_ends_early_instead_of_blocking_traffic_when_the_decoder_is_too_slow(

@@ -206,3 +206,12 @@ def test_resolv_conf_parser_clamps_out_of_range_values_and_uses_defaults_for_inv
     expected = (["127.0.0.1", "::1", "127.0.0.3"], ["one.example", "two.example"], 15, 1, 2)
     assert read_resolv_conf(str(file)) == expected
     assert read_resolv_conf(str(tmp_path / "missing")).servers == ResolverConfig().servers
+
+
+def test_query_allows_udp_responses_of_the_same_size_as_in_go(serve, monkeypatch):
+    serve(has_no_record)
+    queries, send = [], srv_records._send
+    monkeypatch.setattr(srv_records, "_send", lambda query, *rest: queries.append(query) or send(query, *rest))
+    with pytest.raises(srv_records.NotFound):
+        srv_records.lookup("example.test.")
+    assert (queries[0].edns, queries[0].payload) == (0, 1232)
