@@ -65,3 +65,16 @@ def test_member_cannot_join_if_its_certificate_is_signed_by_an_untrusted_ca(tmp_
         cluster.ask("a", "put", "key", "second")
         assert "ready to serve client requests" not in stranger.log_text(stranger.log_start)
         stranger.kill()
+
+
+@pytest.mark.all
+@pytest.mark.parametrize(("kind", "scheme"), [("p", "unixs"), ("o", "unix")])  # etcd's peer sockets lack TLS.
+def test_member_joins_and_forwards_lease_requests_over_unix_sockets(kind, scheme, tmp_path, monkeypatch):
+    monkeypatch.setattr("tests.servers.Server.cwd", tmp_path)
+    monkeypatch.setattr(Cluster, "peer_url", lambda self, name: f"{scheme}://localhost:{self.members[name].peer_port}")
+    flags = [*certified(Authority(tmp_path)), "--peer-skip-client-san-verification"]
+    with Cluster(kind, tmp_path, flags) as cluster:
+        cluster.add("b", "p")
+        cluster.move_leader("a")
+        lease = cluster.ask("b", "lease", "grant", "600").split()[1]
+        assert "TTL(600)" in cluster.ask("b", "lease", "keep-alive", "--once", lease)

@@ -174,7 +174,10 @@ class ClusterService:
             count_rejection(self.member, error)
             fail(call, error)
             return
-        promote(self.member, r.ID, partial(self._respond, call), call, strict=self.strict, authorization=_token(call))
+        respond = partial(self._respond, call)
+        cancel = promote(self.member, r.ID, respond, call, strict=self.strict, authorization=_token(call))
+        if cancel is not None:
+            call.on_cancel = cancel
 
     def _propose(self, call: Call, change: ConfChange, done: Done | None = None) -> None:
         self.member.propose_conf_change(change, abort_on_error(call, done or partial(self._respond, call)), call)

@@ -6,6 +6,7 @@ See docs/protocol/membership.md#promotion.
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -60,21 +61,24 @@ def count_rejection(member: Member, error: EtcdError) -> None:
     member.rejections.promotions[rejection_reason(error)] += 1
 
 
-def promote(member: Member, id: int, done: Done, call: WaitingCall, *, strict: bool, authorization: str = "") -> None:
+def promote(
+    member: Member, id: int, done: Done, call: WaitingCall, *, strict: bool, authorization: str = ""
+) -> Callable[[], None] | None:
     """Promote the learner with the member ID ``id`` to a voter.
 
     The callback ``done`` receives a MembershipResult or an EtcdError. ``call`` is the client's pending request, and
     ``authorization`` is the client's auth token. If this member is not the leader, it forwards the promotion and the
-    token to the leader.
+    token to the leader, and returns a function that cancels the forwarded request.
     """
     if member.leader != member.id:
         headers = {"Authorization": authorization} if authorization else {}
         on_response = abort_on_error(call, lambda reply: done(_result(reply)))
-        member.peers.post_to_leader(f"/members/promote/{id}", b"", on_response, headers)
-    elif id in member.membership.members:
+        return member.peers.post_to_leader(f"/members/promote/{id}", b"", on_response, headers)
+    if id in member.membership.members:
         _promote_at_leader(member, id, done, call, strict, None)
     else:  # another member may already have applied and acknowledged the addition of this learner
         member.linearizable(partial(_promote_at_leader, member, id, done, call, strict), call)
+    return None
 
 
 def _promote_at_leader(

@@ -7,7 +7,6 @@ import ssl
 from contextlib import suppress
 from typing import Any, TypeVar
 from typing import Protocol as Structural
-from urllib.parse import urlsplit
 
 from twisted.internet.defer import CancelledError
 from twisted.internet.endpoints import TCP4ClientEndpoint, UNIXClientEndpoint
@@ -68,8 +67,8 @@ class Dialer:
         """Connect with TLS, and verify the server before ``protocol`` receives the connection."""
         if self._contexts is None:
             raise ConnectionError(f"cannot connect to a peer over {address.scheme}: peer TLS is not configured")
-        # As in Go, the name has no trailing dot or IPv6 zone, and unixs://HOST:PORT is verified against HOST.
-        server_name = (urlsplit(url).hostname or "").partition("%")[0].rstrip(".")
+        # As in Go, the name has no trailing dot or IPv6 zone. A Unix socket has no host name to verify.
+        server_name = address.host.partition("%")[0].rstrip(".")
         context = self._contexts.current()
         try:
             handshake = ClientHandshake(context, server_name)

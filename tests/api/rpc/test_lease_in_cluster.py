@@ -9,6 +9,9 @@ from typing import Any
 import pytest
 
 from pyetcd.api.http.response_writer import Request, Response
+from pyetcd.api.rpc.lease import MAX_FORWARDED_PER_STREAM, MAX_QUEUED_RENEWALS
+from pyetcd.consensus.rafthttp import lease_batch
+from pyetcd.member.peer_interface import Reply
 from pyetcd.pb import lease_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult
@@ -191,3 +194,70 @@ def test_peer_lease_endpoints_return_the_same_errors_as_etcd() -> None:
             (405, b"Method Not Allowed\n"),
             (413, b"request body too large\n"),
         ]
+
+
+def follower_with_held_requests():
+    """Return a follower, and a list with the callback of each forwarded request that has not been canceled."""
+    node, held = SteppedCluster().second, []
+
+    def post_to_leader(_path, _body, on_response):
+        held.append(on_response)
+        return lambda: held.remove(on_response)
+
+    node.member.peers.post_to_leader = post_to_leader
+    return node, held
+
+
+def test_follower_forwards_the_renewals_of_one_stream_concurrently_and_responds_in_order():
+    node, held = follower_with_held_requests()
+    ids = [*range(1, 300), 299, 299]
+    call = node.renew(*ids)
+    assert len(held) == MAX_FORWARDED_PER_STREAM
+    while held:
+        held.pop()(Reply(404, b""))
+    assert [response.ID for response in call.sent] == ids and node.leases.queued_renewals == 0
+
+
+def test_canceled_lease_requests_leave_the_queues():
+    node, held = follower_with_held_requests()
+    for call in (node.renew(1, 2, 2), node.time_to_live(1)):
+        assert held
+        call.on_cancel()
+    assert not held and node.leases.queued_renewals == 0
+
+
+def test_full_renewal_queue_ends_only_a_stream_with_a_long_backlog():
+    node, _ = follower_with_held_requests()
+    node.leases.queued_renewals = MAX_QUEUED_RENEWALS
+    assert node.renew(1, 1, 1).open and not node.renew(*[1] * 100).open
+
+
+def post_batch(node, *ids):
+    responses = []
+    node.peer_port.renew_batch(Request("POST", lease_batch.PATH, body=lease_batch.encode(ids)), responses.append)
+    node.cluster.settle()
+    return responses
+
+
+def test_batch_skips_missing_leases_and_leases_with_a_committed_revocation():
+    cluster = SteppedCluster()
+    cluster.grant(1, 60)
+    cluster.grant(2, 60)
+    SlowApplier(cluster.first)
+    cluster.second.propose("lease_revoke", rpc.LeaseRevokeRequest(ID=2))
+    cluster.run(TICK)
+    assert outcome(post_batch(cluster.first, 1, 2, 3)) == (200, lease_batch.encode([60, 0, 0]))
+
+
+def test_batch_is_not_acknowledged_by_a_follower_or_a_deposed_leader():
+    cluster = SteppedCluster()
+    cluster.grant(1, 60)
+    assert outcome(post_batch(cluster.second, 1))[0] == 500
+    cluster.isolated.add(1)
+    cluster.first.is_paused = True
+    cluster.successor()
+    cluster.run(5)
+    cluster.first.is_paused = False
+    responses = post_batch(cluster.first, 1)
+    cluster.run_until(lambda: responses)
+    assert outcome(responses)[0] == 500
