@@ -21,7 +21,18 @@ from tests.upgrades.versions import installed
 
 RECORDED = Path(__file__).with_name("recorded")
 ANSWERS = RECORDED / "answers.json"
-RECORDED_COMMITS = ("8640cb0", "23369e8", "0e9b803", "ed6ae40", "64d4dd2", "afc8b6a", "4289078", "0b724d7", "6d66bbd")
+RECORDED_COMMITS = (
+    "8640cb0",
+    "23369e8",
+    "0e9b803",
+    "ed6ae40",
+    "64d4dd2",
+    "afc8b6a",
+    "4289078",
+    "0b724d7",
+    "6d66bbd",
+    "9cf9ee7",
+)
 """The commits that users could have installed, and the commits between major changes."""
 MULTI_NODE_COMMITS = RECORDED_COMMITS[RECORDED_COMMITS.index("4289078") :]
 """The commits that support multi-node clusters. One member of a three-member cluster is also recorded for each."""
