@@ -13,6 +13,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
+from pyetcd.launch.temporary_process import start_process
+
 from .result_types import Line, NotRun, Target, Transcript
 
 LINE = re.compile(r"([a-z][a-z0-9-]*): (.*)")
@@ -35,7 +37,7 @@ def run_program(
     errors = target.folder / "stderr"
     with errors.open("wb") as stderr:
         try:
-            process = subprocess.Popen(
+            process = start_process(
                 command,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,

@@ -20,6 +20,7 @@ from typing import NamedTuple
 from urllib.request import Request, urlopen
 
 from pyetcd.launch.proxies import exceptions
+from pyetcd.launch.temporary_process import start_process
 from tools import build_mypyc
 
 QUIET = ("--log-level=warn", "--log-format=console")
@@ -90,7 +91,7 @@ class ClusterRunner:
     def _run_member(self, member: Member) -> None:
         """Run one member and print its output until it exits."""
         argv = command(member, self._members, self._flags)
-        with subprocess.Popen(
+        with start_process(
             argv,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

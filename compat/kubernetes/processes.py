@@ -10,6 +10,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from pyetcd.launch.temporary_process import start_process
+
 STOP_SECONDS = 40.0
 TICKS = os.sysconf("SC_CLK_TCK")
 
@@ -44,7 +46,7 @@ class Process:
 
     def start(self) -> None:
         with self.log.open("ab") as log:
-            self._process = subprocess.Popen(
+            self._process = start_process(
                 self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **self.options
             )
 

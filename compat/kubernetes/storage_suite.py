@@ -13,6 +13,8 @@ import sys
 import tempfile
 from collections.abc import Iterator
 
+from pyetcd.launch.temporary_process import inherited_environment, start_process
+
 from ..result_types import NotRun
 from . import build
 
@@ -37,10 +39,10 @@ def run_tests(feature: str, command: str, only: str = "") -> Iterator[tuple[str,
         *([f"-test.run={only}"] if only else []),
     ]
     with tempfile.TemporaryDirectory(prefix="kubernetes-storage-") as scratch:
-        process = subprocess.Popen(
+        process = start_process(
             arguments,
             cwd=source / build.TEST_PACKAGES[feature],
-            env={**os.environ, "PYETCD_COMPAT_SERVER": command, "TMPDIR": scratch},
+            env={**inherited_environment(), "PYETCD_COMPAT_SERVER": command, "TMPDIR": scratch},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,

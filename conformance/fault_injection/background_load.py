@@ -19,6 +19,7 @@ from itertools import count, takewhile
 
 import grpc
 from pyetcd.launch.python_subprocess import python_module
+from pyetcd.launch.temporary_process import start_process
 from pyetcd.pb import rpc_pb2
 
 from ..wire.client import connect
@@ -39,7 +40,7 @@ class BackgroundLoad:
 
     def _start(self) -> subprocess.Popen[bytes]:
         quiet = subprocess.DEVNULL
-        process = subprocess.Popen(self._command, stdin=quiet, stdout=subprocess.PIPE, stderr=quiet)
+        process = start_process(self._command, stdin=quiet, stdout=subprocess.PIPE, stderr=quiet)
         assert process.stdout is not None
         with process.stdout as output:
             output.read(1)  # waits until the process has started

@@ -52,6 +52,9 @@ class EtcdProcess(Program):
             etcd.kill()
             etcd.start()
 
+    The server ends when the current process exits or is killed. It inherits only those ``ETCD_*`` variables that tune
+    a server, such as ``ETCD_LOG_LEVEL``. Pass any other ``ETCD_*`` variable in ``environment``.
+
     Args:
         command: Command to run, optionally with flags, as a string or a list of arguments. The default runs pyetcd.
         folder: Directory for the data and the log. If None, a temporary directory is used, and ``close`` deletes it.

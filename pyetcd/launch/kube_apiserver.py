@@ -26,6 +26,8 @@ class KubeAPIServer(Program):
         with Etcd() as etcd, KubeAPIServer(etcd.url) as kubernetes:
             subprocess.run(["kubectl", f"--kubeconfig={kubernetes.kubeconfig}", "get", "namespaces"])
 
+    The server ends when the current process exits or is killed.
+
     Args:
         etcd_url: URL of the etcd server, or a comma-separated list of URLs.
         command: Command to run, as a string or a list of arguments. The default is ``kube-apiserver`` on the PATH.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 import subprocess
 import time
@@ -10,9 +9,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Self
 
-from pyetcd.launch.proxies import exceptions
 from pyetcd.launch.split_command_line import split_command
 from pyetcd.launch.temp_directory import TemporaryFolder
+from pyetcd.launch.temporary_process import inherited_environment, start_process
 
 READY_SECONDS = 30.0
 STOP_SECONDS = 60.0
@@ -132,12 +131,13 @@ class Program:
         self.folder.mkdir(parents=True, exist_ok=True)
         with self.log.open("ab") as log:
             self.log_start = log.tell()
-            environment = {**os.environ, **exceptions(os.environ), **self.environment}
+            arguments = self.arguments()
             try:
-                self.process = subprocess.Popen(
-                    self.arguments(),
+                self.process = start_process(
+                    arguments,
                     cwd=self.cwd,
-                    env=environment,
+                    env=inherited_environment(arguments) | self.environment,
+                    temporary_directory=self._temporary.path if self._temporary else None,
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,

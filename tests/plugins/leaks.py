@@ -15,6 +15,7 @@ import pytest
 from twisted.internet import tcp
 
 from pyetcd.launch.ports import BLOCK, BLOCKS, free_port
+from pyetcd.launch.temporary_process import WATCHDOG
 from pyetcd.transport.net.reactor.reactor import new_loop
 
 GRPC_POLLERS = ("anon_inode:[eventpoll]", "anon_inode:[eventfd]")
@@ -33,6 +34,7 @@ def pytest_collection_finish():
     """Open what is meant to stay open until the process exits."""
     new_loop().close()  # libuv keeps a pipe for signals.
     tcp._reservedFD.reserve()  # Twisted keeps a spare descriptor.
+    WATCHDOG.start()  # The launcher keeps a pipe to its watchdog.
     for _ in range(BLOCK * BLOCKS):
         free_port()  # A socket guards each block of ports.
 

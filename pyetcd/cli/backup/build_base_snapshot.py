@@ -31,6 +31,7 @@ from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.launch.python_subprocess import python_module
+from pyetcd.launch.temporary_process import start_process
 from pyetcd.server.datadir.state_at_revision import save_past_state
 
 NICE = 10
@@ -59,7 +60,7 @@ class BaseSnapshotBuilder:
         """
         argv = [str(each) for each in (self.archive, base.timeline, base.revision, base.timestamp, target)]
         command = [*python_module(__name__), *argv]
-        with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as self._process:
+        with start_process(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as self._process:
             printed, problem = self._process.communicate(self._key.hex())
         if self._process.returncode == DISK_FULL_STATUS:
             raise OSError(ENOSPC, os.strerror(ENOSPC), str(target))
