@@ -100,7 +100,7 @@ def _count(index: Index, q: Query, revision: int, current: int) -> Generator[Non
 
 
 def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[None, None, RangeResult]:
-    """Execute any range query: read, filter, sort and limit the entries, and then strip values for keys_only."""
+    """Execute any range query: read, filter, sort and limit the entries, and strip values for keys_only."""
     key, end = q.key, exclusive_end(q.key, q.end)
     # This reproduces a quirk of etcd. If a query has a sort target but no sort order and no filter, etcd reads only the
     # first limit + 1 keys, and then sorts only those keys.
@@ -113,7 +113,14 @@ def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[N
         source = _fetch_entries(
             index, walk(index, key, end, revision, min(max_entries or BATCH_KEYS, BATCH_KEYS)), max_entries
         )
-    entries, seen = yield from _gather(q, source, max_entries, is_fetched=revision != current)
+    # etcd 3.7 serves a keys_only query from its index, which has no lease IDs. The response has lease IDs only if the
+    # query is sorted by value, or if the emulated etcd version is older than 3.7.
+    keep_lease = q.target == TARGET_VALUE or index.keys_only_shows_lease
+    # Current values are in memory anyway, but old values would accumulate until the query ends.
+    drops_early = q.keys_only and revision != current and q.target != TARGET_VALUE
+    entries, seen = yield from _gather(
+        q, source, max_entries, is_fetched=revision != current, drops_values=drops_early, keep_lease=keep_lease
+    )
     if count < 0:
         count = seen
         if max_entries and seen >= max_entries:
@@ -121,9 +128,7 @@ def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[N
     if q.explicit_order or q.target != TARGET_KEY:
         entries = yield from sort_steps(q, entries)
     returned = min(q.limit, len(entries)) if q.limit > 0 else len(entries)
-    # etcd 3.7 serves a keys_only query from its index, which has no lease IDs. The response has lease IDs only if the
-    # query is sorted by value, or if the emulated etcd version is older than 3.7.
-    kvs = yield from _rope(q, entries, returned, keep_lease=q.target == TARGET_VALUE or index.keys_only_shows_lease)
+    kvs = yield from _rope(entries, returned, drops_values=q.keys_only and not drops_early, keep_lease=keep_lease)
     return RangeResult(kvs, returned, returned < len(entries), count, current)
 
 
@@ -134,7 +139,7 @@ def _current_chunks(live: KeyTree, key: bytes, end: bytes | None, n: int) -> Ite
 
 
 def _gather(
-    q: Query, source: Iterable[Chunk], max_entries: int, *, is_fetched: bool
+    q: Query, source: Iterable[Chunk], max_entries: int, *, is_fetched: bool, drops_values: bool, keep_lease: bool
 ) -> Generator[None, None, tuple[list[bytes], int]]:
     """Collect the entries from ``source`` that pass the query's filters, yielding periodically.
 
@@ -145,12 +150,15 @@ def _gather(
         max_entries: The number of entries after which to stop reading, or 0 to read all entries.
         is_fetched: Whether the entries may come from the backend. If so, the generator yields more often for large
             entries, because they take longer to read.
+        drops_values: Whether to remove the value of each entry. The lease ID is removed too, unless ``keep_lease`` is
+            true.
     """
     entries: list[bytes] = []
     seen = work = 0
     for part in source:
         seen += len(part)
-        entries += filter_by_revision(q, list(part)) if q.filtered else part
+        kept = filter_by_revision(q, list(part)) if q.filtered else part
+        entries += [without_value(entry, keep_lease=keep_lease) for entry in kept] if drops_values else kept
         if max_entries and seen >= max_entries:
             return entries[:max_entries], seen
         work += len(part) + BATCH_OVERHEAD + (sum(map(len, part)) // ENTRY_BYTES if is_fetched else 0)
@@ -160,16 +168,16 @@ def _gather(
     return entries, seen
 
 
-def _rope(q: Query, entries: list[bytes], n: int, *, keep_lease: bool) -> Generator[None, None, Rope]:
+def _rope(entries: list[bytes], n: int, *, drops_values: bool, keep_lease: bool) -> Generator[None, None, Rope]:
     """Return the first ``n`` entries as a Rope (a chunked byte sequence).
 
-    For a keys_only query, the values are omitted. The lease IDs are omitted too, unless ``keep_lease`` is true.
+    With ``drops_values``, the values are omitted. The lease IDs are omitted too, unless ``keep_lease`` is true.
     """
     chunks: list[Chunk] = []
     size = 0
     for at in range(0, n, SLICE):
         part = entries[at : min(at + SLICE, n)]
-        if q.keys_only:
+        if drops_values:
             part = [without_value(entry, keep_lease=keep_lease) for entry in part]
         size += sum(map(len, part))
         chunks.append(part)
@@ -350,14 +358,12 @@ class RangeStreamCursor:
         max_entries = limit + 1 if limit > 0 else 0
         batches = walk(self._index, self._next, self._end, self.revision, min(max_entries or BATCH_KEYS, BATCH_KEYS))
         for part in _fetch_entries(self._index, batches, max_entries):
-            entries += part
+            entries += [without_value(entry, keep_lease=False) for entry in part] if self._keys_only else part
         more = 0 < limit < len(entries)
         if more:
             del entries[limit:]
         if entries:
             self._next = key_of(entries[-1]) + b"\0"
-        if self._keys_only:
-            entries = [without_value(entry, keep_lease=False) for entry in entries]
         return entries, more
 
     def remaining(self) -> int:
