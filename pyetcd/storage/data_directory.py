@@ -49,7 +49,7 @@ class DataDirectory:
         """
         self.path = path
         self._name = member or os.path.join(path, "member")
-        _create_directory(path)
+        create_directory(path)
         self._handles: list[DirectoryHandle] = []
         self.member = self._open_directory(self._name)
         try:
@@ -58,7 +58,7 @@ class DataDirectory:
             self._handles[0].close()
             raise
         self.snap = os.path.join(self.member, "snap")
-        _create_directory(self.snap)
+        create_directory(self.snap)
         recover_replacement(self.snap, FileOps())
         self.database = self._open_directory(os.path.join(self.snap, DATABASE_DIR))
         self.wal = os.path.join(self.member, "wal")
@@ -72,7 +72,7 @@ class DataDirectory:
         Such a path (``/proc/self/fd/N``) stays valid if the directory is renamed. On a system without /proc, the result
         is an ordinary path.
         """
-        _create_directory(path)
+        create_directory(path)
         self._handles.append(DirectoryHandle(path))
         return self._handles[-1].path
 
@@ -149,12 +149,16 @@ def lock(path: str, member: str, flags: int = os.O_RDWR | os.O_CREAT) -> int:
     return fd
 
 
-def _create_directory(directory: str) -> None:
-    """Create a directory durably with mode 0700. An existing directory keeps its permissions."""
-    if os.path.isdir(directory):
+def create_directory(directory: str, *, exist_ok: bool = True) -> None:
+    """Create a directory with mode 0700, and its missing parents, durably. An existing directory is left unchanged."""
+    if exist_ok and os.path.isdir(directory):
         return
+    changed = [os.path.dirname(os.path.abspath(directory))]
+    while not os.path.exists(changed[-1]):
+        changed.append(os.path.dirname(changed[-1]))
     os.makedirs(directory, 0o700)
-    FileOps().sync_directory(os.path.dirname(os.path.abspath(directory)))
+    for parent in changed:
+        FileOps().sync_directory(parent)
 
 
 # -- the directory as a whole ---------------------------------------------------------------------------------------
@@ -173,7 +177,7 @@ def lock_directory(path: str) -> int:
     """
     fd = _inherited_lock(path)
     while fd is None:
-        _create_directory(path)
+        create_directory(path)
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         if not _try_lock(fd):
             process = _holder(fd)

@@ -25,9 +25,12 @@ import os
 import shutil
 import time
 from collections.abc import Callable, Container
+from contextlib import suppress
+from pathlib import Path
 from typing import Protocol
 
 from pyetcd.consensus.raft.wal_records import ConfState, Entry, HardState, with_min_term
+from pyetcd.durable_files import write_atomically
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.config.initial_cluster import format_id
 from pyetcd.operations.logs.logger import Logger
@@ -158,18 +161,15 @@ def _import(etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Log
         "log": import_wal
     }  # identifies leftovers in that directory as belonging to this import
     try:
-        files.write_file(os.path.join(partial, RECORD), json.dumps(record).encode())
+        write_atomically(Path(partial, RECORD), json.dumps(record))
         copy_rows(found.database, target.database, _Progress(found.size, log), found.members)
         _write_wal(target, found, entries, state, files)
         record |= _record(found, state) | {"has-others": has_others}
-        files.write_file(os.path.join(partial, RECORD), json.dumps(record, indent=1).encode() + b"\n")
-        files.sync_directory(partial)
+        write_atomically(Path(partial, RECORD), json.dumps(record, indent=1))
         files.rename(partial, import_dir)
         files.sync_directory(root.path)
     except BaseException:
-        shutil.rmtree(partial, ignore_errors=True)
-        if import_wal and refers_to(data_dir, root.descriptor):
-            shutil.rmtree(import_wal, ignore_errors=True)
+        _remove_partial(partial, import_wal if refers_to(data_dir, root.descriptor) else "")
         raise
     finally:
         target.close()
@@ -196,8 +196,16 @@ def _remove_leftovers(partial: str, import_dir: str, import_wal: str) -> None:
                 f"cannot import etcd's data into {resolve_fd_paths(target_dir)}, because that directory is not empty. "
                 "If the directory contains an earlier import that you no longer need, remove the directory"
             )
-    for leftover in filter(None, (partial, partial_wal)):
-        shutil.rmtree(leftover, ignore_errors=True)
+    _remove_partial(partial, partial_wal)
+
+
+def _remove_partial(partial: str, wal: str) -> None:
+    """Remove an unfinished import. Its WAL goes first, because only the record in ``partial`` identifies that WAL."""
+    if wal:
+        with suppress(OSError):
+            shutil.rmtree(wal)
+            FileOps().sync_directory(os.path.dirname(wal))
+    shutil.rmtree(partial, ignore_errors=True)
 
 
 def _announce(found: ImportedMemberInfo, log: Logger) -> None:

@@ -25,7 +25,7 @@ from pyetcd.state.mvcc.compaction import SCHEDULED
 from pyetcd.state.mvcc.revision import main_key
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest, read_status
-from pyetcd.storage.data_directory import DataDirectory, DirectoryInUse, lock_directory
+from pyetcd.storage.data_directory import DataDirectory, DirectoryInUse, create_directory, lock_directory
 from pyetcd.storage.directory_handle import refers_to
 from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.rocksdb_backend import RocksBackend
@@ -79,7 +79,7 @@ def restore(options: RestoreOptions) -> None:
         _check_targets(options)  # check again, in case another process wrote there before the lock was acquired
         created = [os.path.join(options.data_dir, "member") if existed else options.data_dir]
         if options.wal_dir:
-            os.makedirs(options.wal_dir, 0o700)  # fails if it exists, because it may be another member's WAL
+            create_directory(options.wal_dir, exist_ok=False)  # an existing directory may be another member's WAL
             created.append(options.wal_dir)
         _write(options, ids[options.name], cluster_id, members)
     except BaseException:
