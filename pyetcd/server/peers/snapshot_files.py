@@ -20,6 +20,7 @@ from pyetcd.server.peers.snapshot_installer import (
 from pyetcd.server.peers.snapshot_logging import SnapshotReceiver
 from pyetcd.server.peers.snapshot_verification import verify_snapshot
 from pyetcd.state.mvcc.index import Index
+from pyetcd.storage.free_memory import release_free_memory
 from pyetcd.storage.received_snapshot import database_name
 from pyetcd.storage.replace_database import current_database, install_database, remove_replaced
 from pyetcd.storage.rocksdb_backend import RocksBackend
@@ -27,6 +28,8 @@ from pyetcd.storage.snap_files import write_snap
 from pyetcd.storage.sst_transfer import incoming_tables, move_tables
 from pyetcd.storage.wal_reader import SnapshotRecord
 from pyetcd.storage.worker_thread import DoneCallback
+
+_READER_SECONDS = 30.0  # responses that are still being sent can keep the previous state in memory
 
 
 class ReceivedSnapshotFiles:
@@ -69,6 +72,12 @@ class ReceivedSnapshotFiles:
     def install(self, snapshot: bytes, done: DoneCallback) -> None:
         """Install a raftpb.Snapshot whose files have arrived."""
         parts, storage = self._parts, self._storage
+
+        def installed(error: BaseException | None) -> None:
+            done(error)
+            storage.background.submit(release_free_memory, _ignore)
+            parts.member.later(_READER_SECONDS, partial(storage.background.submit, release_free_memory, _ignore))
+
         SnapshotInstaller(
             parts.member,
             parts.compactor,
@@ -78,7 +87,7 @@ class ReceivedSnapshotFiles:
             storage.background,
             parts.log,
             partial(DiskSnapshotStorage, storage),
-        ).install(snapshot, done)
+        ).install(snapshot, installed)
 
     def remove_unused(self) -> None:
         """Remove the files of received snapshots that are already installed, or that Raft has ignored.
