@@ -56,8 +56,8 @@ def measure(kind: str, options: argparse.Namespace) -> tuple[list[int], int]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--keys", type=int, default=3000)
-    parser.add_argument("--value-bytes", type=int, default=50_000)
+    parser.add_argument("--keys", type=int, default=10_000)
+    parser.add_argument("--value-bytes", type=int, default=15_000)
     parser.add_argument("--snapshots", type=int, default=3)
     options = parser.parse_args()
     print("| Server | Before | After each snapshot | Last to first | Peak |\n| --- | ---: | ---: | ---: | ---: |")

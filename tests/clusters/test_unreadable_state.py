@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from pathlib import Path
 
 import pytest
 
-from tests.clusters.cluster import Cluster
+from tests.clusters.cluster import Cluster, eventually
 
 FAILS_ONCE = """
 import sys
@@ -46,3 +47,26 @@ def test_leader_sends_the_snapshot_again_after_it_fails_to_read_the_snapshot_fro
         cluster.ask("a", "put", "key", "value")
         cluster.add("b", new, learner=True)
         assert "bad sector" in cluster.members["a"].log_text()
+
+
+@pytest.mark.all
+@pytest.mark.parametrize("leader_kind", ["p", "o"], ids=["tables", "bbolt"])
+def test_new_member_rejects_a_corrupt_snapshot_and_names_the_sender(leader_kind, tmp_path):
+    # pyetcd must keep a single table, because a RocksDB compaction would replace the damaged file.
+    flags = ("--snapshot-count=10", "--snapshot-catchup-entries=2") if leader_kind == "o" else ()
+    with Cluster(leader_kind, tmp_path, flags) as cluster:
+        leader = cluster.members["a"]
+        cluster.put_all("a", [("marker" if number == 100 else "key", "v" * 1000) for number in range(200)])
+        leader.restart()
+        snap = leader.data_dir / "member" / "snap"
+        for path in [*snap.glob("db"), *snap.glob("rocks/*.sst")]:
+            with path.open("r+b") as file:
+                for found in re.finditer(b"marker", file.read()):
+                    file.seek(found.end())
+                    file.write(b"\x17")  # an invalid protobuf tag
+        cluster.announce("b", "p", learner=True)
+        new, blame = cluster.members["b"], f'"corrupt-member-id":"{cluster.id_of("a")}"'
+        new.launch()
+        eventually(lambda: new.log_text().count(blame) > 1)
+        assert new.process.poll() is None
+        assert leader_kind == "o" or blame in leader.log_text()

@@ -25,6 +25,7 @@ PIECE_BYTES = 128 << 10
 
 Sending one page at a time would take 20,000 iterations on each side for 75 MB.
 """
+UNREADABLE = "cannot read the database for the snapshot"
 FIRST_WITH_STORAGE_VERSION = ClusterVersion(3, 6)
 
 
@@ -78,7 +79,7 @@ async def abort_on_read_error(
         raise
     except Exception as error:
         failed(error)
-        raise ConnectionAbortedError(f"cannot read the database for the snapshot: {error}") from error
+        raise ConnectionAbortedError(f"{UNREADABLE}: {error}") from error
 
 
 def _joined(pages: Iterator[bytes]) -> Iterator[bytes]:
