@@ -11,11 +11,16 @@ from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 
 from pyetcd.launch.ports import free_port
-from pyetcd.launch.program import Program
+from pyetcd.launch.program import NotReady, Program
 
 KUBE_APISERVER = ("kube-apiserver",)
 READY_SECONDS = 180.0
 RESPONSE_SECONDS = 10.0
+_NEWER_FLAGS = {
+    "--shutdown-watch-termination-grace-period": "1s",  # Open watches would delay the shutdown by a minute.
+    "--lease-reuse-duration-seconds": "0",  # Etcd.advance() can expire a lease that the API server would reuse.
+}
+"""Flags that old Kubernetes releases do not have."""
 
 
 class KubeAPIServer(Program):
@@ -53,6 +58,7 @@ class KubeAPIServer(Program):
     ) -> None:
         super().__init__(command, folder, flags)
         self.etcd_url = etcd_url
+        self._newer_flags = dict(_NEWER_FLAGS)
         self.port, self.token = free_port(), secrets.token_hex(16)
         self.certificates = self.folder / "certificates"
         self.certificate = self.certificates / "apiserver.crt"
@@ -65,7 +71,14 @@ class KubeAPIServer(Program):
         return f"https://127.0.0.1:{self.port}"
 
     def start(self, timeout: float = READY_SECONDS) -> float:
-        return super().start(timeout)
+        try:
+            return super().start(timeout)
+        except NotReady as error:
+            unknown = [name for name in self._newer_flags if f"unknown flag: {name}" in str(error)]
+            if not unknown:
+                raise
+        del self._newer_flags[unknown[0]]
+        return self.start(timeout)
 
     def _write_credentials(self) -> None:
         """Write the administrator's credentials and the signing key for service account tokens."""
@@ -103,6 +116,7 @@ class KubeAPIServer(Program):
             f"--token-auth-file={self.folder / 'tokens.csv'}",
             "--authorization-mode=RBAC",
             "--shutdown-delay-duration=0s",
+            *map("=".join, self._newer_flags.items()),
             *self.flags,
         ]
 
