@@ -9,6 +9,7 @@ import grpc
 import pytest
 
 from pyetcd import errors
+from pyetcd.errors import NoSpace
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd
 from tests.testing.raw_grpc import HAS_LEADER, Raw, error_message
@@ -157,3 +158,11 @@ def test_random_faults_are_reproducible_by_seed(etcd: Etcd) -> None:
     assert first == outcomes(1) != outcomes(2)
     assert 0 < first.count("") < 40
     assert outcome() == ""
+
+
+def test_rpc_name_of_a_fault_matches_in_any_case_and_an_unknown_name_gets_a_warning(etcd):
+    with pytest.warns(UserWarning, match="no RPC named 'Get'"):
+        etcd.faults.lose_answer("Get")
+    etcd.faults.refuse(NoSpace(), "put")
+    with pytest.raises(NoSpace):
+        etcd.client().put("a", "1")

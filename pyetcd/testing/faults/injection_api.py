@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable, Coroutine
 from functools import partial
 from random import Random
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 from pyetcd.errors import Compacted, EtcdError, LeaderChanged, Timeout, TooManyRequests
 from pyetcd.pb import rpc_pb2 as rpc
@@ -15,13 +16,14 @@ from pyetcd.testing.faults import leadership
 from pyetcd.testing.faults.interceptor import RequestFault, ScheduledFault, drop_response, reject_request
 from pyetcd.testing.in_process_requests import propose
 
-Work = Callable[[EmbeddedMember], Coroutine[Any, Any, object]]
+T = TypeVar("T")
+Work = Callable[[EmbeddedMember], Coroutine[Any, Any, T]]
 
 
 class Run(Protocol):
     """The interface of a function that runs work on the test server's event loop and waits for the result."""
 
-    def __call__(self, work: Work) -> object: ...
+    def __call__(self, work: Work[T]) -> T: ...
 
 
 class ActiveFault:
@@ -150,6 +152,7 @@ class Faults:
         Args:
             method: Name of the RPC to affect, such as "Put". If empty, the next request of any kind is affected.
         """
+        method = self._rpc_name(method)
         self._run(lambda embedded: _schedule_fault(embedded, method, drop_response(embedded.server.ports.abort)))
 
     def refuse(self, error: EtcdError, method: str = "") -> None:
@@ -159,7 +162,21 @@ class Faults:
             error: An exception instance from ``pyetcd.errors``. The client gets etcd's status and message for it.
             method: Name of the RPC to affect, such as "Put". If empty, the next request of any kind is affected.
         """
+        method = self._rpc_name(method)
         self._run(lambda embedded: _schedule_fault(embedded, method, reject_request(error)))
+
+    def _rpc_name(self, method: str) -> str:
+        """Return the RPC name that equals ``method`` in any letter case. Warn if there is none."""
+        names = self._run(_rpc_names)
+        found = next((name for name in names if name.lower() == method.lower()), method)
+        if method and found not in names:
+            message = f"this fault will never fire, because there is no RPC named {method!r}. Use one of: "
+            warnings.warn(message + ", ".join(names), stacklevel=3)
+        return found
+
+
+async def _rpc_names(embedded: EmbeddedMember) -> list[str]:
+    return sorted({path.rpartition(b"/")[2].decode() for path in embedded.parts.services.router.methods})
 
 
 async def _set_delay(seconds: float, embedded: EmbeddedMember) -> None:
