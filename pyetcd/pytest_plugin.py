@@ -7,6 +7,7 @@ pyetcd installed, and a project's own fixture with the same name would silently 
 from __future__ import annotations
 
 import os
+import warnings
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from itertools import pairwise
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
-    from pyetcd.testing import Etcd, EtcdCluster, EtcdProcess
+    from pyetcd.testing import ControlPlane, Etcd, EtcdCluster, EtcdProcess
 
 RELEASE = "3.7"
 OPTIONS = {
@@ -37,6 +38,7 @@ OPTIONS = {
 """The metavariable and the help text of each option."""
 OPTIONS_PLUGIN = "pyetcd-options"
 PROCESSES = pytest.StashKey[dict[str, "EtcdProcess"]]()
+CONTROL_PLANES = pytest.StashKey[dict[str, "ControlPlane | str"]]()
 
 
 class PluginOptions:
@@ -245,3 +247,47 @@ def etcd_process(etcd_release: str, request: pytest.FixtureRequest) -> EtcdProce
     with Client(etcd.endpoint) as client:
         client.delete_all("")
     return etcd
+
+
+@pytest.fixture(scope="session")
+def control_plane_options() -> dict[str, Any]:
+    """The arguments of ``pyetcd.testing.ControlPlane`` for the ``control_plane`` fixture. Override it to set them."""
+    return {}
+
+
+@pytest.fixture
+def control_plane(
+    control_plane_options: dict[str, Any], etcd_release: str, request: pytest.FixtureRequest
+) -> Iterator[ControlPlane]:
+    """A Kubernetes control plane (``pyetcd.testing.ControlPlane``) that starts once, and is reset after each test.
+
+    During the test, the environment variable ``KUBECONFIG`` points to it.
+    """
+    _skip_with_existing_server(request)
+    _bypass_proxy(request)
+    from pyetcd.testing import ControlPlaneWarning
+
+    plane = _shared_control_plane(control_plane_options, etcd_release, request)
+    if (late := plane.reset()) and not plane.has_controller_manager:
+        message = f"a client changed {', '.join(late[:10])} between two tests. Stop that client before its test ends"
+        warnings.warn(message, ControlPlaneWarning, stacklevel=1)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("KUBECONFIG", str(plane.kubeconfig))
+        yield plane
+    plane.reset()
+
+
+def _shared_control_plane(options: dict[str, Any], release: str, request: pytest.FixtureRequest) -> ControlPlane:
+    """Return the session's control plane with these options. A failed start fails each test, and is not repeated."""
+    from pyetcd.testing import ControlPlane, Etcd, NotReady
+
+    planes, key = request.session.stash.setdefault(CONTROL_PLANES, {}), repr((release, sorted(options.items())))
+    if key not in planes:
+        try:
+            planes[key] = started = ControlPlane(**{"etcd": Etcd(release=release), **options}).start()
+            request.session.addfinalizer(started.close)
+        except (NotReady, OSError, ValueError) as error:
+            planes[key] = str(error)
+    if isinstance(plane := planes[key], str):
+        pytest.fail(plane, pytrace=False)
+    return plane

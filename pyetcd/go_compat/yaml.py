@@ -105,6 +105,13 @@ def parse_yaml(data: bytes) -> Any:
     return next(_documents(data, _convert_scalar), None)
 
 
+def parse_documents(data: bytes) -> list[Any]:
+    """Parse YAML or JSON, and return all documents. Raises YamlSyntaxError if the data is invalid."""
+    with suppress(ValueError, RecursionError):
+        return [_parse_json(data)]
+    return list(_documents(data, _convert_scalar))
+
+
 def parse_as_written(data: bytes) -> list[Any]:
     """Parse YAML or JSON, and return all documents without interpreting their unquoted values.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from functools import partial
 from http.server import HTTPServer
@@ -11,8 +12,9 @@ from pyetcd.errors import ConfigError, sentence
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady
 from pyetcd.operations.config.command_line import UsageError
-from pyetcd.testing.control_api import ControlAPI, ControlHandler
+from pyetcd.testing.control_api import ControlAPI, ControlHandler, KubernetesControlAPI
 from pyetcd.testing.in_process_server import Etcd
+from pyetcd.testing.kubernetes.control_plane import ControlPlane, ResetFailed
 from pyetcd.testing.settings import cross_site_protection_flags
 
 COMMAND = "python -m pyetcd.testing"
@@ -24,8 +26,12 @@ def main() -> None:
     try:
         port = args.port or free_port()
         etcd = partial(Etcd, port=port, release=args.release, flags=[*cross_site_protection_flags(port, flags), *flags])
-        _serve(ControlAPI(etcd), args.control)
-    except (ConfigError, UsageError, NotReady) as error:
+        if args.kubernetes or args.kube_controller_manager or args.manifests:
+            plane = ControlPlane(manifests=args.manifests, controller_manager=args.kube_controller_manager, etcd=etcd())
+            _serve(KubernetesControlAPI(plane), args.control, f"export KUBECONFIG={shlex.quote(str(plane.kubeconfig))}")
+        else:
+            _serve(ControlAPI(etcd), args.control)
+    except (ConfigError, UsageError, NotReady, ResetFailed, OSError, ValueError) as error:
         sys.exit(f"{COMMAND}: {sentence(error)}")
     except KeyboardInterrupt:
         """Ctrl-C is the normal way to stop the server."""
@@ -44,6 +50,9 @@ def build_parser() -> CommandParser:
 
         # Choose free ports, and emulate etcd 3.6.
         {COMMAND} --port 0 --control 0 --release 3.6
+
+        # Also start a Kubernetes API server, with the CRDs from a directory.
+        {COMMAND} --kubernetes --manifests config/crd/bases
         """,
     )
     add = parser.add_argument
@@ -61,19 +70,41 @@ def build_parser() -> CommandParser:
         metavar="VERSION",
         help="etcd version to emulate: 3.5, 3.6 or 3.7 (default: %(default)s).",
     )
+    add(
+        "--kubernetes",
+        action="store_true",
+        help="Also start kube-apiserver from PATH or KUBEBUILDER_ASSETS, and print a line that exports KUBECONFIG.",
+    )
+    add(
+        "--kube-controller-manager",
+        action="store_true",
+        help="Like --kubernetes, but also start the controller manager.",
+    )
+    add(
+        "--manifests",
+        action="append",
+        default=[],
+        metavar="PATH",
+        help="File or directory with objects that survive a reset. Implies --kubernetes, and can be repeated.",
+    )
     return parser
 
 
-def _serve(control: ControlAPI, port: int) -> None:
+def _serve(control: ControlAPI, port: int, *more_lines: str) -> None:
     """Serve the control API until a signal arrives. Raises NotReady if the port is in use."""
     try:
         with HTTPServer(("127.0.0.1", port), partial(ControlHandler, control)) as server:
-            print(f"etcd {control.etcd.url} control http://127.0.0.1:{server.server_port}", flush=True)
+            print(
+                f"etcd {control.etcd.url} control http://127.0.0.1:{server.server_port}",
+                *more_lines,
+                sep="\n",
+                flush=True,
+            )
             server.serve_forever()
     except OSError as error:
         raise NotReady(f"cannot serve the control API on port {port} (--control): {sentence(error)}") from error
     finally:
-        control.etcd.close()
+        control.close()
 
 
 if __name__ == "__main__":

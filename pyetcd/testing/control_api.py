@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+import warnings
 from collections.abc import Callable, Mapping
 from http.server import BaseHTTPRequestHandler
 from inspect import signature
@@ -14,6 +15,7 @@ from pyetcd import errors
 from pyetcd.api.rpc.errors import status
 from pyetcd.testing.faults.injection_api import ActiveFault
 from pyetcd.testing.in_process_server import Etcd
+from pyetcd.testing.kubernetes.control_plane import RESET_SECONDS, ControlPlane
 from pyetcd.webui.origin_check import AccessCheck
 
 FAULT = "/faults/"
@@ -31,10 +33,19 @@ def error_by_name(name: str) -> errors.EtcdError:
     return kind()
 
 
+def _boolean(text: str) -> bool:
+    if text.lower() not in ("true", "1", "false", "0"):
+        raise ValueError(f"expected true or false, got {text!r}")
+    return text.lower() in ("true", "1")
+
+
 ARGUMENT_PARSERS: Mapping[str, Callable[[str], object]] = {
     "seconds": float,
     "share": float,
     "seed": int,
+    "nth": int,
+    "timeout": float,
+    "applied": _boolean,
     "error": error_by_name,
 }
 """Parsers by argument name. All other arguments are strings."""
@@ -53,7 +64,13 @@ class ControlAPI:
     def __init__(self, make_server: Callable[[], Etcd]) -> None:
         self._make_server = make_server
         self._active_faults: dict[str, ActiveFault] = {}
-        self.etcd = make_server().start()
+        self.etcd = self._start_server()
+
+    def _start_server(self) -> Etcd:
+        return self._make_server().start()
+
+    def close(self) -> None:
+        self.etcd.close()
 
     def state(self) -> dict[str, object]:
         running = self.etcd.is_running
@@ -69,6 +86,8 @@ class ControlAPI:
         bound = signature(work).bind(
             **{name: ARGUMENT_PARSERS.get(name, str)(text) for name, text in arguments.items()}
         )
+        if "resource" in arguments:  # Each Kubernetes resource has its own fault.
+            path += f"?resource={arguments['resource']}"
         self.end_fault(path)
         done = work(*bound.args, **bound.kwargs)
         if isinstance(done, ActiveFault):
@@ -79,9 +98,9 @@ class ControlAPI:
 
         The path "/faults/" ends all active faults. Raises LookupError for an unknown path.
         """
-        if path not in (FAULT, *self.paths()):
+        if path.partition("?resource=")[0] not in (FAULT, *self.paths()):
             raise LookupError
-        for name in [name for name in self._active_faults if path in (FAULT, name)]:
+        for name in [name for name in self._active_faults if path in (FAULT, name, name.partition("?")[0])]:
             self._active_faults.pop(name).end()
 
     def paths(self) -> list[str]:
@@ -91,7 +110,7 @@ class ControlAPI:
         """Replace the server with a new server that has no keys and no faults."""
         self.etcd.close()
         self._active_faults.clear()
-        self.etcd = self._make_server().start()
+        self.etcd = self._start_server()
 
     def _actions(self) -> dict[str, Callable[..., object]]:
         etcd = self.etcd
@@ -105,8 +124,43 @@ class ControlAPI:
         }
 
     def _faults(self) -> dict[str, Callable[..., object]]:
-        faults = self.etcd.faults
-        return {FAULT + name: getattr(faults, name) for name in dir(faults) if not name.startswith("_")}
+        return _fault_paths(self.etcd.faults)
+
+
+class KubernetesControlAPI(ControlAPI):
+    """The control API of a Kubernetes control plane, which it starts. A reset returns to the last checkpoint."""
+
+    def __init__(self, plane: ControlPlane) -> None:
+        self.plane = plane
+        super().__init__(lambda: plane.etcd)
+
+    def _start_server(self) -> Etcd:
+        return self.plane.start().etcd
+
+    def close(self) -> None:
+        self.plane.close()
+
+    def state(self) -> dict[str, object]:
+        return super().state() | {"kubeconfig": str(self.plane.kubeconfig)}
+
+    def reset(self, timeout: float = RESET_SECONDS) -> None:
+        if not self.etcd.is_running:
+            self.etcd.start()
+        self.end_fault(FAULT)
+        self.plane.reset(timeout)
+
+    def _load(self, path: str) -> None:
+        self.plane.load(path)
+
+    def _actions(self) -> dict[str, Callable[..., object]]:
+        return super()._actions() | {"/load": self._load, "/checkpoint": self.plane.checkpoint}
+
+    def _faults(self) -> dict[str, Callable[..., object]]:
+        return super()._faults() | _fault_paths(self.plane.faults)
+
+
+def _fault_paths(faults: object) -> dict[str, Callable[..., object]]:
+    return {FAULT + name: getattr(faults, name) for name in dir(faults) if not name.startswith("_")}
 
 
 class ControlHandler(BaseHTTPRequestHandler):
@@ -144,7 +198,8 @@ class ControlHandler(BaseHTTPRequestHandler):
             if refusal := ACCESS.rejection(self.headers):
                 self._respond(refusal.status, {"error": refusal.reason})
                 return
-            work(body)
+            with warnings.catch_warnings(record=True, action="always", category=UserWarning) as issued:
+                work(body)
         except LookupError:
             self._respond(
                 404, {"error": f"unknown path {self.path}. The valid paths are: {' '.join(self._control.paths())}"}
@@ -154,7 +209,8 @@ class ControlHandler(BaseHTTPRequestHandler):
         except (TypeError, ValueError, OSError, RuntimeError) as error:
             self._respond(400, {"error": str(error)})
         else:
-            self._respond(200, self._control.state())
+            noted = {"warnings": [str(each.message) for each in issued]} if issued else {}
+            self._respond(200, self._control.state() | noted)
 
     def _body(self) -> str:
         """Return the request body. Raises ValueError if it is too large or is not valid UTF-8."""

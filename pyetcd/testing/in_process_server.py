@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
+from functools import partial
 from os import PathLike
 from os.path import abspath
 from pathlib import Path
@@ -18,7 +19,7 @@ from pyetcd.testing.background_loop import BackgroundLoop
 from pyetcd.testing.base_server import AnyEtcd
 from pyetcd.testing.embedded_member import EmbeddedMember, launch
 from pyetcd.testing.faults.expire_leases import advance, notify_expired
-from pyetcd.testing.faults.injection_api import Faults
+from pyetcd.testing.faults.injection_api import Faults, Work
 from pyetcd.testing.fork_safety import running
 from pyetcd.testing.in_process_requests import enable_auth, put_all
 from pyetcd.testing.logging_adapter import PythonLog
@@ -84,7 +85,8 @@ class Etcd(AnyEtcd):
                 *flags,
             ]
         )
-        self.faults = Faults(lambda work: self._run(work(self._running)))
+        self.faults = Faults(self._on_member)
+        self._on_txn: Callable[..., Any] | None = None
         self._loop: BackgroundLoop | None = None
         self._member: EmbeddedMember | None = None
         self._ready: Future[None] = Future()
@@ -133,6 +135,8 @@ class Etcd(AnyEtcd):
         expired_leases.poll_seconds = POLL_SECONDS
         with self._stopped_on_failure():
             self._member = self._run(launch(self._config, self._log, self._load, self._crashed, self._loop.reactor))
+            if self._on_txn is not None:
+                self._inspect_transactions(self._on_txn)
             self._ready = self._loop.submit(self._member.serve())
 
     def wait_until_ready(self) -> None:
@@ -267,6 +271,14 @@ class Etcd(AnyEtcd):
     def _run(self, work: Coroutine[Any, Any, T]) -> T:
         assert self._loop is not None
         return self._loop.run(work)
+
+    def _on_member(self, work: Work[T]) -> T:
+        return self._run(work(self._running))
+
+    def _inspect_transactions(self, on_txn: Callable[..., Any]) -> None:
+        """Call ``on_txn(member, start, call, message)`` for each transaction, also after restarts."""
+        self._on_txn = on_txn
+        self._running.interceptor.on_txn = partial(on_txn, self._running)
 
     def _crashed(self, error: BaseException) -> None:
         self._log.fatal("the test server encountered a fatal error", error=error)

@@ -1,45 +1,42 @@
-"""Run the example of docs/guides/testing/kubernetes-operators.md on a real API server, then a Go envtest example.
+"""Run the tests of the control plane, and then the Go examples for envtest.
 
 usage: python -m tests.testing.operators
 
-Builds Kubernetes once, as ``make kubernetes`` does.
+Uses the programs in KUBEBUILDER_ASSETS, or else builds Kubernetes once, as ``make kubernetes`` does.
 """
 
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
-import sysconfig
 import tempfile
 from pathlib import Path
 
-from pyetcd.compat.environment import prepare
 from pyetcd.compat.kubernetes import build
 
 from tests.servers import command_under_test
-from tests.upstream_tools import ROOT
+from tests.testing.control_process import ControlProcess
 
 HERE = Path(__file__).parent
-PAGE = ROOT / "docs" / "guides/testing/kubernetes-operators.md"
-FILE = re.compile(r"^`(\w+\.py)`:\n\n```python\n(.*?)^```", re.DOTALL | re.MULTILINE)
 
 
 def main() -> int:
-    programs = build.programs()
-    return run_guide_example(programs) or run_envtest_example(programs)
+    programs = Path(os.environ.get("KUBEBUILDER_ASSETS") or build.programs())
+    os.environ["KUBEBUILDER_ASSETS"] = str(programs)
+    tests = subprocess.run([sys.executable, "-m", "pytest", "-p", "no:cacheprovider", str(HERE / "control_plane")])
+    return tests.returncode or run_existing_cluster_example() or run_envtest_example(programs)
 
 
-def run_guide_example(programs: Path) -> int:
-    environment = prepare("kopf", HERE / "kopf", {"kind": "python"})
-    packages = sysconfig.get_path("purelib", vars={"base": str(environment)})
-    with tempfile.TemporaryDirectory() as folder:
-        for name, text in FILE.findall(PAGE.read_text()):
-            Path(folder, name).write_text(text)
-        places = {"PYTHONPATH": packages, "PATH": f"{programs}:{os.environ['PATH']}"}
-        command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
-        return subprocess.run(command, cwd=folder, env=os.environ | places).returncode
+def run_existing_cluster_example() -> int:
+    control = ControlProcess("--kubernetes")
+    with control.process:
+        try:
+            variables = {"KUBECONFIG": control.ask("GET", "/")["kubeconfig"], "PYETCD_CONTROL": control.control}
+            command = ["go", "test", "-count=3", "-v", "-run=TestConflict", "."]
+            return subprocess.run(command, cwd=HERE / "envtest", env=os.environ | variables).returncode
+        finally:
+            control.process.terminate()
 
 
 def run_envtest_example(programs: Path) -> int:
@@ -51,7 +48,7 @@ def run_envtest_example(programs: Path) -> int:
             ("kubectl", programs / "kubectl"),
         ):
             Path(folder, name).symlink_to(program)
-        command = ["go", "test", "-count=1", "-v", "."]
+        command = ["go", "test", "-count=1", "-v", "-run=TestReconciler", "."]
         return subprocess.run(command, cwd=HERE / "envtest", env=os.environ | {"KUBEBUILDER_ASSETS": folder}).returncode
 
 

@@ -229,14 +229,18 @@ class WatchHub(WatchRegistry):
 
     def remove(self, watcher: Watcher) -> None:
         """Cancel a watcher, regardless of its current state."""
+        self.detach(watcher)
+        watcher.state = WatcherState.CANCELED
+        self.watcher_count -= 1
+
+    def detach(self, watcher: Watcher) -> None:
+        """Stop the delivery of events to a watcher. The caller must give the watcher its next state."""
         if watcher.state is WatcherState.SYNCED:
             self.synced.remove(watcher)
         elif watcher.state is WatcherState.UNSYNCED:
             self.catch_up.remove(watcher)
         elif watcher.state is WatcherState.VICTIM:
             del watcher.stream.victims[watcher]
-        watcher.state = WatcherState.CANCELED
-        self.watcher_count -= 1
 
     # -- catching up ------------------------------------------------------------------------------------------
 

@@ -28,11 +28,13 @@ class FaultInterceptor:
         scheduled: The scheduled faults. Each fault is injected once, into the next request that matches the fault.
         random_fault: An optional function for random faults. It is called with the RPC name of each request that has no
             scheduled fault, and returns a fault or None.
+        on_txn: An optional fault for all other transactions, which decides by their contents whether to interfere.
     """
 
     def __init__(self) -> None:
         self.scheduled: list[ScheduledFault] = []
         self.random_fault: Callable[[str], RequestFault | None] | None = None
+        self.on_txn: RequestFault | None = None
 
     def intercept(self, method: Method, start: Start) -> Start:
         """Wrap the handler of ``method`` so that injected faults apply to its requests."""
@@ -40,6 +42,8 @@ class FaultInterceptor:
 
     def _start(self, name: str, start: Start, call: Call, *message: bytes) -> Any:
         act = self._next_for(name) if self.scheduled or self.random_fault else None
+        if act is None and name == "Txn":
+            act = self.on_txn
         return start(call, *message) if act is None else act(start, call, message)
 
     def _next_for(self, name: str) -> RequestFault | None:

@@ -1,0 +1,30 @@
+"""Run the Kubernetes controller manager as a subprocess."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pyetcd.launch.kube_apiserver import KubeAPIServer
+from pyetcd.launch.program import Program
+
+
+class KubeControllerManager(Program):
+    """A controller manager that acts as the administrator of ``api_server``, and listens on no port."""
+
+    def __init__(self, api_server: KubeAPIServer, command: str | Sequence[str], flags: Sequence[str] = ()) -> None:
+        super().__init__(command, api_server.folder / "controller-manager", flags)
+        self._api_server = api_server
+
+    def arguments(self) -> list[str]:
+        return [
+            *self.command,
+            f"--kubeconfig={self._api_server.kubeconfig}",
+            f"--root-ca-file={self._api_server.certificate}",
+            f"--service-account-private-key-file={self._api_server.folder / 'accounts.key'}",
+            f"--flex-volume-plugin-dir={self.folder}",  # The default is a system directory, which would be created.
+            "--secure-port=0",
+            "--leader-elect=false",
+            "--kube-api-qps=1000",
+            "--kube-api-burst=1000",
+            *self.flags,
+        ]

@@ -1,0 +1,1 @@
+"""A Kubernetes control plane for tests (docs/guides/testing/kubernetes-operators.md)."""

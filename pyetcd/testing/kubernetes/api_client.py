@@ -1,0 +1,138 @@
+"""The few Kubernetes API requests that a control plane sends, and the etcd keys of each resource."""
+
+from __future__ import annotations
+
+import json
+import ssl
+import time
+from collections.abc import Callable
+from difflib import get_close_matches
+from http.client import HTTPException, HTTPSConnection
+from typing import Any, NamedTuple
+
+from pyetcd.launch.kube_apiserver import KubeAPIServer
+
+WAIT_SECONDS = 60.0
+CRDS = b"/registry/apiextensions.k8s.io/customresourcedefinitions/"
+_DISCOVERY = ",".join(
+    f"application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList" for version in ("v2", "v2beta1")
+)
+_IRREGULAR_PATHS = {
+    "apiservices": "apiregistration.k8s.io/apiservices",
+    "customresourcedefinitions": "apiextensions.k8s.io/customresourcedefinitions",
+    "endpoints": "services/endpoints",
+    "ingresses": "ingress",
+    "nodes": "minions",
+    "replicationcontrollers": "controllers",
+    "services": "services/specs",
+}
+
+
+class Resource(NamedTuple):
+    """One version of a stored resource. The etcd key of an object is ``prefix``, followed by ``[NAMESPACE/]NAME``."""
+
+    group: str
+    version: str
+    plural: str
+    kind: str
+    aliases: tuple[str, ...]
+    is_namespaced: bool
+    prefix: bytes
+
+    @property
+    def api_version(self) -> str:
+        return f"{self.group}/{self.version}".removeprefix("/")
+
+    def path(self, namespace: str = "") -> str:
+        scope = f"/namespaces/{namespace}" if namespace and self.is_namespaced else ""
+        return f"/{'apis' if self.group else 'api'}/{self.api_version}{scope}/{self.plural}"
+
+    def has_name(self, name: str) -> bool:
+        """Return whether kubectl accepts ``name`` for this resource, such as ``deploy`` or ``deployments.v1.apps``."""
+        first, _, rest = name.lower().partition(".")
+        in_group = f"{self.group}.".startswith(f"{rest}.") or rest in ("", f"{self.version}.{self.group}")
+        return in_group and first in (self.plural, self.kind.lower(), *self.aliases)
+
+
+class APIClient:
+    """Sends requests as the administrator over one connection. ``has_key`` tells whether an etcd key exists."""
+
+    def __init__(self, server: KubeAPIServer, has_key: Callable[[bytes], bool]) -> None:
+        self._token = server.token
+        self._has_key = has_key
+        trusted = ssl.create_default_context(cafile=server.certificate)
+        self._connection = HTTPSConnection("127.0.0.1", server.port, timeout=WAIT_SECONDS, context=trusted)
+        self.close = self._connection.close
+
+    def send(self, path: str, applied: object = None, accept: str = "*/*") -> tuple[int, bytes]:
+        """Send a GET request, or a server-side apply of ``applied``. Return the status code and the body."""
+        headers = {"Authorization": f"Bearer {self._token}", "Accept": accept}
+        if applied is not None:
+            headers["Content-Type"] = "application/apply-patch+yaml"
+        body = None if applied is None else json.dumps(applied, ensure_ascii=False).encode()
+
+        def attempt() -> tuple[int, bytes]:
+            self._connection.request("GET" if body is None else "PATCH", path, body, headers)
+            response = self._connection.getresponse()
+            return response.status, response.read()
+
+        try:
+            return attempt()
+        except (OSError, HTTPException):  # The server closes idle connections. Both requests are safe to repeat.
+            self.close()
+            return attempt()
+
+    def resources(self) -> list[Resource]:
+        """Return the stored resources, with the preferred group and version first."""
+        groups = [
+            each for path in ("/api", "/apis") for each in json.loads(self.send(path, None, _DISCOVERY)[1])["items"]
+        ]
+        return [
+            self._resource(group["metadata"].get("name", ""), version["version"], each)
+            for group in groups
+            for version in group.get("versions", ())
+            for each in version.get("resources", ())
+            if "watch" in (each.get("verbs") or ())
+        ]
+
+    def _resource(self, group: str, version: str, found: dict[str, Any]) -> Resource:
+        plural = found["resource"]
+        is_custom = "." in group and self._has_key(CRDS + f"{plural}.{group}".encode())
+        path = f"{group}/{plural}" if is_custom else _IRREGULAR_PATHS.get(plural, plural)
+        aliases = (found["singularResource"] or plural, *found.get("shortNames", ()))
+        kind, is_namespaced = found["responseKind"]["kind"], found["scope"] == "Namespaced"
+        return Resource(group, version, plural, kind, aliases, is_namespaced, f"/registry/{path}/".encode())
+
+    def find(self, name: str) -> Resource:
+        """Return the resource that kubectl would choose for ``name``. Raises ValueError if there is none."""
+        if self._has_key(CRDS + name.encode()):
+            wait_until(lambda: any(each.has_name(name) for each in self.resources()), f"{name} to be served")
+        resources = self.resources()
+        for resource in resources:
+            if resource.has_name(name):
+                return resource
+        similar = get_close_matches(name, [f"{each.plural}.{each.group}".rstrip(".") for each in resources], 1)
+        hint = f"Did you mean {similar[0]!r}?" if similar else "Use a name from 'kubectl api-resources'"
+        raise ValueError(f"the API server stores no resource named {name!r}. {hint}")
+
+    def wait_for_cache(self, resource: Resource, revision: int = 1) -> None:
+        """Wait until the API server's watch cache of ``resource`` is running and has reached ``revision``."""
+        query = f"resourceVersion={revision}&resourceVersionMatch=NotOlderThan&labelSelector=pyetcd-matches-nothing"
+        wait_until(lambda: self.send(f"{resource.path()}?{query}")[0] == 200, f"the watch cache of {resource.plural}")
+
+    def count_conflicts(self, resource: Resource) -> float:
+        """Return how many updates of ``resource`` the API server has answered with status 409."""
+        lines = self.send("/metrics")[1].decode().splitlines()
+        conflicts = [each for each in lines if each.startswith('apiserver_request_total{code="409"')]
+        label = f',resource="{resource.plural}"'
+        return sum(float(each.split()[-1]) for each in conflicts if label in each and 'verb="POST"' not in each)
+
+
+def wait_until(condition: Callable[[], object], subject: str, seconds: float = WAIT_SECONDS) -> None:
+    """Poll ``condition`` until it is true, or raise TimeoutError."""
+    started = time.monotonic()
+    while not condition():
+        waited = time.monotonic() - started
+        if waited > seconds:
+            raise TimeoutError(f"waited {seconds:g} s for {subject}. See ControlPlane.api_server.log_text()")
+        time.sleep(min(0.005 + waited / 10, 0.2))

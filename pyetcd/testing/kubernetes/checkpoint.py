@@ -1,0 +1,66 @@
+"""Saves the Kubernetes objects in the store, and returns to them with new writes, so that revisions never decrease."""
+
+from __future__ import annotations
+
+import asyncio
+
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.state.mvcc.key_value_codec import create_of, key_of, lease_of, value_of
+from pyetcd.state.mvcc.range_types import Query
+from pyetcd.testing.embedded_member import EmbeddedMember
+from pyetcd.testing.in_process_requests import propose
+from pyetcd.testing.kubernetes.api_client import CRDS
+
+NAMESPACES = b"/registry/namespaces/"
+HEARTBEATS = (b"/registry/leases/kube-system/apiserver-", b"/registry/masterleases/", b"/registry/peerserverleases/")
+"""The keys that the API server keeps rewriting for itself."""
+_CONTAINERS = (NAMESPACES, CRDS, b"/registry/apiregistration.k8s.io/")
+_WRITES_AT_ONCE = 100
+
+Objects = dict[bytes, bytes]
+"""The encoded KeyValue of each key."""
+
+
+async def read_objects(embedded: EmbeddedMember) -> Objects:
+    chunks = embedded.parts.member.store.range(Query(key=b"/registry/", end=b"/registry0")).kvs.chunks
+    return {key: kv for chunk in chunks for kv in chunk if not (key := key_of(kv)).startswith(HEARTBEATS)}
+
+
+def differences(old: Objects, new: Objects) -> list[bytes]:
+    return sorted(key for key in old.keys() | new.keys() if old.get(key) != new.get(key))
+
+
+def created_since(old: Objects, new: Objects) -> list[bytes]:
+    """Return the keys of the objects that only ``new`` has. An object that was created again is another object."""
+    return [
+        key for key, kv in new.items() if key not in old or (kv != old[key] and create_of(kv) != create_of(old[key]))
+    ]
+
+
+async def restore(saved: Objects, current: Objects, embedded: EmbeddedMember) -> dict[bytes, int]:
+    """Undo the differences of ``current``, and update ``saved`` to the new revisions. Return each write's revision.
+
+    Each key gets its own revision, because a watch cache that has seen one event of a revision counts as current.
+    """
+    parts = embedded.parts
+    revisions: dict[bytes, int] = {}
+
+    async def write(field: str, request: rpc.PutRequest | rpc.DeleteRangeRequest) -> None:
+        applied = await propose(parts, field, request)
+        for change in applied.changes:
+            revisions[request.key] = applied.revision
+            if field == "put":
+                saved[request.key] = change.kv
+
+    removed = sorted(created_since(saved, current), key=lambda key: key.startswith(_CONTAINERS))
+    writes: list[tuple[str, rpc.PutRequest | rpc.DeleteRangeRequest]] = [
+        ("delete_range", rpc.DeleteRangeRequest(key=key)) for key in removed
+    ]
+    for key in sorted(differences(saved, current), key=lambda key: not key.startswith(_CONTAINERS)):
+        if key in saved:
+            lease = lease_of(saved[key])  # An Event whose lease has expired is restored without one.
+            lease = lease if lease in parts.member.lessor else 0
+            writes.append(("put", rpc.PutRequest(key=key, value=value_of(saved[key]), lease=lease)))
+    for at in range(0, len(writes), _WRITES_AT_ONCE):
+        await asyncio.gather(*(write(*each) for each in writes[at : at + _WRITES_AT_ONCE]))
+    return revisions

@@ -1,0 +1,279 @@
+"""A Kubernetes control plane that many tests share, and that is reset between them."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+import warnings
+from collections.abc import Iterable, Sequence
+from contextlib import ExitStack
+from functools import partial
+from os import PathLike
+from pathlib import Path
+from typing import Self
+
+from pyetcd.launch.kube_apiserver import KubeAPIServer
+from pyetcd.launch.kube_controller_manager import KubeControllerManager
+from pyetcd.launch.program import NotReady
+from pyetcd.state.mvcc.key_value_codec import value_of
+from pyetcd.testing.embedded_member import EmbeddedMember
+from pyetcd.testing.in_process_server import Etcd
+from pyetcd.testing.kubernetes.api_client import CRDS, APIClient, Resource, wait_until
+from pyetcd.testing.kubernetes.checkpoint import Objects, created_since, differences, read_objects, restore
+from pyetcd.testing.kubernetes.late_writes import EVENTS, RemovedObjects
+from pyetcd.testing.kubernetes.manifests import apply_manifests, read_manifests
+from pyetcd.testing.kubernetes.resource_faults import ResourceFaults
+
+ENVTEST_FLAGS = ("--allow-privileged=true", "--disable-admission-plugins=ServiceAccount")
+RESET_SECONDS, CHECKPOINT_SECONDS = 10.0, 30.0
+_NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
+_INITIAL_OBJECTS = (
+    *(f"namespaces/{name}" for name in _NAMESPACES),
+    "services/specs/default/kubernetes",
+    "configmaps/kube-system/kube-apiserver-legacy-service-account-token-tracking",
+)
+_MANAGED_OBJECTS = tuple(
+    path for name in _NAMESPACES for path in (f"serviceaccounts/{name}/default", f"configmaps/{name}/kube-root-ca.crt")
+)
+_POLICIES = (b"/registry/validatingadmissionpolic", b"/registry/mutatingadmissionpolic")
+_POLICY_SECONDS = 1.2  # The API server reloads admission policies once a second.
+_QUIET_SECONDS = 0.02  # without a write, after which a reset is complete; it doubles after each late write
+_SETTLED_SECONDS = 0.5  # without a write, after which controllers count as idle
+
+
+class ResetFailed(RuntimeError):
+    """Clients kept writing during a reset or a checkpoint. The message names the objects."""
+
+
+class ControlPlaneWarning(UserWarning):
+    """A fault never fired, or a client wrote objects between two tests."""
+
+
+class ControlPlane:
+    """pyetcd and a real kube-apiserver with envtest's defaults. There are no nodes, so Pods exist but do not run.
+
+    Use it in a ``with`` statement, or call ``start`` and ``close``. The Kubernetes programs must be in the directory
+    ``KUBEBUILDER_ASSETS`` or in ``PATH``.
+
+    Args:
+        manifests: Files or directories to ``load`` at the start. ``reset`` keeps their objects.
+        controller_manager: If true, kube-controller-manager also runs. It collects garbage, deletes namespaces and
+            creates the Pods of workloads.
+        flags: Additional kube-apiserver flags.
+        controller_manager_flags: Additional kube-controller-manager flags.
+        etcd: A server that is not running yet, which the control plane starts and closes. The default is ``Etcd()``.
+
+    Attributes:
+        kubeconfig: A kubeconfig file for the administrator.
+        url: The HTTPS URL of the API server.
+        token: The administrator's bearer token.
+        certificate: The certificate file with which clients verify the API server.
+        faults: The fault injection methods, once the control plane has started.
+        etcd: The store.
+        api_server: The API server process.
+        has_controller_manager: Whether kube-controller-manager runs.
+
+    Raises:
+        NotReady: If a Kubernetes program is not installed.
+        OSError: If a manifest cannot be read.
+        ValueError: If a manifest is invalid.
+    """
+
+    faults: ResourceFaults
+    _api: APIClient
+
+    def __init__(
+        self,
+        *,
+        manifests: str | PathLike[str] | Iterable[str | PathLike[str]] = (),
+        controller_manager: bool = False,
+        flags: Sequence[str] = (),
+        controller_manager_flags: Sequence[str] = (),
+        etcd: Etcd | None = None,
+    ) -> None:
+        command = _find_program("kube-apiserver")
+        manager = _find_program("kube-controller-manager") if controller_manager else None
+        self._manifests = read_manifests(map(Path, [manifests] if isinstance(manifests, str | PathLike) else manifests))
+        self.etcd = etcd or Etcd()
+        self.api_server = server = KubeAPIServer(self.etcd.url, [command], flags=[*ENVTEST_FLAGS, *flags])
+        self.kubeconfig, self.certificate = server.kubeconfig, server.certificate
+        self.url, self.token = server.url, server.token
+        self._manager = KubeControllerManager(server, [manager], controller_manager_flags) if manager else None
+        self.has_controller_manager = controller_manager
+        self._removed = RemovedObjects() if manager else None
+        self._saved: Objects = {}
+        self._resources: list[Resource] = []
+        self._running = ExitStack()
+        self._process = 0  # the ID of the process in which the control plane is running
+
+    def start(self) -> Self:
+        """Start the programs, load the manifests, and take the first checkpoint.
+
+        Returns:
+            This control plane.
+
+        Raises:
+            NotReady: If a program fails to start. Nothing is left running.
+            ValueError: If the API server rejects a manifest.
+        """
+        with ExitStack() as started:
+            started.enter_context(self.etcd)
+            started.enter_context(self.api_server)
+            self._api = APIClient(self.api_server, self._has_key)
+            started.callback(self._api.close)
+            self.faults = ResourceFaults(self.etcd, self._api, self._removed)
+            wait_until(partial(self._has_objects, _INITIAL_OBJECTS), "the API server to create its objects")
+            apply_manifests(self._api, self._manifests)
+            if self._manager is not None:
+                started.callback(self._manager.close)
+                self._manager.launch()
+                wait_until(self._manager_is_ready, "the controller manager to create its objects")
+            self._save(CHECKPOINT_SECONDS)
+            self._running, self._process = started.pop_all(), os.getpid()
+        return self
+
+    def close(self) -> None:
+        """Stop the programs and delete their files. In a forked child process this does nothing."""
+        if self._process == os.getpid():
+            self._process = 0
+            self._running.close()
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def load(self, *paths: str | PathLike[str]) -> None:
+        """Apply manifests, and wait until their custom resources are served. Call ``checkpoint`` to keep the objects.
+
+        Args:
+            paths: YAML or JSON files, or directories of such files.
+
+        Raises:
+            OSError: If a file cannot be read.
+            ValueError: If a file is invalid, or the API server rejects an object.
+        """
+        self._check_running()
+        if apply_manifests(self._api, read_manifests(map(Path, paths))) and self._manager is not None:
+            self._manager.kill()  # A running garbage collector takes up to 30 seconds to notice a new resource.
+            self._manager.launch()
+
+    def checkpoint(self, timeout: float = CHECKPOINT_SECONDS) -> None:
+        """Wait until controllers have stopped writing, and make that state the one that ``reset`` returns to.
+
+        Args:
+            timeout: Maximum number of seconds to wait.
+
+        Raises:
+            ResetFailed: If the writes do not stop.
+        """
+        self._check_running()
+        self._save(timeout)
+
+    def reset(self, timeout: float = RESET_SECONDS) -> list[str]:
+        """End all faults, undo all changes since the checkpoint, and wait until the API server serves that state.
+
+        Watches see ordinary events, and resource versions keep increasing. Finalizers and webhooks do not run.
+
+        Args:
+            timeout: Number of seconds after which the reset is no longer repeated for new writes.
+
+        Returns:
+            The objects that were removed or restored, such as ``configmaps/default/settings``.
+
+        Raises:
+            ResetFailed: If a client keeps writing.
+        """
+        self._check_running()
+        if not self.etcd.is_running:
+            self.etcd.start()
+        self.etcd._on_member(_clear_request_faults)
+        if self.api_server.process is None or self.api_server.process.poll() is not None:
+            self.api_server.start()
+        unused = self.faults._end_all()
+        undone: set[bytes] = set()
+        deadline, quiet = 0.0, _QUIET_SECONDS
+        try:
+            while changed := differences(self._saved, current := self.etcd._on_member(read_objects)):
+                if undone and time.monotonic() > deadline:
+                    raise _still_writing("reset", changed)
+                self._undo(current)
+                undone.update(changed)
+                deadline = deadline or time.monotonic() + timeout
+                time.sleep(_POLICY_SECONDS if any(key.startswith(_POLICIES) for key in changed) else quiet)
+                quiet = min(2 * quiet, _SETTLED_SECONDS)
+        finally:
+            if self._manager is not None and self._manager.process is None:
+                self._manager.launch()
+        for message in unused:
+            warnings.warn(message, ControlPlaneWarning, stacklevel=2)
+        return _names(undone)
+
+    def _undo(self, current: Objects) -> None:
+        if self._manager is not None and any(not key.startswith(EVENTS) for key in created_since(current, self._saved)):
+            self._manager.kill()  # The garbage collector remembers deleted owners, and would not accept their return.
+        if self._removed is not None:
+            self._removed.add(value_of(current[key]) for key in created_since(self._saved, current))
+        revisions = self.etcd._on_member(partial(restore, self._saved, current))
+        for resource in self._resources:
+            if revision := max((at for key, at in revisions.items() if key.startswith(resource.prefix)), default=0):
+                self._api.wait_for_cache(resource, revision)
+        if any(key.startswith(CRDS) for key in revisions):
+            wait_until(lambda: set(self._api.resources()) == set(self._resources), "discovery to match the checkpoint")
+
+    def _save(self, timeout: float) -> None:
+        deadline = time.monotonic() + timeout
+        before: Objects = {}
+        while changed := differences(before, current := self.etcd._on_member(read_objects)):
+            if before and time.monotonic() > deadline:
+                raise _still_writing("checkpoint", changed)
+            before = current
+            time.sleep(_SETTLED_SECONDS)
+        self._saved, self._resources = current, self._api.resources()
+
+    def _manager_is_ready(self) -> bool:
+        assert self._manager is not None and self._manager.process is not None
+        if (status := self._manager.process.poll()) is not None:
+            raise NotReady(f"kube-controller-manager exited with {status}", self._manager.log_text())
+        if any(flag.startswith("--controllers") for flag in self._manager.flags):  # Their objects are not known.
+            return "synced" in self._manager.log_text()
+        aggregated = self._api.send("/apis/rbac.authorization.k8s.io/v1/clusterroles/admin")[1]
+        return b"pods/log" in aggregated and self._has_objects(_MANAGED_OBJECTS)
+
+    def _has_objects(self, paths: Iterable[str]) -> bool:
+        return all(self._has_key(f"/registry/{path}".encode()) for path in paths)
+
+    def _has_key(self, key: bytes) -> bool:
+        async def exists(embedded: EmbeddedMember) -> bool:
+            return embedded.parts.member.store.get(key) is not None
+
+        return self.etcd._on_member(exists)
+
+    def _check_running(self) -> None:
+        if self._process != os.getpid():
+            raise RuntimeError("the control plane is not running in this process; start it first")
+
+
+async def _clear_request_faults(embedded: EmbeddedMember) -> None:
+    embedded.interceptor.scheduled.clear()
+
+
+def _find_program(name: str) -> str:
+    found = shutil.which(name, path=os.environ.get("KUBEBUILDER_ASSETS", "")) or shutil.which(name)
+    if found is None:
+        raise NotReady(
+            f"{name} is not in PATH or KUBEBUILDER_ASSETS. Get it from https://kubernetes.io/releases/download/ or "
+            "from the conda-forge package kubernetes-server"
+        )
+    return os.path.abspath(found)
+
+
+def _names(keys: Iterable[bytes]) -> list[str]:
+    return sorted(key.removeprefix(b"/registry/").decode(errors="replace") for key in keys)
+
+
+def _still_writing(action: str, keys: list[bytes]) -> ResetFailed:
+    listed = ", ".join(_names(keys)[:10]) + (f" and {len(keys) - 10} more" if len(keys) > 10 else "")
+    return ResetFailed(f"cannot {action} the control plane, because a client keeps writing {listed}. Stop that client")

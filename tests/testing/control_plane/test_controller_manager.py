@@ -1,0 +1,54 @@
+"""The controller manager does its work, and leaves nothing behind after a reset."""
+
+import pytest
+
+from tests.clusters.cluster import eventually
+from tests.testing.control_plane.planes import POD, WORKLOAD, create, manifest, names
+
+pytestmark = pytest.mark.all
+OPTIONS = {"controller_manager": True}
+
+
+def owned_by(owner):
+    return {
+        "ownerReferences": [
+            {"apiVersion": owner.apiVersion, "kind": owner.kind, "name": "a", "uid": owner.metadata.uid}
+        ]
+    }
+
+
+def test_deleted_namespace_and_dependents_of_a_deleted_custom_resource_disappear(api):
+    create(api, manifest("Namespace"))
+    create(api, manifest("Secret", metadata=owned_by(create(api, manifest("Greeting", "example.org/v1")))))
+    api("Namespace").delete("a")
+    api("Greeting", "example.org/v1").delete("a", "default")
+    assert eventually(lambda: "a" not in names(api("Secret")) + names(api("Namespace")))
+
+
+def test_dependent_is_rejected_after_a_reset_has_removed_its_owner(plane, api):
+    from kubernetes.client import ApiException
+
+    owner = create(api, manifest("Secret"))
+    plane.reset()
+    for body in (
+        manifest("Pod", metadata=owned_by(owner), spec=POD),
+        manifest("Greeting", "example.org/v1", metadata=owned_by(owner)),
+        manifest("Event", involvedObject={"namespace": "default", "uid": owner.metadata.uid}),
+    ):
+        with pytest.raises(ApiException, match="500"):
+            create(api, body)
+
+
+def test_deleted_deployment_of_the_checkpoint_returns_with_its_pods(plane, api):
+    def pods():
+        return {each.metadata.uid for each in api("Pod").get(namespace="kube-public").items}
+
+    create(api, manifest("Deployment", "apps/v1", namespace="kube-public", spec=WORKLOAD))
+    eventually(lambda: len(pods()) == 2)
+    plane.checkpoint()
+    saved = pods()
+    for _ in range(2):
+        api("Deployment", "apps/v1").delete("a", "kube-public")
+        eventually(lambda: not pods())
+        plane.reset()
+        assert pods() == saved

@@ -1,0 +1,114 @@
+"""The ``control_plane`` fixture, the command and the guide's examples, each in a separate process."""
+
+import os
+import re
+import subprocess
+import sys
+
+import psutil
+import pytest
+
+from tests.clusters.cluster import eventually
+from tests.testing.control_plane.planes import CRD_FILE, assets
+from tests.testing.control_process import ControlProcess
+from tests.upstream_tools import ROOT
+
+PYTEST = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
+FILE = re.compile(r"^`([\w.]+)`:\n\n```\w+\n(.*?)^```", re.DOTALL | re.MULTILINE)
+SUITE = """
+import os, time, pytest
+from tests.testing.control_plane.planes import *
+
+@pytest.fixture(scope="session")
+def control_plane_options():
+    return {"manifests": [CRD_FILE], "controller_manager": %r}
+
+@pytest.mark.parametrize("number", range(200))
+def test_objects(control_plane, number):
+    with connect(control_plane) as api:
+        assert names(api("Pod")) == names(api("ReplicaSet", "apps/v1")) == []
+        for each in twenty_objects():
+            create(api, each)
+        api("Namespace").delete("a")
+
+def test_waiting(control_plane):
+    open("started", "w").close()
+    time.sleep(600)
+"""
+
+
+def run_pytest(folder, *arguments, **variables):
+    environment = os.environ | {"PYTHONPATH": str(ROOT)} | variables
+    return subprocess.run([*PYTEST, *arguments], cwd=folder, env=environment, capture_output=True, text=True).stdout
+
+
+def test_missing_api_server_gives_one_short_message(tmp_path):
+    (tmp_path / "test_a.py").write_text("def test_a(control_plane): ...")
+    output = run_pytest(tmp_path, PATH="", KUBEBUILDER_ASSETS=str(tmp_path))
+    assert "kube-apiserver is not in PATH" in output and len(output.splitlines()) < 10, output
+
+
+@pytest.mark.all
+@pytest.mark.parametrize(("manager", "workers"), [(False, 2), (True, 0)])
+def test_200_tests_that_create_the_same_objects_pass_in_random_order(tmp_path, manager, workers):
+    (tmp_path / "test_a.py").write_text(SUITE % manager)
+    output = run_pytest(tmp_path, "-xk", "test_objects", "--random-order-seed=1", f"-n{workers}", **assets())
+    assert "200 passed" in output, output
+
+
+@pytest.mark.all
+def test_no_process_outlives_a_killed_pytest(tmp_path):
+    def has_ended(process):
+        try:
+            return process.status() == psutil.STATUS_ZOMBIE
+        except psutil.NoSuchProcess:
+            return True
+
+    (tmp_path / "test_a.py").write_text(SUITE % True)
+    environment = os.environ | assets() | {"PYTHONPATH": str(ROOT)}
+    with psutil.Popen([*PYTEST, "test_a.py::test_waiting"], cwd=tmp_path, env=environment) as run:
+        try:
+            eventually((tmp_path / "started").exists, 300)
+            children = run.children(recursive=True)
+            assert sum(each.name().startswith("kube-") for each in children) == 2
+        finally:
+            run.kill()
+    assert eventually(lambda: all(map(has_ended, children)))
+
+
+@pytest.mark.all
+def test_fault_exposes_the_bug_of_the_guide_operator_and_the_fix_passes(tmp_path):
+    *files, fix = FILE.findall((ROOT / "docs/guides/testing/kubernetes-operators.md").read_text())
+    (readme,) = re.findall(r"```python\n([^`]*control_plane[^`]*)```", (ROOT / "README.md").read_text())
+    for name, text in (*files, ("test_readme.py", readme)):
+        (tmp_path / name).write_text(text)
+    output = run_pytest(tmp_path, **assets())
+    assert "1 failed, 2 passed" in output and "assert 2 == 1" in output, output
+    (tmp_path / fix[0]).write_text(fix[1])
+    assert "3 passed" in (output := run_pytest(tmp_path, **assets())), output
+
+
+@pytest.mark.all
+def test_command_offers_reset_and_faults_to_kubectl(monkeypatch, tmp_path):
+    def kubectl(arguments):
+        script = f'{export}"$KUBEBUILDER_ASSETS/kubectl" --cache-dir=. {arguments} 2>&1'
+        return subprocess.run(["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True).stdout
+
+    monkeypatch.setenv(*assets().popitem())
+    control = ControlProcess("--kubernetes")
+    with control.process:
+        try:
+            export = control.process.stdout.readline()
+            assert control.ask("POST", "/load", f"path={CRD_FILE}")["kubeconfig"] in export
+            control.ask("POST", "/checkpoint")
+            control.ask("POST", "/faults/fail_write", "resource=cm&applied=true&nth=1")
+            assert "timed out" in kubectl("create configmap a")
+            assert "already exists" in kubectl("create configmap a")
+            for resource in ("pods", "greetings"):
+                control.ask("POST", "/faults/stale_watches", f"resource={resource}")
+            assert len(control.ask("DELETE", "/faults/stale_watches?resource=pods")["faults"]) == 1
+            assert control.refusal("/faults/conflict", "resource=nothing")[0] == 400
+            assert len(control.ask("POST", "/reset")["warnings"]) == 2
+            assert "No resources found" in kubectl("get configmaps,greetings")
+        finally:
+            control.process.terminate()
