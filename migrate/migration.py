@@ -203,7 +203,9 @@ class Migration:
     def _build_replication(self, member: MirrorMember) -> Replication:
         leases, users = LeaseSync(self.source, member), AuthSync(self.source, member, self._auth.read)
         self.coordinator.verification = Verification(self.state_file, leases, users, self.errors)
-        resync = FullResync(self._copy_again, partial(self._request_restart, member), self.errors)
+        resync = FullResync(
+            self._copy_again, partial(self._request_restart, member), self.errors, self.state_file, self.progress
+        )
         replicator = SourceReplicator(leases, users, self.state_file, resync, self.errors)
         return Replication(replicator, self.fence, self._lock, forwards=self.options.forward_writes)
 

@@ -79,6 +79,9 @@ class MirrorMember(Replica, ReplicationSource, Protocol):
     def lease_count(self) -> int:
         """The number of leases that exist now."""
 
+    def page_limit(self, key: bytes, max_keys: int, max_bytes: int) -> int:
+        """Return how many current keys, beginning at ``key``, can be read within both limits."""
+
     def clear_alarms(self) -> None:
         """Clear the alarms that came with a snapshot, because they belong to members of the source cluster."""
 

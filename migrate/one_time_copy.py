@@ -61,6 +61,8 @@ def _catch_up(replication: Replication) -> None:
     reached, deadline = -1, 0.0
     while member.revision < wanted:
         replication.lock.raise_if_shutting_down()
+        if failure := replication.replicator.resync.failure:
+            raise failure
         # If the source has compacted the next revision, a new copy is in progress, and the process then restarts.
         if member.revision > reached or replication.state_file.state is State.COPYING:
             reached, deadline = member.revision, time.monotonic() + NO_PROGRESS_SECONDS

@@ -6,7 +6,7 @@ Before the cutover, changes flow from the source cluster to the new member. Afte
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
+from typing import Unpack
 
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
@@ -18,7 +18,7 @@ from .cutover.health import HealthMonitor
 from .cutover.operation_mutex import OperationLock
 from .replication.source_replicator import SourceReplicator
 from .reverse.reverse_replication import ReverseReplicator
-from .states import State
+from .states import State, StateRecord
 
 
 class Replication:
@@ -72,7 +72,7 @@ class Replication:
         self.fence.try_remove()
         self.reverse.start()
 
-    def save_best_effort(self, **values: Any) -> None:
+    def save_best_effort(self, **values: Unpack[StateRecord]) -> None:
         """Save the keyword arguments in the state file.
 
         If the write fails, the method returns normally and retries in the background. The values may therefore never

@@ -19,14 +19,14 @@ import os
 from errno import ESTALE
 from pathlib import Path
 from threading import RLock
-from typing import Any
+from typing import Any, Unpack
 from weakref import finalize
 
 from pyetcd.durable_files import replace, sync_directory, write_atomically
 from pyetcd.errors import naming
 
 from .errors import MigrateError
-from .states import PRIMARY_STATES, State, check_transition
+from .states import PRIMARY_STATES, State, StateKey, StateRecord, check_transition
 
 STATE_DIR = "migrate"
 FENCED_MARKER = "fenced"
@@ -34,7 +34,7 @@ VERIFY_JSON = "verify.json"
 
 
 class StateFile:
-    """A migration's state file, which stores named values.
+    """A migration's state file, whose entries StateRecord declares.
 
     The ``save`` method returns only after the values are on disk. The values in memory change only after the file has
     been replaced. Even after a failed write, this object therefore holds the same values that a restarted process would
@@ -55,19 +55,20 @@ class StateFile:
     def state(self) -> State:
         return State(self._record["state"])
 
-    def get(self, name: str, default: Any = None) -> Any:
+    def get(self, name: StateKey, default: Any = None) -> Any:
         return self._record.get(name, default)
 
-    def enter_state(self, state: State, **values: Any) -> None:
+    def enter_state(self, state: State, /, **values: Unpack[StateRecord]) -> None:
         """Save the migration's new ``state`` and any keyword arguments in the state file.
 
         Raises MigrateError for an invalid state transition, and OSError if the write fails.
         """
         with self._lock:
             check_transition(self.state, state)
-            self.save(state=state.value, **values)
+            values["state"] = state.value
+            self.save(**values)
 
-    def commit_state(self, state: State, **values: Any) -> None:
+    def commit_state(self, state: State, /, **values: Unpack[StateRecord]) -> None:
         """Commit a cutover or rollback by saving the new ``state`` and any keyword arguments in the state file.
 
         Raises:
@@ -84,7 +85,7 @@ class StateFile:
             if self.state is not state:
                 raise
 
-    def save(self, **values: Any) -> None:
+    def save(self, **values: Unpack[StateRecord]) -> None:
         """Save the keyword arguments in the state file. An argument whose value is None deletes that entry.
 
         Raises OSError if the write fails. The caller can safely retry the call to finish a partial write.

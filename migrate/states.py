@@ -1,4 +1,4 @@
-"""The states of a migration and the allowed transitions.
+"""The states of a migration, the allowed transitions, and the schema of the state file.
 
 The normal sequence is ``planned``, ``copying``, ``following``, ``cutting over``, ``reversing`` and ``done``. In the
 state ``following``, the mirror replicates from the source. In the state ``reversing``, the new member accepts writes
@@ -16,6 +16,7 @@ A forced cutover and a one-time copy go directly to ``done``, because they canno
 from __future__ import annotations
 
 from enum import Enum
+from typing import Any, Literal, TypedDict
 
 from .errors import MigrateError
 
@@ -47,3 +48,76 @@ def check_transition(old: State, new: State) -> None:
     """Raise MigrateError if TRANSITIONS does not allow the state ``new`` to follow the state ``old``."""
     if new not in TRANSITIONS[old]:
         raise MigrateError(f"invalid migration state transition from '{old.value}' to '{new.value}'")
+
+
+class SourceMember(TypedDict):
+    """One entry of the source's member list."""
+
+    id: int
+    is_learner: bool
+    client_urls: list[str]
+    peer_urls: list[str]
+
+
+class Membership(TypedDict):
+    """The source's last known member list, and the --from URLs that were in use at that time."""
+
+    endpoints: list[str]
+    members: list[SourceMember]
+
+
+class StateRecord(TypedDict, total=False):
+    """The entries of state.json. Saving None deletes an entry.
+
+    The names are a stored format. Any entry but ``state`` can be missing, also because an earlier version lacked it.
+    """
+
+    state: str  # A value of State.
+    failure: str | None  # Why the initial copy failed.
+    once: bool | None  # Whether this is a one-time copy.
+    ports: dict[str, int] | None  # The "client" and "peer" ports, if they were chosen automatically.
+    quota: int | None  # A storage quota that fits the source's data, if the configured quota does not.
+    warnings: list[str] | None  # The problems that the checks of the last start found.
+    home: list[str | int] | None  # The identity of this directory, which a copy of the directory does not share.
+
+    # The source
+    source: list[str] | dict[str, Any] | None  # The --from URLs. An export saves its source's identity instead.
+    endpoint: str | None  # The endpoint that the copy came from.
+    cluster: dict[str, Any] | None  # The source's identity (ClusterIdentity).
+    membership: Membership | None  # The addresses that a forced cutover must ask.
+    is_etcd: bool | None  # False if the source has no snapshots and may skip revisions. The default is True.
+    is_kine: bool | None
+
+    # The copy and the replication
+    base: Literal["snapshot", "range"] | None  # How the copy was made.
+    next_ready: bool | None  # Whether next/ has a complete copy that is not installed yet.
+    moved_in: bool | None  # Whether replication can continue from the member's data.
+    recopies: int | None  # The number of new copies since replication last worked.
+    synced_at: float | None  # The Unix time at which the mirror last had every write of the source.
+    suspended: str | None  # Why the mirror does not serve clients.
+
+    # The cutover and the rollback
+    claim: dict[str, Any] | None  # The value of the migration lock, while the source may have that lock.
+    fence: dict[str, Any] | None  # How to unblock writes to the source, while they may be blocked.
+    closed: dict[str, Any] | None  # The connection settings with which another command can remove the fence.
+    left_fence: dict[str, Any] | None  # The fence of a source that --overwrite abandoned. Only users read it.
+    cutover: dict[str, Any] | None  # The report of the last cutover.
+    rollback: dict[str, Any] | None  # The report of the last rollback.
+
+    # Replication to the old cluster or to the target of an export
+    reverse_at: int | None  # The last revision that the old cluster has received.
+    lockstep: bool | None  # Whether both clusters have the same revision numbers.
+    foreign_writes: int | None  # The number of writes that clients sent directly to the old cluster.
+    unmended: bool | None  # Whether all keys must be compared before replication continues.
+    position: int | None  # The last exported revision.
+    prefix_hex: str | None  # The --prefix of an export.
+    target: dict[str, Any] | None  # The identity of an export's target.
+
+
+StateKey = Literal[
+    "state", "failure", "once", "ports", "quota", "warnings", "home", "source", "endpoint", "cluster", "membership",
+    "is_etcd", "is_kine", "base", "next_ready", "moved_in", "recopies", "synced_at", "suspended", "claim", "fence",
+    "closed", "left_fence", "cutover", "rollback", "reverse_at", "lockstep", "foreign_writes", "unmended", "position",
+    "prefix_hex", "target",
+]  # fmt: skip
+"""The keys of StateRecord, which a type checker cannot derive."""

@@ -10,14 +10,14 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .errors import MigrateError
 from .state_file import StateFile
-from .states import PRIMARY_STATES, State
+from .states import PRIMARY_STATES, State, StateKey
 
 if TYPE_CHECKING:
     from .migration import Migration
     from .mirror_interface import MirrorMember
     from .replication_direction import Replication
 
-SAVED_FIELDS = ("cutover", "rollback", "failure")
+SAVED_FIELDS: tuple[StateKey, ...] = ("cutover", "rollback", "failure", "warnings", "suspended")
 
 
 def build_status(migration: Migration) -> dict[str, Any]:

@@ -19,8 +19,8 @@ from pyetcd.remote_cluster.change_stream import ChangeStream, WatchCompacted
 from pyetcd.remote_cluster.errors import ClusterError, TimelineChanged
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
-from pyetcd.remote_cluster.snapshot import download_snapshot
-from pyetcd.remote_cluster.supervised_thread import SupervisedThread
+from pyetcd.remote_cluster.snapshot import DownloadBackoff, download_snapshot
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread
 
 from ..archive import Archive
 from ..errors import ArchiveFileMissing, CorruptArchive
@@ -104,6 +104,7 @@ class Session:
         self.archived_auth: int | None = None
         self.restorable_until: int | None = None
         self.progress = _DownloadProgress()
+        self._backoff = DownloadBackoff(self.progress, RETRY_INTERVAL_SECONDS)
         self.guard = SourceGuard(source, buffer, position)
         self._context = context
         self._begin = buffer.last
@@ -126,6 +127,7 @@ class Session:
                 "downloading a base snapshot",
                 lambda: self._run_if_confirmed(self._update_base_and_hash),
                 errors,
+                on_failure=self._backoff,
                 interval=POLL_SECONDS,
             ),
         ]
@@ -174,6 +176,7 @@ class Session:
         The hashes are recorded so that ``pyetcd backup check`` can verify the archive against them.
         """
         self._ensure_base()
+        self._backoff.reset()
         if time.monotonic() >= self._hash_due:
             self._hash_due = time.monotonic() + HASH_SECONDS
             with suppress(grpc.RpcError):  # a member that lags slightly does not have the revision yet

@@ -14,11 +14,11 @@ from pyetcd.errors import Compacted
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, is_compacted
+from pyetcd.remote_cluster.errors import ClusterUnavailable
+from pyetcd.remote_cluster.pages import FIRST_PAGE_KEYS, PAGE_BYTES, PAGE_KEYS, keys_that_fit
 
 from ..mirror_interface import MirrorMember
 
-PAGE_KEYS = 2000  # maximum number of keys per page
-PAGE_BYTES = 4 << 20  # approximate size of a page
 MAX_SAMPLES = 10  # number of samples kept for each kind of difference
 
 
@@ -57,20 +57,19 @@ def run_diff(diff: Diff, source: ClusterClient, member: MirrorMember, on_page: C
     Raises ClusterUnavailable or grpc.RpcError if a read from ``source`` fails, and EtcdError if a read from ``member``
     fails.
     """
-    page = PAGE_KEYS
     revision = _pin_revision(diff, member)
     while not diff.done:
-        request = rpc.RangeRequest(key=bytes.fromhex(diff.next_key), range_end=b"\0", limit=page, revision=revision)
         try:
-            source_page = without_header(source.call(RANGE, request, bytes, timeout=30.0))
-            mirror_page = member.range(request)
+            compare_next_page(diff, source, member, revision)
         except (grpc.RpcError, Compacted) as error:
             if isinstance(error, grpc.RpcError) and not is_compacted(error):
                 raise
+            if member.revision == revision:
+                raise ClusterUnavailable(
+                    f"the source has compacted the mirror's revision {revision}; wait for the mirror to catch up"
+                ) from None
             revision = _pin_revision(diff, member)
             continue
-        compare_pages(diff, source_page, mirror_page)
-        page = next_page_limit(page, len(source_page))
         on_page(diff)
 
 
@@ -80,12 +79,18 @@ def _pin_revision(diff: Diff, member: MirrorMember) -> int:
     return revision
 
 
-def next_page_limit(limit: int, size: int) -> int:
-    """Return how many keys to request next, so that the next page of results has about PAGE_BYTES bytes.
-
-    The previous request asked for ``limit`` keys and received ``size`` bytes.
-    """
-    return min(PAGE_KEYS, max(1, limit * PAGE_BYTES // max(size, 1)))
+def compare_next_page(
+    diff: Diff, source: ClusterClient, member: MirrorMember, revision: int, max_keys: int = PAGE_KEYS
+) -> None:
+    """Compare one page of keys. The sizes of the member's own values determine how many keys the source must send."""
+    key = bytes.fromhex(diff.next_key)
+    limit = max(member.page_limit(key, max_keys, PAGE_BYTES), FIRST_PAGE_KEYS)
+    request = rpc.RangeRequest(key=key, range_end=b"\0", limit=limit, revision=revision)
+    mirror_page = member.range(request)
+    if len(mirror_page) > PAGE_BYTES:
+        request.limit = keys_that_fit(rpc.RangeResponse.FromString(mirror_page).kvs)
+        mirror_page = member.range(request)
+    compare_pages(diff, without_header(source.call(RANGE, request, bytes, timeout=30.0)), mirror_page)
 
 
 def compare_pages(diff: Diff, source_page: bytes, mirror_page: bytes) -> None:

@@ -13,12 +13,12 @@ from typing import Any
 import grpc
 from pyetcd.errors import Compacted
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.varint import without_header
-from pyetcd.remote_cluster.client import RANGE, ClusterClient, error_message, is_compacted, is_unimplemented
+from pyetcd.remote_cluster.client import ClusterClient, error_message, is_compacted, is_unimplemented
+from pyetcd.remote_cluster.pages import read_pages
 
 from ..mirror_interface import MirrorMember, Replica
 from ..replication.compaction_sync import sync_compaction
-from .diff import PAGE_KEYS, Diff, compare_pages
+from .diff import Diff, compare_next_page
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"
 MAX_ATTEMPTS = 8
@@ -47,12 +47,12 @@ def same_history(cluster: ClusterClient, member: MirrorMember, revision: int, *,
 def _same_page(cluster: ClusterClient, member: MirrorMember, revision: int) -> bool | None:
     """Return whether a sample of keys is the same in a remote cluster and on the local member.
 
-    The sample consists of the first SAMPLE_KEYS keys at ``revision``. Return None if either side has compacted
+    The sample consists of up to SAMPLE_KEYS keys at ``revision``. Return None if either side has compacted
     ``revision``, or if there are no keys.
     """
-    diff, request = Diff(), rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=SAMPLE_KEYS, revision=revision)
+    diff = Diff()
     try:
-        compare_pages(diff, without_header(cluster.call(RANGE, request, bytes)), member.range(request))
+        compare_next_page(diff, cluster, member, revision, SAMPLE_KEYS)
     except Compacted:
         return None
     except grpc.RpcError as error:
@@ -71,13 +71,10 @@ def _same_unmodified_keys(cluster: ClusterClient, member: MirrorMember, revision
     ``revision``. Return None if there are no such keys, or if the local member has compacted ``revision``.
     """
     # Read the current keys, because the cluster may have compacted ``revision``.
-    start: bytes | None = b"\0"
-    while start is not None:
-        page = cluster.range(rpc.RangeRequest(key=start, range_end=b"\0", limit=PAGE_KEYS))
+    for page in read_pages(cluster.range):
         old = [kv for kv in page.kvs if kv.mod_revision <= revision]
         if old:
             return _member_has_keys(member, old[:SAMPLE_KEYS], revision)
-        start = page.kvs[-1].key + b"\0" if page.more else None
     return None
 
 

@@ -6,19 +6,21 @@ The data comes from the source cluster that is recorded in the migration's state
 from __future__ import annotations
 
 from functools import partial
+from typing import Any
 
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.endpoint_selection import connect
 from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
+from pyetcd.remote_cluster.snapshot import MAX_DOWNLOADS, DownloadInterrupted
 
 from ..background_task_names import SAVE_STATE
 from ..errors import MigrateError
 from ..mirror_interface import DataDirBuilder
 from ..options import MigrationOptions
 from ..state_file import StateFile
-from ..states import PRIMARY_STATES, State
+from ..states import PRIMARY_STATES, State, StateRecord
 from ..v2_usage import require_no_v2_usage
 from .initial_copy import copy_to_staging, discard_copy, install_copy, retry_while_unreachable
 
@@ -47,6 +49,7 @@ class DataDirPreparer:
         self.source.is_kine = bool(state_file.get("is_kine"))
         self.errors = errors
         self.progress = Progress(options.max_rate)
+        self._failed_downloads = 0
 
     def run(self) -> None:
         """Build the data directory, or finish an interrupted build.
@@ -127,7 +130,16 @@ class DataDirPreparer:
         if not (self.options.accept_v2_loss or self.source.is_kine or self._has_member()):
             require_no_v2_usage(self.source)
         self.identity.adopt_or_verify()
-        copy_to_staging(self.state_file, self.source, self.builder, self.progress, self.options.copy)
+        try:
+            copy_to_staging(self.state_file, self.source, self.builder, self.progress, self.options.copy)
+        except DownloadInterrupted as error:
+            self._failed_downloads += 1
+            if self._failed_downloads < MAX_DOWNLOADS:
+                raise
+            raise MigrateError(
+                f"the snapshot download was interrupted {self._failed_downloads} times ({error}). Check the network "
+                "and the timeouts of any proxy, and run the command again"
+            ) from None
 
     # -- cluster identity --------------------------------------------------------------------------------------------
 
@@ -162,7 +174,9 @@ class DataDirPreparer:
         self.source.log_in_as(self.options.access.user, self.options.access.password)
         # Writes to the previous source may still be blocked. "left_fence" keeps the information that the user needs to
         # unblock them manually.
-        replaced = {"fence": None, "left_fence": self.state_file.get("fence"), "claim": None, "closed": None}
+        replaced: dict[str, Any] = dict(
+            StateRecord(fence=None, left_fence=self.state_file.get("fence"), claim=None, closed=None, membership=None)
+        )
         if self.state_file.state is State.REVERSING:
             self.identity.adopt_or_verify()
             self.state_file.save(lockstep=False, unmended=True, **replaced)

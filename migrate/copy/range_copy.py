@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,10 +19,11 @@ from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, is_compacted
 from pyetcd.remote_cluster.kine import HEALTH_KEY
+from pyetcd.remote_cluster.pages import read_pages
 from pyetcd.remote_cluster.progress_meter import Progress
+from pyetcd.remote_cluster.snapshot import MAX_DOWNLOADS
 
-from ..compare.diff import PAGE_KEYS, next_page_limit
-from ..errors import MigrateError
+from ..errors import MigrateError, copies_overtaken
 
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS kv (mod INTEGER, number INTEGER, body BLOB, PRIMARY KEY (mod, number)) WITHOUT ROWID;
@@ -49,23 +51,27 @@ class RangeCopy:
         """Read the remaining keys from the source cluster, and save each page in this object's SQLite file.
 
         All pages are read at one revision. If the source compacts that revision, the copy starts over. Raises
-        ClusterUnavailable or grpc.RpcError if a read fails for another reason.
+        MigrateError after MAX_DOWNLOADS attempts, and ClusterUnavailable or grpc.RpcError if a read fails.
         """
-        page = PAGE_KEYS
-        while (next_key := self._next_key()) is not None:
-            request = rpc.RangeRequest(key=next_key, range_end=b"\0", limit=page, revision=self.revision)
+        for _ in range(MAX_DOWNLOADS):
             try:
-                response = source.call(RANGE, request, rpc.RangeResponse.FromString, timeout=30.0)
+                self._read_remaining(source, progress)
+                return
             except grpc.RpcError as error:
                 if not is_compacted(error):
                     raise
                 self.clear()
-                continue
+        raise copies_overtaken(MAX_DOWNLOADS)
+
+    def _read_remaining(self, source: ClusterClient, progress: Progress) -> None:
+        if (next_key := self._next_key()) is None:
+            return
+        read = partial(source.call, RANGE, decode=rpc.RangeResponse.FromString, timeout=30.0)
+        for response in read_pages(read, next_key, revision=lambda: self.revision):
             size = response.ByteSize()
             self._save_page(response)
             remaining = response.count - len(response.kvs)
             progress.add(size, size + remaining * size // max(len(response.kvs), 1))
-            page = next_page_limit(page, size)
 
     def rows(self) -> Iterator[tuple[int, int, bytes]]:
         """Yield each copied key as (main revision, sub revision, serialized KeyValue), in revision order.

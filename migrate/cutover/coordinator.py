@@ -20,7 +20,7 @@ from ..state_file import StateFile
 from ..states import State
 from .cutover import Cutover
 from .fence_removal import ActiveFence
-from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, make_fence
+from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, HoldFence, make_fence
 from .forced_cutover import STEPS, current_loss, force_cutover, source_condition, state_condition
 from .health import is_unavailable
 from .kine_cutover import can_fence_kine, cut_over_from_kine
@@ -159,7 +159,8 @@ class CutoverCoordinator:
             require_all(conditions())
             assert self.replication is not None  # otherwise a precondition would have failed
             if fence is None or self._fence.source.is_kine:
-                return cut_over_from_kine(self.replication, options, fence)
+                hold = HoldFence(self.replication.member) if self.replication.forwards else None
+                return cut_over_from_kine(self.replication, options, fence, hold)
             return Cutover(self.replication, options, fence).run()
 
     def forced_cutover(self) -> dict[str, Any]:

@@ -187,8 +187,9 @@ class Cutover:
         self._check_deadline()
         spent = time.monotonic() - self._began
         report = {"revision": last, "hash": hashes, "leases": len(remaining), "fence": self.options.fence}
-        values = {"cutover": {**report, "at": time.time()}, "reverse_at": last, "lockstep": True}
-        self.state_file.commit_state(State.REVERSING, **values, closed=None)
+        self.state_file.commit_state(
+            State.REVERSING, cutover={**report, "at": time.time()}, reverse_at=last, lockstep=True, closed=None
+        )
         return report, {each: max(seconds - spent, 1.0) for each, seconds in remaining.items()}
 
     def _final_comparison(self) -> tuple[int, dict[str, Any]]:

@@ -23,8 +23,8 @@ ALARMS = {
 }
 
 
-TRANSIENT_PREFIXES = ("has no leader", "does not respond", "did not report")
-"""The message prefixes of problems that may be transient."""
+class Outage(str):
+    """The description of a problem that can end by itself, such as a missing leader."""
 
 
 class HealthMonitor:
@@ -69,10 +69,10 @@ class HealthMonitor:
                 self._track_sync(asked_at, status.header.revision)
         except grpc.RpcError as error:
             self.source_problems = (
-                [] if is_unimplemented(error) else [f"did not report its status: {describe_error(error)}"]
+                [] if is_unimplemented(error) else [Outage(f"did not report its status: {describe_error(error)}")]
             )
         except MigrateError as error:
-            self.source_problems = [f"does not respond: {error}"]
+            self.source_problems = [Outage(f"does not respond: {error}")]
 
     def _track_sync(self, now: float, revision: int) -> None:
         """Record the source cluster's ``revision`` at the Unix time ``now``, and update ``self.synced_at``.
@@ -94,14 +94,14 @@ class HealthMonitor:
 
 def is_unavailable(problems: list[str]) -> bool:
     """Return whether ``problems`` shows that a cluster does not respond or has no leader."""
-    return any(each.startswith(TRANSIENT_PREFIXES) for each in problems)
+    return any(isinstance(each, Outage) for each in problems)
 
 
 def find_problems(status: rpc.StatusResponse) -> list[str]:
     """Return the reasons why the member with this status cannot accept writes, if there are any."""
     found = [text for alarm, text in ALARMS.items() if any(alarm in error for error in status.errors)]
     if any("no leader" in error for error in status.errors):
-        found.append("has no leader")
+        found.append(Outage("has no leader"))
     if 0 < status.dbSizeQuota <= status.dbSize and not found:
         found.append(f"is full: its database has {status.dbSize} bytes, and its quota is {status.dbSizeQuota} bytes")
     return found

@@ -27,6 +27,7 @@ from .options import CutoverOptions
 QUIET_SECONDS = 12.0
 """How long kine must have had no write. A running kube-apiserver renews its identity lease every 10 seconds."""
 POLL_SECONDS = 0.02
+CONFIRM_SECONDS = 0.1  # How long the cutover looks for writes that pass the fence.
 STILL_WRITING = (
     "clients still write to kine, and the cutover cannot block their writes. Stop the Kubernetes API server, and run "
     "the cutover again"
@@ -46,20 +47,25 @@ def can_fence_kine(options: CutoverOptions, *, forwards: bool) -> bool:
     return options.fence == "command" or (options.fence == "none" and forwards)
 
 
-def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence: Fence | None) -> dict[str, Any]:
+def cut_over_from_kine(
+    replication: Replication, options: CutoverOptions, fence: Fence | None, hold: Fence | None = None
+) -> dict[str, Any]:
     """Cut over from kine to the pyetcd server that replicates kine's data, and return a report.
 
     The report includes kine's last revision and the duration of the write pause. If a step fails, the function undoes
     the cutover and raises MigrateError. In that case, kine continues to handle client writes.
+
+    ``hold`` pauses the writes that the mirror forwards, which ``fence`` may not block.
     """
     try:
-        if fence is None:
-            _wait_until_quiet(replication)
+        quiet_since = _wait_until_quiet(replication) if fence is None else None
         began = time.monotonic()
+        if hold is not None:
+            hold.block_writes()
         if fence is not None:
             fence.prepare()
             fence.block_writes()
-        revision = _drain(replication, began + options.max_pause)
+        revision = _drain(replication, began + options.max_pause, quiet_since)
         report = {
             "revision": revision,
             "hash": {"equal": None, "revision": revision, "reason": "kine has no hashes"},
@@ -77,11 +83,10 @@ def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence:
     return report
 
 
-def _wait_until_quiet(replication: Replication) -> None:
-    """Wait until QUIET_SECONDS have passed since a client last wrote a key to kine.
+def _wait_until_quiet(replication: Replication) -> float:
+    """Wait until QUIET_SECONDS have passed since a client last wrote to kine, and return the time of that write.
 
-    Raises MigrateError if a client writes another key during the wait. Deletions do not count as client writes, because
-    kine itself deletes expired keys.
+    Raises MigrateError if a client writes during the wait.
     """
     lag = replication.replicator.lag
     assert lag is not None  # otherwise a precondition would have failed
@@ -92,18 +97,25 @@ def _wait_until_quiet(replication: Replication) -> None:
         time.sleep(POLL_SECONDS)
     if lag.written_at != written_at:
         raise MigrateError(STILL_WRITING)
+    return written_at
 
 
-def _drain(replication: Replication, deadline: float) -> int:
-    """Wait until pyetcd has replicated the kine server's latest revision, and then stop replication.
+def _drain(replication: Replication, deadline: float, quiet_since: float | None) -> int:
+    """Replicate kine's remaining changes, stop replication, and return the member's revision.
 
-    Return that revision.
+    Raises MigrateError if a client still writes. kine's revision can keep rising while keys expire. The member later
+    expires those keys itself.
     """
-    last = _catch_up(replication, deadline)
+    lag = replication.replicator.lag
+    assert lag is not None  # otherwise a precondition would have failed
+    _catch_up(replication, deadline)
+    written_at = quiet_since or lag.written_at
+    time.sleep(CONFIRM_SECONDS)
+    _catch_up(replication, deadline)
     replication.replicator.stop()
-    if replication.source.revision() != last or replication.member.revision != last:
+    if lag.written_at != written_at:
         raise MigrateError(STILL_WRITING)
-    return last
+    return replication.member.revision
 
 
 def _catch_up(replication: Replication, deadline: float) -> int:

@@ -15,7 +15,7 @@ from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from ..compare.verify import Verification
 from ..errors import MigrateError
 from ..states import State
-from .health import TRANSIENT_PREFIXES, is_unavailable
+from .health import Outage, is_unavailable
 from .options import CutoverOptions
 
 if TYPE_CHECKING:
@@ -166,7 +166,7 @@ def _verification_conditions(verification: Verification, options: CutoverOptions
 def _health_conditions(subject: str, problems: list[str], if_unavailable: str = "") -> list[Precondition]:
     conditions = [
         Precondition(False, f"{subject} {each}{if_unavailable}", transient=True)
-        if each.startswith(TRANSIENT_PREFIXES)
+        if isinstance(each, Outage)
         else Precondition(False, f"{subject} {each}")
         for each in problems
     ]

@@ -21,7 +21,7 @@ class LagTracker:
         self._lock = Lock()
         self.mirror_revision = self.source_revision = mirror_revision
         self.transactions = 0  # number of replicated transactions
-        self.written_at = time.monotonic()  # when the last put arrived from kine, or when replication started
+        self.written_at = time.monotonic()  # when the last client write arrived from kine, or when replication started
         self._requested_at: float | None = None
         self._repeated = 0.0
         self._responses: deque[tuple[float, int]] = deque(maxlen=256)  # (request time, source revision)

@@ -87,7 +87,13 @@ class SourceReplicator:
         gapless = self.state_file.get("is_etcd", True)
         session = self._session = ReplicationSession(self.source, self.member, self.leases, self.lag, gapless)
         if not self._work.stopped.is_set():  # ``request_stop`` may have run before this session existed
-            session.run(self._work.mark_recovered)
+            session.run(self._on_watch_healthy)
+
+    def _on_watch_healthy(self) -> None:
+        assert self.lag is not None and self._work is not None
+        self._work.mark_recovered()
+        if not self.lag.revisions:
+            self.resync.reset_count()
 
     def _handle_failure(self, problem: Exception) -> float:
         if isinstance(problem, (SourceCompacted, Diverged)):

@@ -1,11 +1,4 @@
-"""Watch all keys of the source cluster, and apply each transaction to the pyetcd member in order.
-
-If the member is at revision 100, the watch starts at revision 100 instead of 101. Events that the member already has
-are skipped. This overlap prevents a silent loss of events if the source cluster has compacted at exactly revision 101:
-
-- A watch from revision 101 would succeed, although the compaction may have removed that revision's deletions.
-- A watch from revision 100 fails with a compaction error, so the gap is detected.
-"""
+"""Watch all keys of the source cluster, and apply each transaction to the pyetcd member in order."""
 
 from __future__ import annotations
 
@@ -21,8 +14,9 @@ from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import WATCH, ClusterClient, error_message
-from pyetcd.remote_cluster.errors import ClusterUnavailable, Diverged, SourceCompacted
-from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler
+from pyetcd.remote_cluster.errors import ClusterUnavailable, Diverged
+from pyetcd.remote_cluster.kine import is_client_write
+from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler, check_readable, raise_if_ended
 
 from ..mirror_interface import Replica
 from .lag import LagTracker
@@ -54,7 +48,7 @@ class ReplicationSession:
         self.leases = leases
         self.lag = lag
         self.endpoint = source.endpoint
-        self.transactions = TransactionAssembler(replica.revision, gapless)
+        self.transactions = TransactionAssembler(replica.revision, gapless, self._check_readable)
         self._inbox: queue.Queue[Any] = queue.Queue(MAX_PENDING)
         self._outbox: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._last_response_at = time.monotonic()
@@ -99,11 +93,7 @@ class ReplicationSession:
     # -- requests to the source -------------------------------------------------------------------------------------
 
     def _requests(self) -> Iterator[bytes]:
-        end, start = self.source.end_of_keys, self.transactions.last_revision
-        create = rpc.WatchCreateRequest(
-            key=b"\0", range_end=end, start_revision=start, progress_notify=True, fragment=True
-        )
-        yield rpc.WatchRequest(create_request=create).SerializeToString()
+        yield self.transactions.create_request(self.source.end_of_keys, progress_notify=True).SerializeToString()
         progress = rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()).SerializeToString()
         attempts = 0
         while not self._stopped.is_set():
@@ -149,24 +139,19 @@ class ReplicationSession:
             failure = error
         self._inbox.put(failure)
 
+    def _check_readable(self, revision: int) -> None:
+        if not self.source.is_kine:  # kine has one event per revision, so it cannot deliver a part of a revision.
+            check_readable(self.source, self.endpoint, revision)
+
     def _handle_response(self, response: rpc.WatchResponse) -> None:
         if response.created:  # the stream may be on a new connection
             self.source.has_quorum = self._is_created = True  # the watch requires a leader
             self.source.identity.check_still_same(self.endpoint)
-        if response.compact_revision:
-            raise SourceCompacted(
-                f"the source has compacted up to revision {response.compact_revision}, but the mirror has only "
-                f"reached revision {self.transactions.last_revision}"
-            )
-        if response.canceled:
-            self.source.discard_tokens()
-            raise ClusterUnavailable(
-                f"{self.endpoint} canceled the watch: {response.cancel_reason or 'no reason given'}"
-            )
+        raise_if_ended(self.source, self.endpoint, response)
         for event in response.events if self.source.is_kine else ():
-            if event.type == kvpb.Event.PUT:
+            if is_client_write(event):
                 self.lag.written_at = time.monotonic()
-            else:  # kine can report the lease of a deleted key
+            if event.type == kvpb.Event.DELETE:  # kine can report the lease of a deleted key
                 event.kv.lease = 0
         for transaction in self.transactions.feed(response):
             self._inbox.put(transaction)

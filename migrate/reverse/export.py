@@ -34,6 +34,7 @@ from ..replication.compaction_sync import sync_compaction
 from ..replication.lag import LagTracker
 from ..replication.watch_session import ReplicationSession
 from ..state_file import StateFile
+from ..states import StateRecord
 from .export_reader import RemoteSource, check_same_prefix, prefix_range
 from .leases import LeaseReplicator
 from .reconcile import reconcile
@@ -362,6 +363,6 @@ class Export:
         An error while saving is not fatal, because ``_find_position`` can work out where to resume after a restart.
         """
         self._saved_at = time.monotonic()
-        values = {"position": self.position, "lockstep": self.lockstep, "prefix_hex": self.prefix.hex() or None}
-        values |= {**self.source.identity.as_dict(), **self.target.identity.as_dict()}
-        self.errors.attempt(SAVE_STATE, lambda: self.state_file.save(**values))
+        values = StateRecord(position=self.position, lockstep=self.lockstep, prefix_hex=self.prefix.hex() or None)
+        identities = {**self.source.identity.as_dict(), **self.target.identity.as_dict()}
+        self.errors.attempt(SAVE_STATE, lambda: self.state_file.save(**values, **identities))

@@ -7,8 +7,8 @@ from typing import Any
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.pages import FIRST_PAGE_KEYS, read_pages
 
-from ..compare.diff import PAGE_KEYS
 from ..mirror_interface import ReplicationSource
 from .leases import LeaseReplicator
 from .target_writer import write
@@ -40,14 +40,17 @@ def reconcile(
         Compacted: If ``original`` is a local pyetcd member and compacts the revision that is being read.
     """
     revision = original.revision
-    start: bytes | None = key_range[0]
-    while start is not None:
-        local = rpc.RangeResponse.FromString(
-            original.range(rpc.RangeRequest(key=start, range_end=key_range[1], limit=PAGE_KEYS, revision=revision))
-        )
-        end = local.kvs[-1].key + b"\0" if local.more else None
-        remote = cluster.range(rpc.RangeRequest(key=start, range_end=end or key_range[1])).kvs
-        write(cluster, _differences(remote, local.kvs, leases, should_keep))
+    start, range_end = key_range
+
+    def read_original(request: rpc.RangeRequest) -> rpc.RangeResponse:
+        return rpc.RangeResponse.FromString(original.range(request))
+
+    for local in read_pages(read_original, start, range_end, revision=lambda: revision):
+        end, expected = local.kvs[-1].key + b"\0" if local.more else range_end, list(local.kvs)
+        for remote in read_pages(cluster.range, start, end, max(len(expected), FIRST_PAGE_KEYS)):
+            covered = sum(kv.key <= remote.kvs[-1].key for kv in expected) if remote.more else len(expected)
+            write(cluster, _differences(remote.kvs, expected[:covered], leases, should_keep))
+            del expected[:covered]
         start = end
     return revision
 

@@ -32,6 +32,7 @@ from ..compare.hashes import compare_hashes, same_history
 from ..errors import MigrateError
 from ..mirror_interface import MirrorMember
 from ..state_file import StateFile
+from ..states import StateRecord
 from .leases import LeaseReplicator, primary_lease_id
 from .reconcile import reconcile
 from .save_overwritten_values import ReplacedKeys
@@ -288,10 +289,15 @@ class ReverseReplicator:
         cluster.
         """
         self._saved_at = time.monotonic()
-        values = {"reverse_at": self.position, "lockstep": self.lockstep, "foreign_writes": self.external_writes}
-        values |= {"unmended": self.needs_reconcile, **self.old_cluster.identity.as_dict()}
-        if any(self.state_file.get(name) != value for name, value in values.items()):
-            self.errors.attempt(SAVE_STATE, lambda: self.state_file.save(**values))
+        values = StateRecord(
+            reverse_at=self.position,
+            lockstep=self.lockstep,
+            foreign_writes=self.external_writes,
+            unmended=self.needs_reconcile,
+        )
+        identity = self.old_cluster.identity.as_dict()
+        if not {**values, **identity}.items() <= self.state_file.as_dict().items():
+            self.errors.attempt(SAVE_STATE, lambda: self.state_file.save(**values, **identity))
 
     def status(self) -> dict[str, Any]:
         """Return a status dictionary with the last replicated revision and the lag.

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any, Protocol
 
 import grpc
@@ -11,23 +12,12 @@ import grpc
 from pyetcd.grpc_client.batched_stream import BatchedStream
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import RANGE, WATCH, ClusterClient, error_message, is_compacted
-from .errors import ClusterError, ClusterUnavailable, TimelineChanged, WrongCluster
+from .client import WATCH, ClusterClient, error_message
+from .errors import ClusterUnavailable, RevisionGap, TimelineChanged, WrongCluster
+from .errors import WatchCompacted as WatchCompacted
 from .recent_errors import ErrorTracker
 from .supervised_thread import SupervisedThread
-
-EVERYTHING = b"\0"
-
-
-class WatchCompacted(Exception):
-    """The error raised when a cluster compacts revisions before the watch has received them.
-
-    ``compact_revision`` is the oldest revision that the cluster still has.
-    """
-
-    def __init__(self, compact_revision: int) -> None:
-        super().__init__(f"the source cluster has compacted its history up to revision {compact_revision}")
-        self.compact_revision = compact_revision
+from .transactions import TransactionAssembler, check_readable, raise_if_ended
 
 
 class ChangeSink(Protocol):
@@ -101,8 +91,6 @@ class ChangeStream:
         self.guard = guard
         self.fatal_error: WatchCompacted | TimelineChanged | None = None
         self._call: BatchedStream | None = None
-        self._is_known_complete = True
-        self._partial_events: list[Any] = []
         self._work = SupervisedThread("watching the source cluster", self._run_watch, errors)
         self._work.start()
 
@@ -135,13 +123,9 @@ class ChangeStream:
 
     def _watch(self, endpoint: str) -> None:
         """Open one watch at ``endpoint``, starting at the last received revision, and process its responses."""
-        # Do not start at the next revision. If the source has compacted exactly at that revision, the watch could
-        # silently miss some of its events. A watch that starts one revision earlier reports the compaction.
-        self._is_known_complete, self._partial_events = True, []
-        create = rpc.WatchCreateRequest(
-            key=EVERYTHING, range_end=EVERYTHING, start_revision=max(self.buffer.last, 1), fragment=True
-        )
-        self._call = self.source.batched_stream(WATCH, rpc.WatchRequest(create_request=create))
+        check = partial(check_readable, self.source, endpoint)
+        assembler = TransactionAssembler(self.buffer.last, True, check, self._check_same_history)
+        self._call = self.source.batched_stream(WATCH, assembler.create_request())
         if self._work.stopped.is_set():  # ``stop`` ran before there was a watch to cancel
             return
         for bodies in self._call:
@@ -149,74 +133,27 @@ class ChangeStream:
             for body in bodies:
                 if self._work.stopped.is_set():
                     return
-                self._handle_response(endpoint, timestamp, body)
+                self._handle_response(assembler, endpoint, timestamp, body)
 
-    def _handle_response(self, endpoint: str, timestamp: int, body: bytes) -> None:
+    def _handle_response(self, assembler: TransactionAssembler, endpoint: str, timestamp: int, body: bytes) -> None:
         response = rpc.WatchResponse.FromString(body)
-        events: Sequence[Any] = response.events
-        if not events:
+        if assembler.accept_whole(response):
+            self.buffer.add(timestamp, assembler.last_revision, body)
+        elif not response.events:
             self._handle_notification(endpoint, response)
-            return
-        if response.fragment or self._partial_events:
-            events = self._complete_revisions(events, response.fragment)
-        elif events[0].kv.mod_revision == events[-1].kv.mod_revision == self.buffer.last + 1:
-            self.buffer.add(timestamp, self.buffer.last + 1, body)
-            events = []
-        if events:
-            if not self._is_known_complete:
-                self._check_not_compacted(endpoint)
-            self._buffer_revisions(timestamp, events)
-        self._is_known_complete = response.fragment  # the member may read the next response from its history
+        else:
+            try:
+                events = [event for each in assembler.feed(response) for event in each.events]
+            except RevisionGap as gap:
+                raise WatchCompacted(gap.revision) from None
+            if events:
+                self.buffer.add(
+                    timestamp, assembler.last_revision, rpc.WatchResponse(events=events).SerializeToString()
+                )
 
-    def _complete_revisions(self, events: Sequence[Any], is_fragment: bool) -> Sequence[Any]:
-        """Return the watch events of all revisions that have arrived completely.
-
-        ``is_fragment`` is true if the server has split a watch response and more parts will follow. In that case, the
-        last revision in ``events`` may be incomplete. This method keeps that revision's events and returns them in a
-        later call.
-        """
-        events = [*self._partial_events, *events]
-        end = events[-1].kv.mod_revision if is_fragment else events[-1].kv.mod_revision + 1
-        self._partial_events = [event for event in events if event.kv.mod_revision >= end]
-        return [event for event in events if event.kv.mod_revision < end]
-
-    def _check_not_compacted(self, endpoint: str) -> None:
-        """Raise ClusterUnavailable if the watch's last received revision has been compacted at ``endpoint``.
-
-        The check is needed because a compaction can make a lagging watch lose events without any error.
-        """
-        # Events can be lost if the member compacts exactly at the next revision that the watch needs.
-        # After ClusterUnavailable, the stream opens a new watch at ``self.buffer.last``, and that watch fails as
-        # compacted.
-        request = rpc.RangeRequest(key=b"\0", revision=self.buffer.last, count_only=True, serializable=True)
-        try:
-            self.source.call(RANGE, request, rpc.RangeResponse.FromString, endpoint=endpoint)
-        except grpc.RpcError as error:
-            if is_compacted(error):
-                raise ClusterUnavailable("the revision history was compacted before the watch caught up") from None
-            raise
-
-    def _buffer_revisions(self, timestamp: int, events: Sequence[Any]) -> None:
-        """Append watch events to ``self.buffer``, except for the events of revisions that were already added.
-
-        Raises:
-            TimelineChanged: If a revision that was already added arrives again with different events.
-            WatchCompacted: If a revision is missing, which means that a compaction has removed it.
-        """
-        known, last, fresh = [], self.buffer.last, []
-        for event in events:
-            revision = event.kv.mod_revision
-            if revision <= self.buffer.last:
-                known.append(event)
-                continue
-            if revision > last + 1:
-                raise WatchCompacted(revision)
-            last = revision
-            fresh.append(event)
-        if known and not self.buffer.ends_with(known):
+    def _check_same_history(self, repeated: list[Any]) -> None:
+        if not self.buffer.ends_with(repeated):
             raise TimelineChanged
-        if fresh:
-            self.buffer.add(timestamp, last, rpc.WatchResponse(events=fresh).SerializeToString())
 
     def _handle_notification(self, endpoint: str, response: rpc.WatchResponse) -> None:
         if response.header.cluster_id != self.cluster_id:
@@ -224,10 +161,7 @@ class ChangeStream:
                 f"{endpoint} now belongs to cluster {response.header.cluster_id:x} instead of cluster "
                 f"{self.cluster_id:x}. Check the URLs of the members"
             )
-        if response.compact_revision:
-            raise WatchCompacted(response.compact_revision)
-        if response.canceled:
-            raise ClusterError(f"{endpoint} canceled the watch: {response.cancel_reason or 'no reason was reported'}")
+        raise_if_ended(self.source, endpoint, response)
         self._work.mark_recovered()
 
 

@@ -20,6 +20,7 @@ from .connection_settings import AccessSettings as AccessSettings  # Callers imp
 from .connection_settings import read_endpoints
 from .endpoint_check import IdentityCheck, NoIdentityCheck
 from .errors import ClusterUnavailable, WrongCluster
+from .fatal_reads import FatalReads
 
 T = TypeVar("T")
 TIMEOUT = 7.0  # seconds for one unary call
@@ -76,6 +77,7 @@ class ClusterClient:
         self.identity: IdentityCheck = NoIdentityCheck()
         self.has_comparable_history = True  # False if the mirror was copied key by key, so that hashes cannot match
         self.is_kine, self.has_quorum = False, True
+        self._fatal_reads = FatalReads(self._addresses)
         self._current = 0
         self._tokens: dict[str, str] = {}  # by user
         self._responded = threading.Event()
@@ -193,6 +195,7 @@ class ClusterClient:
         Raises:
             grpc.RpcError: If the cluster returns an error that a retry cannot fix.
             ClusterUnavailable: If no attempt succeeds in time.
+            MemberExited: If the request is a read that may have crashed a member.
             WrongCluster: If the endpoint belongs to a different cluster, or if its identity cannot be verified.
         """
         began = time.monotonic()
@@ -243,10 +246,14 @@ class ClusterClient:
         elif path == RANGE and not self.has_quorum:
             request = rpc.RangeRequest.FromString(request.SerializeToString())
             request.serializable = True
+        if path == RANGE:
+            self._fatal_reads.check(endpoint, request)
         method = self._channels[endpoint].unary_unary(path)
         try:
             body: bytes = method(request.SerializeToString(), metadata=metadata, timeout=timeout)
         except grpc.RpcError as error:
+            if path == RANGE:
+                self._fatal_reads.record(endpoint, request, error)
             self.record_failure(endpoint, error)
             raise
         self._responded.set()

@@ -12,6 +12,7 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .client import ClusterClient, error_message, is_compacted
+from .errors import MemberExited
 
 MAX_CHANGES = 16
 ModRevisions = dict[bytes, int]
@@ -88,12 +89,14 @@ def read_mod_revision(cluster: ClusterClient, key: bytes, revision: int = 0) -> 
 
 
 def has_change(cluster: ClusterClient, key: bytes, revision: int) -> bool | None:
-    """Return whether ``key`` was written at ``revision``, or None if the cluster has compacted that revision."""
-    now = read_mod_revision(cluster, key)
-    if 0 < now <= revision:
-        return now == revision
+    """Return whether ``key`` was written at ``revision``, or None if that revision cannot be read."""
     try:
+        now = read_mod_revision(cluster, key)
+        if 0 < now <= revision:
+            return now == revision
         return read_mod_revision(cluster, key, revision) == revision
+    except MemberExited:
+        return None
     except grpc.RpcError as error:
         if "future revision" in error_message(error):
             return False

@@ -33,7 +33,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from .client import TXN, ClusterClient
 from .cluster_fingerprint import MAX_CHANGES, ClusterFingerprint, ModRevisions, has_change, read_mod_revision
 from .endpoint_check import EXPIRING_RPCS, READS
-from .errors import ClusterError, ClusterUnavailable, UnverifiedCluster, WrongCluster
+from .errors import ClusterError, ClusterUnavailable, MemberExited, UnverifiedCluster, WrongCluster
 from .track_external_writes import ExternalWrites
 
 CHECK_VALID_SECONDS = 0.2
@@ -46,10 +46,10 @@ SharesHistory = Callable[[ClusterClient], bool | None]
 class IdentityStore(Protocol):
     """The interface of a state file that stores named values on disk."""
 
-    def get(self, name: str, default: Any = None) -> Any:
+    def get(self, name: Any, default: Any = None) -> Any:
         """Return the value of ``name``, or the default."""
 
-    def save(self, **values: Any) -> None:
+    def save(self, *_: Any, **values: Any) -> None:
         """Save each keyword argument on disk under its name. A value of None deletes the saved value.
 
         Raises OSError if the values cannot be written.
@@ -274,6 +274,10 @@ class ClusterIdentity:
                 f"the server at this endpoint is at revision {header.revision}, but the expected cluster had already "
                 f"reached revision {before}",
             )
+        with self._verify_lock:  # Read keys from one member at a time, in case a read crashes the member.
+            self._verify_history(cluster, endpoint, header)
+
+    def _verify_history(self, cluster: ClusterClient, endpoint: str, header: rpc.ResponseHeader) -> None:
         recognized = self._has_known_change(cluster, endpoint, header) or self._is_empty(cluster)
         shares = self._compare_history(endpoint)
         if shares is False:
@@ -284,7 +288,8 @@ class ClusterIdentity:
             raise UnverifiedCluster(
                 f"cannot verify that {endpoint} belongs to the cluster that {self.operation} uses. {self.advice()}"
             )
-        self.update_fingerprint(cluster)
+        with suppress(MemberExited):
+            self.update_fingerprint(cluster)
         with suppress(OSError):  # the previously saved record also identifies this cluster
             self.state_file.save(**self.as_dict())
         self._verified.add(endpoint)
@@ -345,7 +350,7 @@ class ClusterIdentity:
     def _compare_history(self, endpoint: str) -> bool | None:
         try:
             return self.shares_history(self.client.for_endpoint(endpoint, self.client.retry_timeout))
-        except ClusterUnavailable:  # hashing may time out, and the next request detects a lost connection anyway
+        except (ClusterUnavailable, MemberExited):  # Hashing may time out. The next request detects a lost connection.
             return None
 
     def _latest_first(self) -> list[tuple[bytes, int]]:

@@ -26,6 +26,29 @@ class Diverged(ClusterError):
     """The replicated data differs from the source cluster, so the data must be copied again."""
 
 
+class WatchCompacted(SourceCompacted):
+    """The cluster has compacted revisions before a watch received them.
+
+    ``compact_revision`` is the oldest revision that the cluster still has.
+    """
+
+    def __init__(self, compact_revision: int) -> None:
+        super().__init__(f"the source cluster has compacted its history up to revision {compact_revision}")
+        self.compact_revision = compact_revision
+
+
+class RevisionGap(Diverged):
+    """A watch skipped the revisions between ``last`` and ``revision``."""
+
+    def __init__(self, last: int, revision: int) -> None:
+        super().__init__(f"the watch on the source skipped from revision {last} to {revision}, so changes are missing")
+        self.revision = revision
+
+
+class MemberExited(ClusterError):
+    """A read was not sent, because another member exited while it was reading the same keys."""
+
+
 class TimelineChanged(Exception):
     """The source cluster was restored from an older backup, so its new writes reuse earlier revision numbers."""
 

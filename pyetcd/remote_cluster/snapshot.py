@@ -19,10 +19,37 @@ from .errors import ClusterError, ClusterUnavailable
 from .progress_meter import Progress
 
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
+MAX_DOWNLOADS = 3
+"""How often in a row a command tries to download all data before it gives up or pauses."""
+MAX_RETRY_SECONDS = 900.0
 
 
 class SnapshotUnsupported(ClusterError):
     """The cluster does not implement the Snapshot RPC."""
+
+
+class DownloadInterrupted(ClusterUnavailable):
+    """A snapshot download failed after the cluster had sent a part of the data."""
+
+
+class DownloadBackoff:
+    """The retry delay of a background task that must not give up. The delay doubles after each wasted download."""
+
+    def __init__(self, progress: Progress, seconds: float) -> None:
+        self._progress = progress
+        self._first = seconds
+        self.reset()
+
+    def reset(self) -> None:
+        """Record that the task has succeeded."""
+        self._seen, self._next = self._progress.cumulative, self._first
+
+    def __call__(self, _problem: Exception) -> float:
+        if self._progress.cumulative == self._seen:  # The attempt put no load on the cluster.
+            return self._first
+        seconds = self._next
+        self._seen, self._next = self._progress.cumulative, min(2 * seconds, MAX_RETRY_SECONDS)
+        return seconds
 
 
 def download_snapshot(source: ClusterClient, target: Path, progress: Progress) -> None:
@@ -41,7 +68,7 @@ def stream_snapshot(source: ClusterClient, save: Callable[[Iterator[bytes]], Non
         SnapshotUnsupported: If the server does not implement the Snapshot RPC.
         ClusterError: If the server rejects the request, or if the data does not match the snapshot's SHA-256 checksum.
     """
-    problem = ""
+    problem, before = "", progress.cumulative
     for _ in source.endpoints:
         endpoint = source.endpoint
         try:
@@ -59,7 +86,8 @@ def stream_snapshot(source: ClusterClient, save: Callable[[Iterator[bytes]], Non
             if not is_retryable(error):
                 raise ClusterError(f"{endpoint} rejected the snapshot request: {error_message(error)}") from None
         source.next_endpoint(endpoint)
-    raise ClusterUnavailable(f"cannot download a snapshot from any endpoint; last error: {problem}")
+    kind = DownloadInterrupted if progress.cumulative > before else ClusterUnavailable
+    raise kind(f"cannot download a snapshot from any endpoint; last error: {problem}")
 
 
 def _save(target: Path, chunks: Iterator[bytes]) -> None:

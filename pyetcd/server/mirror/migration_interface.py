@@ -183,6 +183,19 @@ class MirrorControl:
 
         return self._run_on_loop(read)
 
+    def page_limit(self, key: bytes, max_keys: int, max_bytes: int) -> int:
+
+        def measure() -> int:
+            request = rpc.RangeRequest(key=key, range_end=b"\0", limit=max_keys)
+            while request.limit:
+                result = self._member.store.range(to_query(request))  # The result refers to the values without a copy.
+                if len(result.kvs) <= max_bytes:
+                    return min(request.limit, result.count)
+                request.limit //= 2
+            return 0
+
+        return self._run_on_loop(measure)
+
     def hash_kv(self, revision: int) -> tuple[int, int]:
         future: Future[tuple[int, int]] = Future()
 
