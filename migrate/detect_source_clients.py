@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
 from dataclasses import asdict, dataclass, field
 from typing import Any
@@ -206,17 +206,19 @@ def _interval(ttl: int) -> float:
     return ttl / RENEWALS_PER_TTL
 
 
-def observe_usage(source: ClusterClient, own_watches: int = 0) -> SourceUsage:
+def observe_usage(
+    source: ClusterClient, own_watches: int = 0, own_renewals: Callable[[], int] = lambda: 0
+) -> SourceUsage:
     """Observe the source cluster's metrics and leases for a few seconds, and summarize the client activity.
 
     The function does not write to the cluster. ``own_watches`` is the number of watch streams that the caller has open.
-    The summary excludes those streams.
+    ``own_renewals`` returns the same number for lease renewal streams. The summary excludes those streams.
 
     Raises ClusterUnavailable if the cluster does not respond, and grpc.RpcError if the cluster rejects a request.
     """
     with closing(MemberMetrics(source)) as metrics:
         ids, detector, readings = lease_ids(source)[:MAX_LEASES], RenewalDetector(), [metrics.read()]
-        began = time.monotonic()
+        began, renewals = time.monotonic(), own_renewals()
         while True:
             requested = time.monotonic()
             detector.add(describe_leases(source, ids), requested, time.monotonic())
@@ -224,7 +226,7 @@ def observe_usage(source: ClusterClient, own_watches: int = 0) -> SourceUsage:
                 break
             time.sleep(POLL_SECONDS)
             readings.append(metrics.read())
-    counted = count_requests(readings, own_watches)
+    counted = count_requests(readings, own_watches, max(renewals, own_renewals()))
     renewed = _with_keys(source, detector.renewed)
     # A lease with a long TTL is rarely renewed during the observation. Report it if a renewal stream is unexplained.
     streams, calls = counted["direct_streams"].get("LeaseKeepAlive", 0), counted["calls"].get("LeaseKeepAlive", 0)
@@ -238,12 +240,13 @@ def observe_usage(source: ClusterClient, own_watches: int = 0) -> SourceUsage:
     )
 
 
-def count_requests(readings: Sequence[dict[str, Counters]], own_watches: int) -> dict[str, Any]:
+def count_requests(readings: Sequence[dict[str, Counters]], own_watches: int, own_renewals: int = 0) -> dict[str, Any]:
     """Count the client requests and the open client streams on the source cluster.
 
     Args:
         readings: Samples of the members' request counters, oldest first.
         own_watches: The number of watch streams that the caller has open. These streams are not counted.
+        own_renewals: The same number for lease renewal streams.
 
     Returns:
         Keyword arguments for SourceUsage.
@@ -255,14 +258,14 @@ def count_requests(readings: Sequence[dict[str, Counters]], own_watches: int) ->
     totals = [_total(reading[member] for member in members) for reading in readings]
     first, last = totals[0], totals[-1]
     del last.requests[CLIENT_VERSION]
-    # The minimum excludes short streams, such as the renewals that a mirror forwards.
+    # The minimum excludes short streams, such as the renewals that a cutover sends.
     streams = Counter({name: min(each.started[name] - each.handled[name] for each in totals) for name in STREAMS})
     return {
         "observed_members": len(members),
         "calls": dict(last.started),
         "client_versions": dict(last.requests),
         "direct_requests": dict(last.requests - first.requests),
-        "direct_streams": dict(streams - Counter(Watch=own_watches)),
+        "direct_streams": dict(streams - Counter(Watch=own_watches, LeaseKeepAlive=own_renewals)),
     }
 
 

@@ -22,7 +22,8 @@ import grpc
 from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient, error_message
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, Log
-from pyetcd.remote_cluster.supervised_thread import SupervisedThread, run_or_retry_later
+from pyetcd.remote_cluster.snapshot import DownloadBackoff
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread, run_or_retry_later
 
 from .background_task_names import HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY, UNFENCE
 from .compare.verify import Verification
@@ -38,11 +39,11 @@ from .cutover.unblock_source_after_crash import UNFENCE_TIMEOUT_SECONDS, leftove
 from .errors import MigrateError
 from .mirror_interface import DataDirBuilder, MirrorMember
 from .options import MigrationOptions
+from .replication.access_guard import AccessGuard
 from .replication.auth_sync import AuthSync
 from .replication.compaction_sync import sync_compaction
 from .replication.lease_sync import LeaseSync
 from .replication.source_replicator import SourceReplicator
-from .replication.write_forwarding import WriteForwarder
 from .replication_direction import Replication
 from .state_file import StateFile
 from .states import PRIMARY_STATES, State
@@ -160,6 +161,8 @@ class Migration:
 
         This method is called on the event loop thread of ``member``, once the member is serving clients.
         """
+        if self.state_file.state not in PRIMARY_STATES:
+            member.set_suspended(self.state_file.get("suspended", ""))
         work = MIRROR_STARTUP, partial(self._run, member), self.errors
         threading.Thread(target=run_or_retry_later, args=work, name="migration", daemon=True).start()
 
@@ -182,7 +185,7 @@ class Migration:
         self.source.has_comparable_history = self.state_file.get("base") != "range"
         replication = self.coordinator.replication = self._build_replication(member)
         self.identity.mark_unverified()  # verify again, now that there is a history to compare
-        member.forward_to(WriteForwarder(self.source))
+        member.forward_to(replication.forwarder)
         if self.state_file.state not in PRIMARY_STATES:
             replication.fence_member()
             try:
@@ -207,7 +210,9 @@ class Migration:
             self._copy_again, partial(self._request_restart, member), self.errors, self.state_file, self.progress
         )
         replicator = SourceReplicator(leases, users, self.state_file, resync, self.errors)
-        return Replication(replicator, self.fence, self._lock, forwards=self.options.forward_writes)
+        backoff = DownloadBackoff(self._auth.progress, RETRY_INTERVAL_SECONDS)
+        access = AccessGuard(users, self.state_file, self._lock, self.errors, backoff)
+        return Replication(replicator, self.fence, self._lock, access, forwards=self.options.forward_writes)
 
     def _copy_again(self) -> None:
         if self.state_file.state is not State.DONE:  # a forced cutover can overtake a new copy
@@ -227,12 +232,7 @@ class Migration:
         tasks: list[tuple[str, float, Callable[[], object], Container[State]]] = [
             ("leases of the source", LEASE_SECONDS, replicator.leases.refresh, WHILE_FOLLOWING),
             ("compactions of the source", COMPACTION_SECONDS, compactions, WHILE_FOLLOWING),
-            (
-                "users and roles of the source",
-                AUTH_SECONDS,
-                partial(self._refresh_users, replicator.users),
-                WHILE_FOLLOWING,
-            ),
+            ("users and roles of the source", AUTH_SECONDS, replication.access.refresh, frozenset(State)),
             (SOURCE_IDENTITY, REFRESH_SECONDS, self.identity.refresh, WHILE_FOLLOWING),
             (UNFENCE, FENCE_SECONDS, self.fence.remove_unless_needed, frozenset(State)),
         ]
@@ -263,10 +263,6 @@ class Migration:
                 if states is WHILE_FOLLOWING:  # these tasks copy data from the source
                     self.identity.check_still_same()
                 task()
-
-    def _refresh_users(self, users: AuthSync) -> None:
-        if users.refresh():
-            self.log.info("mirror: replicated the changed users and roles")
 
     # -- commands ----------------------------------------------------------------------------------------------------
 

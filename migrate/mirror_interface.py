@@ -100,6 +100,12 @@ class MirrorMember(Replica, ReplicationSource, Protocol):
         Raises Compacted if revision ``after + 1`` is older than the compact revision.
         """
 
+    def set_suspended(self, reason: str) -> None:
+        """End all client streams, and reject all requests with the message ``reason``.
+
+        An empty ``reason`` ends the suspension, and so does ``accept_writes``. The event loop may call this method.
+        """
+
     def set_write_policy(self, policy: str) -> None:
         """Set how the member handles client writes.
 

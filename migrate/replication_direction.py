@@ -16,7 +16,9 @@ from .compare.hashes import same_history
 from .cutover.fence_removal import ActiveFence
 from .cutover.health import HealthMonitor
 from .cutover.operation_mutex import OperationLock
+from .replication.access_guard import AccessGuard
 from .replication.source_replicator import SourceReplicator
+from .replication.write_forwarding import WriteForwarder
 from .reverse.reverse_replication import ReverseReplicator
 from .states import State, StateRecord
 
@@ -33,7 +35,13 @@ class Replication:
     """
 
     def __init__(
-        self, replicator: SourceReplicator, fence: ActiveFence, lock: OperationLock, *, forwards: bool
+        self,
+        replicator: SourceReplicator,
+        fence: ActiveFence,
+        lock: OperationLock,
+        access: AccessGuard,
+        *,
+        forwards: bool,
     ) -> None:
         self.replicator = replicator
         self.fence = fence
@@ -44,6 +52,8 @@ class Replication:
         self.state_file = replicator.state_file
         self.errors = replicator.errors
         self.log = replicator.errors.log
+        self.access = access
+        self.forwarder = WriteForwarder(self.source, access.is_login_only_a_fence, access.confirm_permissions)
         self.health = HealthMonitor(self.source, self.member, fence.migration_lock)
         self.reverse: ReverseReplicator | None = None
 

@@ -24,7 +24,7 @@ class AuthReader:
         self._source = source
         self._state_file = state_file
         self._builder = builder
-        self._max_rate = max_rate
+        self.progress = Progress(max_rate)
         self._lock = Lock()
 
     def read(self) -> MirroredAuth:
@@ -39,7 +39,8 @@ class AuthReader:
         # All threads download to the same file.
         with self._lock:
             try:
-                download_snapshot(self._source, snapshot, Progress(self._max_rate))
+                self.progress.begin_phase("downloading")
+                download_snapshot(self._source, snapshot, self.progress)
                 return self._builder.read_auth(snapshot)
             finally:
                 snapshot.unlink(missing_ok=True)

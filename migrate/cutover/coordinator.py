@@ -87,7 +87,7 @@ class CutoverCoordinator:
         if replication.source.is_kine:
             return {"warnings": [KINE_WARNING]}
         try:
-            usage = observe_usage(replication.source, own_watches=1)
+            usage = observe_usage(replication.source, own_watches=1, own_renewals=replication.forwarder.count_streams)
             auth_enabled = replication.member.auth().enabled
         except EXPECTED_ERRORS as error:
             return {"warnings": [f"Cannot determine whether clients still use the source: {describe_error(error)}"]}

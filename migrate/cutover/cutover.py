@@ -188,7 +188,12 @@ class Cutover:
         spent = time.monotonic() - self._began
         report = {"revision": last, "hash": hashes, "leases": len(remaining), "fence": self.options.fence}
         self.state_file.commit_state(
-            State.REVERSING, cutover={**report, "at": time.time()}, reverse_at=last, lockstep=True, closed=None
+            State.REVERSING,
+            cutover={**report, "at": time.time()},
+            reverse_at=last,
+            lockstep=True,
+            closed=None,
+            suspended=None,
         )
         return report, {each: max(seconds - spent, 1.0) for each, seconds in remaining.items()}
 

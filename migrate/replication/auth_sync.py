@@ -44,9 +44,9 @@ class AuthSync:
         self.source.identity.check_still_same()  # check that the responses came from the source
         self.member.apply_changes([mirror.MirrorRequest(auth=auth).SerializeToString()])
 
-    def source_status(self) -> tuple[bool, int] | None:
+    def source_status(self, *, backs_off: bool = False) -> tuple[bool, int] | None:
         """Return ``(authentication enabled, auth revision)`` for the source cluster, or None if unknown."""
-        return self._poller.status(fresh=True)
+        return self._poller.status(fresh=True, backs_off=backs_off)
 
     def is_up_to_date(self) -> bool:
         """Return whether the pyetcd member has the source cluster's current users and roles.

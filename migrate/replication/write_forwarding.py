@@ -5,28 +5,77 @@ This module also fetches the source cluster's current revision, which linearizab
 
 from __future__ import annotations
 
-import threading
+import time
+from collections import deque
 from collections.abc import Callable
-from typing import Any
+from concurrent.futures import Future
+from functools import partial
+from itertools import groupby
+from typing import Any, NamedTuple
 
 import grpc
+from pyetcd.remote_cluster.auth import is_access_denied
 from pyetcd.remote_cluster.client import ClusterClient, error_message, is_retryable
-from pyetcd.remote_cluster.leases import KEEP_ALIVE
 from pyetcd.remote_cluster.recent_errors import describe_error
 
+from .batch_workers import BatchWorkers
+from .renewal_stream import RenewalStream
+
 UNAVAILABLE = 14
+CANCELED = "etcdserver: the forwarded request was canceled"
 OnResponse = Callable[[bytes, int, str], object]
 OnRevision = Callable[[int, str], object]
+RENEWAL_STREAMS = 8  # etcd handles the renewals of one stream one at a time, and an expired lease delays the others.
+RENEWAL_BATCH = 32
+RENEWAL_ATTEMPTS = 2
+MAX_QUEUED_RENEWALS = 100_000
+CONFIRM_PAUSE_SECONDS = 0.1  # Each confirmation of the permissions may read the source's metrics.
+
+
+class _Write(NamedTuple):
+    path: str
+    message: bytes
+    on_response: OnResponse
+    canceled: Future[None]
+
+
+class _Renewal(NamedTuple):
+    lease: int
+    is_authorized: bool
+    on_response: OnResponse
 
 
 class WriteForwarder:
-    """Forwards client requests from the new pyetcd member to the source cluster during a migration.
+    """Forwards client requests from the new pyetcd member to the source cluster, with a fixed number of threads.
 
-    A failed request is never retried, because only the client knows whether a retry is safe.
+    Requests do not carry the migration's identity, so the source rejects them as soon as it enables authentication. A
+    failed write is never retried, because only the client knows whether a retry is safe.
+
+    Args:
+        source: The client for the source cluster.
+        is_fenced: A function that returns whether only the migration's own fence makes the source require a login.
+        update_users: A function that returns once the member has the source's current users and roles.
     """
 
-    def __init__(self, source: ClusterClient) -> None:
+    def __init__(
+        self,
+        source: ClusterClient,
+        is_fenced: Callable[[], bool] = lambda: False,
+        update_users: Callable[[], object] = lambda: None,
+    ) -> None:
         self.source = source
+        self._is_fenced = is_fenced
+        self._update_users = update_users
+        self._writes = BatchWorkers("forwarding writes", self._verify_and_forward)
+        self._renewals = BatchWorkers("forwarding renewals", self._renew, RENEWAL_STREAMS, RENEWAL_BATCH)
+        self._reads = BatchWorkers("reading the source's revision", self._query_revision)
+        self._confirmations = BatchWorkers("confirming permissions", self._confirm)
+        self._streams: list[RenewalStream | None] = [None] * RENEWAL_STREAMS
+        self._free_slots = list(range(RENEWAL_STREAMS))
+
+    def count_streams(self) -> int:
+        """Return the number of lease renewal streams that are open at the source."""
+        return sum(each is not None and each.is_open for each in self._streams)
 
     def send(self, path: str, message: bytes, on_response: OnResponse) -> Callable[[], None]:
         """Forward a request, and return a function that cancels it.
@@ -34,29 +83,37 @@ class WriteForwarder:
         The callback ``on_response`` runs on an arbitrary thread. It receives (response body, 0, "") on success, or
         (b"", gRPC status code, error message) on failure.
         """
-        if path == KEEP_ALIVE:
-            threading.Thread(target=self._renew, args=(message, on_response), daemon=True).start()
-            return lambda: None
-        if self.source.identity.is_verified(self.source.endpoint):
-            return self._forward(path, message, on_response)
-        threading.Thread(target=self._verify_and_forward, args=(path, message, on_response), daemon=True).start()
-        return lambda: None
+        if self.source.identity.is_verified(self.source.endpoint) and not self._is_fenced():
+            return partial(_cancel, self._forward(path, message, on_response, logs_in=False))
+        write = _Write(path, message, on_response, Future())
+        self._writes.submit(write)
+        return partial(_cancel, write.canceled)
 
-    def _forward(self, path: str, message: bytes, on_response: OnResponse) -> Callable[[], None]:
+    def _forward(self, path: str, message: bytes, on_response: OnResponse, *, logs_in: bool) -> Any:
         endpoint = self.source.endpoint
-        future = self.source.forward(path, message)
+        future = self.source.forward(path, message, logs_in=logs_in)
         future.add_done_callback(lambda done: self._done(endpoint, done, on_response))
-        return lambda: _cancel(future)
+        return future
 
-    def _verify_and_forward(self, path: str, message: bytes, on_response: OnResponse) -> None:
-        """Verify that the current endpoint still belongs to the source cluster, and then forward the request there."""
+    def _verify_and_forward(self, writes: list[_Write]) -> None:
+        """Verify that the current endpoint still belongs to the source cluster, and then forward the requests there."""
+        endpoint, waiting = self.source.endpoint, deque(writes)
         try:
-            self.source.identity.check_request(self.source.endpoint, path)
-            self._forward(path, message, on_response)
-        except grpc.RpcError as error:
-            self._report_error(self.source.endpoint, error, on_response)
-        except Exception as error:  # a client is waiting, so report every kind of error
-            on_response(b"", UNAVAILABLE, describe_error(error))
+            self.source.identity.check_still_same(endpoint)
+            while waiting:
+                self._forward_unless_canceled(waiting[0])
+                waiting.popleft()
+        except Exception as error:  # clients are waiting, so report every kind of error
+            status = self._handle_error(endpoint, error)
+            for each in waiting:
+                each.on_response(b"", *status)
+
+    def _forward_unless_canceled(self, write: _Write) -> None:
+        if write.canceled.done():
+            write.on_response(b"", UNAVAILABLE, CANCELED)
+        else:
+            future = self._forward(write.path, write.message, write.on_response, logs_in=self._is_fenced())
+            write.canceled.add_done_callback(lambda _: future.cancel())
 
     def request_revision(self, on_revision: OnRevision) -> None:
         """Query the current revision of the source cluster in the background.
@@ -64,43 +121,82 @@ class WriteForwarder:
         The callback ``on_revision`` receives the result on another thread. The callback's arguments are (revision, "")
         on success, or (0, error message) on failure.
         """
-        threading.Thread(target=self._query_revision, args=(on_revision,), daemon=True).start()
+        self._reads.submit(on_revision)
 
-    def _query_revision(self, on_revision: OnRevision) -> None:
-        if not self.source.has_quorum:  # the revision of a surviving member would not make a read linearizable
-            on_revision(0, "etcdserver: no leader")
-            return
-        try:
-            on_revision(self.source.revision(), "")
-        except Exception as error:  # a client is waiting, so report every kind of error
-            on_revision(0, describe_error(error))
+    def confirm_permissions(self, on_revision: OnRevision) -> None:
+        """Do the same as ``request_revision``, and also bring the member's users and roles up to date."""
+        self._confirmations.submit(on_revision)
+
+    def _confirm(self, callbacks: list[OnRevision]) -> None:
+        self._query_revision(callbacks, self._update_users)
+        time.sleep(CONFIRM_PAUSE_SECONDS)
+
+    def _query_revision(self, callbacks: list[OnRevision], prepare: Callable[[], object] = lambda: None) -> None:
+        result = 0, "etcdserver: no leader"
+        if self.source.has_quorum:  # the revision of a surviving member would not make a read linearizable
+            try:
+                prepare()
+                result = self.source.revision(), ""
+            except Exception as error:  # a client is waiting, so report every kind of error
+                result = 0, describe_error(error)
+        for on_revision in callbacks:
+            on_revision(*result)
 
     def _done(self, endpoint: str, future: Any, on_response: OnResponse) -> None:
         try:
             body = future.result()
         except grpc.RpcError as error:
-            self._report_error(endpoint, error, on_response)
+            on_response(b"", *self._handle_error(endpoint, error))
         except grpc.FutureCancelledError:
-            on_response(b"", UNAVAILABLE, "etcdserver: the forwarded request was canceled")
+            on_response(b"", UNAVAILABLE, CANCELED)
         else:
             on_response(body, 0, "")
 
-    def _renew(self, message: bytes, on_response: OnResponse) -> None:
-        endpoint = self.source.endpoint
-        try:
-            responses = list(self.source.stream(KEEP_ALIVE, iter([message]), timeout=5.0))
-        except grpc.RpcError as error:
-            self._report_error(endpoint, error, on_response)
-        except Exception as error:
-            on_response(b"", UNAVAILABLE, describe_error(error))
+    def renew(self, lease: int, is_authorized: bool, on_response: OnResponse) -> None:
+        """Renew a lease. If the member has authorized the renewal, the request carries the migration's identity."""
+        if len(self._renewals) < MAX_QUEUED_RENEWALS:
+            self._renewals.submit(_Renewal(lease, is_authorized, on_response))
         else:
-            on_response(responses[0], 0, "")
+            on_response(b"", UNAVAILABLE, "etcdserver: too many requests")
 
-    def _report_error(self, endpoint: str, error: grpc.RpcError, on_response: OnResponse) -> None:
+    def _renew(self, renewals: list[_Renewal]) -> None:
+        slot = self._free_slots.pop()
+        for is_authorized, group in groupby(renewals, lambda each: each.is_authorized):
+            self._renew_group(slot, deque(group), is_authorized)
+        self._free_slots.append(slot)
+
+    def _renew_group(self, slot: int, waiting: deque[_Renewal], is_authorized: bool) -> None:
+        # A renewal is safe to repeat. A stream can outlive its token or its member, or predate the fence.
+        for _ in range(RENEWAL_ATTEMPTS):
+            endpoint, logs_in = self.source.endpoint, is_authorized or self._is_fenced()
+            try:
+                for body in self._stream(slot, logs_in).renew([each.lease for each in waiting]):
+                    waiting.popleft().on_response(body, 0, "")
+                return
+            except Exception as error:  # clients are waiting, so report every kind of error
+                status = self._handle_error(endpoint, error)
+                if logs_in and is_access_denied(error):
+                    self.source.discard_tokens()
+        for each in waiting:
+            each.on_response(b"", *status)
+
+    def _stream(self, slot: int, logs_in: bool) -> RenewalStream:
+        stream = self._streams[slot]
+        if stream is not None:
+            if stream.is_open and (stream.endpoint, stream.logs_in) == (self.source.endpoint, logs_in):
+                return stream
+            stream.close()
+        stream = self._streams[slot] = RenewalStream(self.source, logs_in=logs_in)
+        return stream
+
+    def _handle_error(self, endpoint: str, error: Exception) -> tuple[int, str]:
+        """Fail over if another endpoint might work. Return the status code and the message for the client."""
+        if not isinstance(error, grpc.RpcError):
+            return UNAVAILABLE, describe_error(error)
         self.source.record_failure(endpoint, error)
         if is_retryable(error):
             self.source.next_endpoint(endpoint)
-        on_response(b"", error.code().value[0], error_message(error))
+        return UNAVAILABLE if error.code() is grpc.StatusCode.CANCELLED else error.code().value[0], error_message(error)
 
 
 def _cancel(future: Any) -> None:

@@ -133,6 +133,8 @@ STATUS: Fields = {
     "reverse": ("Replication", _reverse),
     "old_cluster": ("Old cluster", str),
     "stands_still": ("Stalled", _stalls),
+    "suspended": ("Suspended", str),
+    "warnings": ("Warnings at startup", "\n".join),
     "failure": ("Failure", str),
     "last_error": ("Last error", str),
     "last_error_at": ("Last error time", format_past),

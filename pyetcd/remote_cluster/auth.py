@@ -19,7 +19,7 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import AUTHENTICATE, ClusterClient, error_message, is_unimplemented
+from .client import AUTHENTICATE, STALE_TOKEN_ERRORS, ClusterClient, error_message, is_unimplemented
 from .metrics import samples
 from .versions import parse_version
 
@@ -47,13 +47,19 @@ class AuthPoller:
         self._status: AuthStatus | None = None
         self._position: tuple[int, ...] = ()  # the cluster ID, the applied index and the revision at the last read
         self._read_at = 0.0
+        self._is_echo = False  # whether the last read added an entry to an idle cluster and found no change
+        self._probed: tuple[int, ...] = ()
 
-    def status(self, *, fresh: bool = False) -> AuthStatus | None:
+    def status(self, *, fresh: bool = False, backs_off: bool = False) -> AuthStatus | None:
         """Return the cluster's authentication status, or None if the status is unknown.
 
         If ``fresh`` is false, the result may come from a cache and be out of date by up to POLL_SECONDS. If all new
         Raft log entries appear to be writes to keys, the limit is BUSY_POLL_SECONDS instead. Such writes cannot change
         the authentication status.
+
+        Without metrics, each read adds a log entry, so two pollers would keep triggering each other. The longer limit
+        therefore also applies after a read has found no change in an idle cluster, unless authentication has been
+        enabled or disabled. ``backs_off`` extends this rule to ``fresh`` results.
 
         Raises grpc.RpcError or ClusterError if the cluster cannot be queried.
         """
@@ -64,11 +70,20 @@ class AuthPoller:
                 self._source.revision()  # The member applies all committed entries before it responds.
             member = self._source.status()
             position = member.header.cluster_id, member.raftAppliedIndex, member.header.revision
-            if self._is_due(position, fresh):
+            if self._is_due(position, fresh) and not ((backs_off or not fresh) and self._is_backing_off(position)):
                 status, entries = _read(self._source, self._status)
+                self._is_echo = bool(entries) and status == self._status and position[2:] == self._position[2:]
                 self._status, self._read_at = status, time.monotonic()
                 self._position = position[0], position[1] + entries, position[2]
             return self._status
+
+    def _is_backing_off(self, position: tuple[int, int, int]) -> bool:
+        if not (self._is_echo and self._status) or time.monotonic() - self._read_at >= BUSY_POLL_SECONDS:
+            return False
+        if position != self._probed and is_auth_enabled(self._source) != self._status[0]:
+            return False
+        self._probed = position
+        return True
 
     def _is_due(self, position: tuple[int, int, int], fresh: bool) -> bool:
         if position == self._position:
@@ -107,6 +122,12 @@ def is_auth_enabled(source: ClusterClient) -> bool | None:
     """Return whether authentication is enabled, or None if the cluster does not support authentication."""
     anonymous = source.without_login()
     return _requires_login(anonymous) or _accepts_logins(anonymous)
+
+
+def is_access_denied(error: Exception) -> bool:
+    """Return whether a cluster has rejected a request because of the client's credentials."""
+    texts = (*LOGIN_REQUIRED, "authentication failed", *STALE_TOKEN_ERRORS)
+    return isinstance(error, grpc.RpcError) and any(text in error_message(error) for text in texts)
 
 
 def has_root_role(source: ClusterClient) -> bool:

@@ -46,6 +46,8 @@ CLIENT_VERSION = "pyetcd"
 """The API version that every request declares. etcd counts requests by version, which tells other clients apart."""
 Metadata = list[tuple[str, str]]
 ANONYMOUS: Metadata = [("client-api-version", CLIENT_VERSION)]
+WITHOUT_IDENTITY: Metadata = [*ANONYMOUS, ("grpcgateway-accept", "*/*")]
+"""Marks a request as proxied, so that etcd does not take the client certificate's common name as the user."""
 
 
 class ClusterClient:
@@ -325,13 +327,17 @@ class ClusterClient:
                 self.record_failure(target, each)
         return responses
 
-    def stream(self, path: str, requests: Iterator[bytes], timeout: float | None = None) -> Any:
+    def stream(
+        self, path: str, requests: Iterator[bytes], timeout: float | None = None, *, logs_in: bool = True
+    ) -> Any:
         """Open a stream to the current endpoint. Raises grpc.RpcError.
 
-        The returned object yields the serialized responses, and has a ``cancel`` method.
+        The returned object yields the serialized responses, and has a ``cancel`` method. If ``logs_in`` is false, the
+        stream has only the rights of an anonymous client.
         """
         target = self.endpoint
-        metadata = [*self._checked_metadata(target, path), ("hasleader", "true")]
+        own = self._checked_metadata(target, path)
+        metadata = [*(own if logs_in else WITHOUT_IDENTITY), ("hasleader", "true")]
         return self._channels[target].stream_stream(path)(requests, metadata=metadata, timeout=timeout)
 
     def batched_stream(self, path: str, request: Any) -> BatchedStream:
@@ -352,12 +358,14 @@ class ClusterClient:
     def _is_stale_token(self, error: grpc.RpcError) -> bool:
         return bool(self.access.user) and any(text in error_message(error) for text in STALE_TOKEN_ERRORS)
 
-    def forward(self, path: str, message: bytes) -> Any:
+    def forward(self, path: str, message: bytes, *, logs_in: bool = False) -> Any:
         """Start forwarding a client's serialized request to the current endpoint, without a timeout.
 
-        Return a future that resolves to the serialized response.
+        Return a future that resolves to the serialized response. The request has only the rights of an anonymous
+        client, unless ``logs_in`` is true. A login can block.
         """
-        return self._channels[self.endpoint].unary_unary(path).future(message, metadata=self.metadata(self.endpoint))
+        metadata = self.metadata(self.endpoint) if logs_in else WITHOUT_IDENTITY
+        return self._channels[self.endpoint].unary_unary(path).future(message, metadata=metadata)
 
     # -- common requests --------------------------------------------------------------------------------------------
 

@@ -14,12 +14,12 @@ from typing import Protocol
 
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import Timeout
+from pyetcd.server.mirror.waiting_requests import WaitingRequests
 from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Code
 
 READ_TIMEOUT = 7.0  # seconds, the same as the read timeout of an etcd follower
-Read = tuple[Call, Callable[[], object]]
 OnRevision = Callable[[int, str], object]
 """A callback that is called on any thread with (revision, "") on success, or with (0, error message) on failure."""
 
@@ -40,56 +40,63 @@ class MirrorReadBarrier:
     All methods must be called on the event loop.
 
     Args:
-        source: The cluster to ask for its current revision.
+        request_revision: A function that asks the source cluster for its current revision.
         loop: This member's event loop.
         when_replicated: A function that takes a revision and a callback. It must run the callback once this member has
             reached that revision.
     """
 
     def __init__(
-        self, source: SourceCluster, loop: ServerLoop, when_replicated: Callable[[int, Callable[[], object]], None]
+        self,
+        request_revision: Callable[[OnRevision], None],
+        loop: ServerLoop,
+        when_replicated: Callable[[int, Callable[[], object]], None],
     ) -> None:
-        self._source = source
+        self._ask_source = request_revision
+        self._waiting = WaitingRequests()
         self._loop = loop
         self._when_replicated = when_replicated
-        self._next: list[Read] = []
+        self._next: list[Call] = []
         self._requesting = False
 
-    def read(self, call: Call, action: Callable[[], object]) -> None:
+    def read(self, call: Call, action: Callable[[], object], size: int) -> None:
         """Run ``action`` once this member has replicated every write acknowledged so far.
 
         If the source cluster cannot be reached or this member does not catch up in time, fail the request ``call``.
         """
-        self._next.append((call, action))
+        if not self._waiting.admit(call, size, action):
+            return
+        self._next.append(call)
         if not self._requesting:
             self._request_revision()
 
     def _request_revision(self) -> None:
         reads, self._next = self._next, []
         self._requesting = True
-        self._source.request_revision(partial(self._loop.from_thread, self._on_revision, reads))
+        self._ask_source(partial(self._loop.from_thread, self._on_revision, reads))
 
-    def _on_revision(self, reads: list[Read], revision: int, problem: str) -> None:
+    def _on_revision(self, reads: list[Call], revision: int, problem: str) -> None:
         self._requesting = False
         if self._next:
             self._request_revision()
         if problem:
-            for call, _ in reads:
+            for call in reads:
+                self._waiting.discard(call)
                 call.fail(Code.UNAVAILABLE, problem)
         else:
-            cancel_timeout = self._loop.later(READ_TIMEOUT, partial(_fail_reads, reads))
+            cancel_timeout = self._loop.later(READ_TIMEOUT, partial(self._time_out, reads))
             self._when_replicated(revision, partial(self._run, reads, cancel_timeout))
 
-    def _run(self, reads: list[Read], cancel_timeout: Callable[[], None]) -> None:
+    def _run(self, reads: list[Call], cancel_timeout: Callable[[], None]) -> None:
         cancel_timeout()
-        for call, action in reads:
-            if call.open:
-                try:
-                    action()
-                except Exception as error:  # the remaining reads are still served
-                    self._loop.failed(error, call)
+        for call in reads:
+            try:
+                self._waiting.run(call)
+            except Exception as error:  # the remaining reads are still served
+                self._loop.failed(error, call)
 
-
-def _fail_reads(reads: list[Read]) -> None:
-    for call, _ in reads:
-        fail(call, Timeout())
+    def _time_out(self, reads: list[Call]) -> None:
+        for call in reads:
+            self._waiting.discard(call)
+            fail(call, Timeout())
+        reads.clear()

@@ -15,8 +15,9 @@ from pyetcd.server.interceptors import Layer
 from pyetcd.server.leader_tasks import LeaderTasks
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.server.mirror.forwarding import Forwarding
-from pyetcd.server.mirror.write_gate import INTERCEPTED, WriteGate, WritePolicy
+from pyetcd.server.mirror.write_gate import INTERCEPTED, RejectedStream, WriteGate, WritePolicy
 from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Code, Inbound, Kind, Method, Start
 
 MEMBER_ADD = b"/etcdserverpb.Cluster/MemberAdd"
 HANDED_OVER = "etcdserver: the migration has moved writes to another cluster; retry the request on that cluster"
@@ -36,11 +37,30 @@ class MirrorRole:
         self.admits_others = False
         self._leader_tasks = leader_tasks
         self.gate = WriteGate(on_error=parts.loop.failed)
-        parts.services.router.intercept(Layer.MIRROR, INTERCEPTED, self.gate.intercept)
-        parts.services.router.intercept(Layer.MIRROR, (MEMBER_ADD,), lambda _, start: partial(self._add_member, start))
+        self.suspended = ""  # Why this member rejects all requests.
+        parts.services.router.intercept(Layer.MIRROR, parts.services.router.methods, self._intercept)
         # Until the migration sets a policy, shortly after the ports open, a member that is not the primary holds
         # writes.
         self.gate.set_policy(WritePolicy.OPEN if accepts_writes else WritePolicy.HOLD)
+
+    def _intercept(self, method: Method, start: Start) -> Start:
+        if method.path in INTERCEPTED:
+            start = self.gate.intercept(method, start)
+        elif method.path == MEMBER_ADD:
+            start = partial(self._add_member, start)
+        return partial(self._unless_suspended, method, start)
+
+    def _unless_suspended(self, method: Method, start: Start, call: Call, *message: bytes) -> Inbound | None:
+        if not self.suspended:
+            return start(call, *message)
+        call.fail(Code.UNAVAILABLE, self.suspended)
+        return RejectedStream() if method.kind is Kind.BIDI else None
+
+    def end_streams(self, text: str) -> None:
+        """End all client streams with the status Unavailable and the message ``text``."""
+        self.parts.services.end_streams(text)
+        if self.forwarding is not None:
+            self.forwarding.end_renewals(text)
 
     def _add_member(self, start: Callable[[Call, bytes], object], call: Call, message: bytes) -> None:
         """Handle a MemberAdd request. ``start`` is the normal handler for the request.
@@ -62,6 +82,7 @@ class MirrorRole:
 
         Repeated calls have no further effect.
         """
+        self.suspended = ""
         if not self.accepts_writes:
             self.accepts_writes = True
             self._leader_tasks.start()

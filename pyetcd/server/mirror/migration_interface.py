@@ -225,6 +225,11 @@ class MirrorControl:
 
     # -- the fence --------------------------------------------------------------------------------------------------
 
+    def set_suspended(self, reason: str) -> None:
+        self._mirror.suspended = reason
+        if reason:
+            self._loop.from_thread(self._mirror.end_streams, reason)
+
     def set_write_policy(self, policy: str) -> None:
         self._run_on_loop(lambda: self._mirror.gate.set_policy(WritePolicy(policy)))
 
@@ -241,7 +246,7 @@ class MirrorControl:
         self._run_on_loop(pass_some)
 
     def forward_to(self, forwarder: SourceConnection) -> None:
-        self._mirror.forward_to(Forwarding(self._member, forwarder, self._loop))
+        self._mirror.forward_to(Forwarding(self._parts.guard, forwarder, self._loop))
 
     def poll_forwarded_requests(self) -> int:
         forwarding = self._mirror.forwarding

@@ -24,6 +24,7 @@ from pyetcd.errors import Fenced
 from pyetcd.event_loop_interface import WaitingCall
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.nesting_limit import parse_txn
+from pyetcd.server.mirror.waiting_requests import WaitingRequests
 from pyetcd.state.apply.txn import is_read_only, is_serializable
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Inbound, Kind, Method, Start
@@ -48,8 +49,6 @@ WRITES = frozenset(
 READS = frozenset((b"/etcdserverpb.KV/Range", b"/etcdserverpb.KV/RangeStream"))
 """The gRPC methods that are linearizable unless the request asks for a serializable read."""
 INTERCEPTED = WRITES | READS
-MAX_HELD_REQUESTS = 10_000
-"""The maximum number of held requests. Further requests are rejected."""
 
 
 class WritePolicy(Enum):
@@ -76,10 +75,11 @@ class Forwarder(Protocol):
     def stream(self, call: Call, path: bytes) -> Inbound:
         """Forward a streaming RPC to the source cluster, and relay the responses to the client."""
 
-    def read(self, call: Call, action: Callable[[], object]) -> None:
+    def read(self, call: Call, action: Callable[[], object], size: int) -> None:
         """Run ``action`` once this member has caught up with the source cluster.
 
         The member must have every write that the source cluster acknowledged before the RPC ``call`` arrived.
+        ``size`` is the number of bytes that the waiting request occupies.
         """
 
 
@@ -104,7 +104,7 @@ class WriteGate:
         self._on_error = on_error
         self.policy = WritePolicy.REFUSE
         self.forwarder = forwarder
-        self._waiting: list[tuple[Start, Call, bytes]] = []
+        self._waiting = WaitingRequests()
 
     def intercept(self, method: Method, start: Start) -> Start:
         """Wrap the handler of a gRPC method, so that the current write policy applies to each request.
@@ -132,13 +132,11 @@ class WriteGate:
         self.policy = policy
 
     def _retry_held(self, count: int) -> None:
-        waiting, self._waiting = self._waiting[:count], self._waiting[count:]
-        for start, call, message in waiting:
-            if call.open:
-                try:
-                    start(call, message)
-                except Exception as error:
-                    self._on_error(error, call)
+        for call in self._waiting.calls()[:count]:
+            try:
+                self._waiting.run(call)
+            except Exception as error:
+                self._on_error(error, call)
 
     def _unary(self, method: Method, start: Start, call: Call, message: bytes) -> None:
         policy = self.policy
@@ -154,16 +152,13 @@ class WriteGate:
             fail(call, Fenced())
 
     def _queue(self, retry: Callable[[Call, bytes], None], call: Call, message: bytes) -> None:
-        if len(self._waiting) < MAX_HELD_REQUESTS:
-            self._waiting.append((retry, call, message))
-        else:
-            fail(call, Fenced())
+        self._waiting.admit(call, len(message), partial(retry, call, message))
 
     def _read(self, wants_serializable: Callable[[bytes], bool], start: Start, call: Call, message: bytes) -> None:
         if self.policy not in SECONDARY_POLICIES or wants_serializable(message):
             start(call, message)
         elif self.forwarder is not None:
-            self.forwarder.read(call, partial(start, call, message))
+            self.forwarder.read(call, partial(start, call, message), len(message))
         else:  # there is no forwarder yet
             self._queue(partial(self._read, wants_serializable, start), call, message)
 
@@ -173,10 +168,10 @@ class WriteGate:
         if self.policy in SECONDARY_POLICIES and self.forwarder is not None:  # renewals do not change the revision
             return self.forwarder.stream(call, method.path)
         fail(call, Fenced())
-        return _RejectedStream()
+        return RejectedStream()
 
 
-class _RejectedStream:
+class RejectedStream:
     """The handler for a stream that has been rejected. The handler ignores all further input."""
 
     def message(self, body: bytes) -> None:
