@@ -11,11 +11,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from .preflight_results import BLOCKER, OK, Finding
+from .preflight_results import BLOCKER, OK, WARNING, Finding
 from .ui.formatting import format_size
 
 COPIES = 3  # disk space as a multiple of the source's size: the snapshot, the new data directory and the old one
 DEFAULT_QUOTA = 2 << 30
+NEARLY_FULL = 0.8
 
 
 def free_space(folder: Path) -> tuple[Path, int]:
@@ -37,6 +38,11 @@ def check_disk(data_dir: Path, source_bytes: int) -> Finding:
     return Finding("disk", BLOCKER, f"{text}; free some space, or choose another --data-dir")
 
 
+def sufficient_quota(source_bytes: int) -> int:
+    """Return a storage quota in whole GiB that lets the source's data double."""
+    return ((2 * source_bytes >> 30) + 1) << 30
+
+
 def check_quota(quota_bytes: int, source_bytes: int) -> Finding:
     """Check that the new member's storage quota is larger than the source cluster's data (``source_bytes``).
 
@@ -44,9 +50,13 @@ def check_quota(quota_bytes: int, source_bytes: int) -> Finding:
     disables the quota.
     """
     quota = quota_bytes or DEFAULT_QUOTA
+    flag = f"--quota-backend-bytes={sufficient_quota(source_bytes)}"
     if 0 < quota <= source_bytes:
         text = f"the source has {format_size(source_bytes)} of data, but the new member's quota is {format_size(quota)}"
-        return Finding("quota", BLOCKER, f"{text}; raise --quota-backend-bytes")
+        return Finding("quota", BLOCKER, f"{text}; the member needs {flag}")
+    if 0 < quota * NEARLY_FULL <= source_bytes:
+        text = f"the source's {format_size(source_bytes)} nearly fill the new member's quota of {format_size(quota)}"
+        return Finding("quota", WARNING, f"{text}; the member needs {flag}")
     return Finding("quota", OK, "large enough" if quota > 0 else "unlimited")
 
 

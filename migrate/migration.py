@@ -45,6 +45,7 @@ from .replication.compaction_sync import sync_compaction
 from .replication.lease_sync import LeaseSync
 from .replication.source_replicator import SourceReplicator
 from .replication_direction import Replication
+from .source_membership import save_membership
 from .state_file import StateFile
 from .states import PRIMARY_STATES, State
 
@@ -101,7 +102,7 @@ class Migration:
         self._auth = AuthReader(self.source, state_file, builder, options.max_rate)
         self._lock = OperationLock(self.errors)
         self.fence = ActiveFence(options, self.source, state_file, self.errors, self._lock.shutdown)
-        self.coordinator = CutoverCoordinator(state_file, self.fence, self._lock, self.errors)
+        self.coordinator = CutoverCoordinator(state_file, self.fence, self._lock, self.errors, options.listen_urls)
         self._tasks: list[SupervisedThread] = []
         self._has_begun = threading.Event()
 
@@ -242,10 +243,22 @@ class Migration:
             )
         # These tasks also run during a cutover or rollback. They change no data, and they can be slow if a cluster is
         # down.
-        for name, work in ((HEALTH_CHECK, self._poll_health), (PRIMARY_LEASE, self.fence.primary_lease.renew)):
+        for name, work in (
+            (HEALTH_CHECK, self._poll_health),
+            (PRIMARY_LEASE, self.fence.primary_lease.renew),
+            ("inspecting the source", self._inspect_source),
+        ):
             self._tasks.append(SupervisedThread(name, work, self.errors, interval=RENEW_SECONDS))
         for each in self._tasks:
             each.start()
+
+    def _inspect_source(self) -> None:
+        state = self.state_file.state
+        with suppress(*EXPECTED_ERRORS):  # Replication reports the same failures.
+            if state in (State.FOLLOWING, State.COPYING):
+                save_membership(self.source, self.state_file, self.options.endpoints)
+            if state is State.REVERSING or (state is State.FOLLOWING and not self.state_file.get("claim")):
+                self.preparer.checks.run_once()
 
     def _poll_health(self) -> None:
         if self.replication is not None and self.state_file.state in (State.FOLLOWING, State.REVERSING):
@@ -315,18 +328,22 @@ class Migration:
         )
         self.wait_until_serving()
         if request.get("force"):
-            return self.coordinator.plan_forced_cutover() if request.get("dry_run") else self._force_cutover()
+            return (
+                self.coordinator.plan_forced_cutover(options)
+                if request.get("dry_run")
+                else self._force_cutover(options)
+            )
         if request.get("dry_run"):
             return {**self.coordinator.plan_cutover(options, poll=True), **self.coordinator.find_clients(options.fence)}
         return self.coordinator.cutover(options)
 
-    def _force_cutover(self) -> dict[str, Any]:
+    def _force_cutover(self, options: CutoverOptions) -> dict[str, Any]:
         """Force a cutover to pyetcd after the source cluster has been lost, and return the cutover report."""
         # Silence the error tracker. The cutover ends the errors of the background tasks that need the source, and the
         # tracker would log that as a recovery although the source is still lost.
         log, self.errors.log = self.errors.log, _DiscardedLog()
         try:
-            return self.coordinator.forced_cutover()
+            return self.coordinator.forced_cutover(options)
         except Exception:
             self.errors.log = log
             raise

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import shutil
 import time
+from contextlib import suppress
 from typing import Any
 
+import grpc
 from pyetcd.remote_cluster.endpoint_selection import connect
 
 from .errors import MigrateError
@@ -41,6 +43,8 @@ def verify_and_detach(migration: Migration) -> dict[str, Any]:
         )
     if not migration.progress.cumulative:  # An earlier run made the copy, so the state of the source is unknown.
         connect(migration.source, migration.options.first_contact_seconds or NO_PROGRESS_SECONDS, without_quorum=True)
+    with suppress(grpc.RpcError):  # The verification reports a source that rejects requests.
+        migration.preparer.checks.run_once()
     if migration.source.has_quorum:
         _catch_up(replication)
     outcome = migration.verify({"restart": True})

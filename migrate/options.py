@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -15,6 +16,9 @@ class MigrationOptions:
     endpoints: tuple[str, ...]
     name: str = ""  # name of the new member
     client_urls: tuple[str, ...] = ()  # URLs at which clients reach the new member
+    listen_urls: tuple[str, ...] = ()
+    tls: Mapping[str, str] = field(default_factory=dict)  # the new member's TLS settings by flag name
+    quota_bytes: int = 0  # --quota-backend-bytes
     data_dir: Path
     access: AccessSettings = field(default_factory=AccessSettings)
     max_rate: float = 0.0  # bytes per second for the initial copy, or 0 for no limit

@@ -24,6 +24,7 @@ from .detect_source_clients import SourceUsage, fence_effect, observe_usage
 from .disk_and_port_checks import check_disk, check_ports, check_quota
 from .errors import MigrateError
 from .preflight_results import BLOCKER, OK, WARNING, Finding, PlanResult
+from .tls_comparison import TLSFlags
 from .v2_usage import check_v2
 
 TIMEOUT_SECONDS = 5.0  # short, because a user is waiting for the plan
@@ -162,6 +163,7 @@ def make_plan(
     copy: str = "auto",
     once: bool = False,
     accept_v2_loss: bool = False,
+    tls: TLSFlags | None = None,
 ) -> Plan:
     """Check the source cluster and this machine, and return the migration plan. The function changes nothing.
 
@@ -175,6 +177,7 @@ def make_plan(
         copy: How the initial copy will be made: "snapshot", "range" or "auto".
         once: Whether the migration is a one-time copy without a cutover (``--once``).
         accept_v2_loss: Whether use of the v2 API is only a warning instead of a blocker.
+        tls: The new member's TLS settings, or None to skip their comparison with the source.
     """
     fence = "" if once else fence
     source.retry_timeout = TIMEOUT_SECONDS
@@ -185,18 +188,28 @@ def make_plan(
         return Plan([*findings, *check_ports(listen_urls)], fence, copy)
     if len(responding) > 1:
         findings += _run_check("endpoints", partial(checks.check_one_cluster, source))
-    findings += checks.check_quorum(source, once=once, copy=copy)
     findings += _run_check("base copy", partial(checks.check_copy, source, copy))
+    findings += check_source(source, data_dir, quota_bytes, fence, copy, tls)
     usage = None
     if not source.is_kine:
-        findings += _check_etcd(source, fence)
         findings += check_v2(source, responding, accept_loss=accept_v2_loss)
         usage, observed = _observe(source, fence)
         findings += observed
+    return Plan([*findings, *check_ports(listen_urls), CLOCK], fence, copy, source.is_kine, usage)
+
+
+def check_source(
+    source: ClusterClient, data_dir: Path, quota_bytes: int, fence: str, copy: str, tls: TLSFlags | None
+) -> list[Finding]:
+    """Run the checks that ``plan`` and ``start`` share. ``fence`` is "" if there will be no cutover."""
+    findings = list(checks.check_quorum(source, once=not fence, copy=copy))
+    if not source.is_kine:
+        findings += _check_etcd(source, fence)
     elif fence:
         findings.append(Finding("fence", WARNING, KINE_WARNING))
-    findings += _run_check("disk", partial(_check_size, source, data_dir, quota_bytes))
-    return Plan([*findings, *check_ports(listen_urls), CLOCK], fence, copy, source.is_kine, usage)
+    if tls is not None:
+        findings += _run_check("TLS", partial(checks.check_tls, source, tls))
+    return findings + _run_check("disk", partial(_check_size, source, data_dir, quota_bytes))
 
 
 def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:

@@ -20,6 +20,9 @@ class Finding:
     level: str
     text: str
 
+    def __str__(self) -> str:
+        return f"{self.subject}: {self.text}"
+
 
 class PlanResult:
     """The results of the checks before a migration, and whether they allow the migration."""

@@ -22,6 +22,8 @@ from .copy.range_copy import require_complete_listing
 from .cutover.fences import ROOT
 from .cutover.migration_lock import LOCK_PREFIX, lock_held_message
 from .preflight_results import BLOCKER, OK, WARNING, Finding
+from .source_membership import list_members
+from .tls_comparison import TLSFlags, compare_tls, read_tls_flags
 from .ui.formatting import format_size
 
 RELIABLE_PROGRESS = (3, 5, 13)
@@ -235,3 +237,9 @@ def check_leases(source: ClusterClient) -> Iterator[Finding]:
     if 0 < shortest < SHORT_TTL:
         text += ", so clients must reconnect to the new member within that time after the cutover"
     yield Finding("leases", WARNING if 0 < shortest < SHORT_TTL else OK, text)
+
+
+def check_tls(source: ClusterClient, new: TLSFlags) -> Iterator[Finding]:
+    """Compare the TLS settings of the source with ``new``, the settings of the new member."""
+    peer_urls = [] if source.is_kine else [url for each in list_members(source) for url in each.peerURLs]
+    return compare_tls(read_tls_flags(source.url, peer_urls, source.access), new)

@@ -9,14 +9,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
 
-import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.metrics import samples
 
 from .errors import MigrateError
+from .source_membership import list_members
 
-MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
 STARTED, HANDLED = "grpc_server_started_total", "grpc_server_handled_total"
 REQUESTS, SERVER_ID = "etcd_server_client_requests_total", "etcd_server_id"
 
@@ -63,7 +62,7 @@ class MemberMetrics:
     """
 
     def __init__(self, source: ClusterClient) -> None:
-        members = _members(source)
+        members = list_members(source)
         self.member_count = max(len(members), 1)
         self._member_ids = {f"{each.ID:x}" for each in members}
         self._targets = [(source, endpoint) for endpoint in source.endpoints]
@@ -90,13 +89,6 @@ class MemberMetrics:
     def close(self) -> None:
         for client in self._opened:
             client.close()
-
-
-def _members(source: ClusterClient) -> list[rpc.Member]:
-    try:
-        return list(source.call(MEMBER_LIST, rpc.MemberListRequest(), rpc.MemberListResponse.FromString).members)
-    except grpc.RpcError:
-        return []
 
 
 def _clients(source: ClusterClient, members: list[rpc.Member]) -> Iterator[ClusterClient]:

@@ -122,6 +122,14 @@ class StateFile:
                 str(self.state_dir),
             )
 
+    def require_unfinished(self) -> None:
+        """Raise MigrateError if the migration is complete."""
+        if self.state is State.DONE:
+            raise MigrateError(
+                "this migration is complete; start the member as an ordinary server with 'pyetcd --data-dir "
+                f"{self.data_dir}' and its server flags. To migrate the source again, pass a new --data-dir"
+            )
+
     def as_dict(self) -> dict[str, Any]:
         return dict(self._record)
 

@@ -5,9 +5,11 @@ The data comes from the source cluster that is recorded in the migration's state
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
+import grpc
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.endpoint_selection import connect
 from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
@@ -19,6 +21,8 @@ from ..background_task_names import SAVE_STATE
 from ..errors import MigrateError
 from ..mirror_interface import DataDirBuilder
 from ..options import MigrationOptions
+from ..source_membership import save_membership
+from ..startup_checks import StartupChecks
 from ..state_file import StateFile
 from ..states import PRIMARY_STATES, State, StateRecord
 from ..v2_usage import require_no_v2_usage
@@ -49,6 +53,7 @@ class DataDirPreparer:
         self.source.is_kine = bool(state_file.get("is_kine"))
         self.errors = errors
         self.progress = Progress(options.max_rate)
+        self.checks = StartupChecks(self.source, options, state_file, errors.log)
         self._failed_downloads = 0
 
     def run(self) -> None:
@@ -61,10 +66,7 @@ class DataDirPreparer:
         """
         if self.state_file.state is State.DONE:
             self.state_file.save()  # finish an interrupted update of the state file
-            raise MigrateError(
-                "this migration is complete; start the member as an ordinary server with 'pyetcd --data-dir "
-                f"{self.options.data_dir}'"
-            )
+        self.state_file.require_unfinished()
         if self.state_file.get("cluster") is not None or self.state_file.get("moved_in"):
             self._verify_source()
         state = self.state_file.state
@@ -130,6 +132,10 @@ class DataDirPreparer:
         if not (self.options.accept_v2_loss or self.source.is_kine or self._has_member()):
             require_no_v2_usage(self.source)
         self.identity.adopt_or_verify()
+        with suppress(grpc.RpcError):  # The copy reports a source that rejects requests.
+            self.checks.run_once()
+        if not self.options.once:
+            save_membership(self.source, self.state_file, self.options.endpoints)
         try:
             copy_to_staging(self.state_file, self.source, self.builder, self.progress, self.options.copy)
         except DownloadInterrupted as error:

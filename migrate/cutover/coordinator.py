@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -21,9 +21,10 @@ from ..states import State
 from .cutover import Cutover
 from .fence_removal import ActiveFence
 from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, HoldFence, make_fence
-from .forced_cutover import STEPS, current_loss, force_cutover, source_condition, state_condition
+from .forced_cutover import STEPS, current_loss, force_cutover, state_condition
 from .health import is_unavailable
 from .kine_cutover import can_fence_kine, cut_over_from_kine
+from .lost_source import source_condition
 from .operation_mutex import OperationLock
 from .options import CutoverOptions
 from .preconditions import (
@@ -48,7 +49,15 @@ class CutoverCoordinator:
     source cluster. Both attributes are None until the new member serves clients.
     """
 
-    def __init__(self, state_file: StateFile, fence: ActiveFence, lock: OperationLock, errors: ErrorTracker) -> None:
+    def __init__(
+        self,
+        state_file: StateFile,
+        fence: ActiveFence,
+        lock: OperationLock,
+        errors: ErrorTracker,
+        listen_urls: Sequence[str] = (),
+    ) -> None:
+        self._listen_urls = listen_urls
         self.replication: Replication | None = None
         self.verification: Verification | None = None
         self._state_file = state_file
@@ -94,14 +103,18 @@ class CutoverCoordinator:
         warnings = usage.cutover_warnings(fence, auth_enabled=auth_enabled, forwards=replication.forwards)
         return {"warnings": warnings, "usage": usage.as_dict()}
 
-    def plan_forced_cutover(self) -> dict[str, Any]:
+    def plan_forced_cutover(self, options: CutoverOptions) -> dict[str, Any]:
         """Return the plan for a forced cutover, without performing the cutover.
 
         The plan lists the steps, the preconditions, and a message for each unmet precondition. If all preconditions
         are met, the plan also says which writes may not have been replicated to the new pyetcd server.
         """
-        plan = {"steps": list(STEPS), **conditions_as_json(self._forced_conditions()), "warnings": []}
-        return plan if plan["obstacles"] or self.replication is None else {**plan, **current_loss(self.replication)}
+        plan = {"steps": list(STEPS), **conditions_as_json(self._forced_conditions(options)), "warnings": []}
+        return (
+            plan
+            if plan["obstacles"] or self.replication is None
+            else {**plan, **current_loss(self.replication, options.bump_revision)}
+        )
 
     def plan_rollback(self, max_lag: int = MAX_LAG, *, poll: bool = False) -> dict[str, Any]:
         """Check whether a rollback is possible, without starting the rollback.
@@ -116,9 +129,12 @@ class CutoverCoordinator:
     def _cutover_conditions(self, options: CutoverOptions) -> list[Precondition]:
         return cutover_preconditions(self._state_file.state, self.replication, self.verification, options)
 
-    def _forced_conditions(self) -> list[Precondition]:
+    def _forced_conditions(self, options: CutoverOptions) -> list[Precondition]:
         ready = state_condition(self._state_file.state, has_copy=self.replication is not None)
-        return [ready, source_condition(self._fence.source, self._state_file)] if ready.met else [ready]
+        if not ready.met:
+            return [ready]
+        source, is_assumed = self._fence.source, options.assume_source_lost
+        return [ready, source_condition(self._state_file, source, self._listen_urls, is_assumed=is_assumed)]
 
     def _rollback_conditions(self, max_lag: int) -> list[Precondition]:
         return rollback_preconditions(self._state_file.state, self.replication, max_lag)
@@ -163,7 +179,7 @@ class CutoverCoordinator:
                 return cut_over_from_kine(self.replication, options, fence, hold)
             return Cutover(self.replication, options, fence).run()
 
-    def forced_cutover(self) -> dict[str, Any]:
+    def forced_cutover(self, options: CutoverOptions) -> dict[str, Any]:
         """Let the pyetcd member accept client writes after the source cluster has been lost.
 
         Return a report that says which of the source cluster's writes the member may lack.
@@ -175,9 +191,9 @@ class CutoverCoordinator:
         - The previous cutover or rollback has not finished, or the process is shutting down.
         - Replication from the source cluster does not stop in time.
         """
-        require_all(self._forced_conditions())
+        require_all(self._forced_conditions(options))
         assert self.replication is not None  # otherwise a precondition would have failed
-        return force_cutover(self.replication)
+        return force_cutover(self.replication, options.bump_revision)
 
     def _make_fence(self, options: CutoverOptions) -> Fence | None:
         """Return the object that blocks writes to the source cluster, as selected by ``--fence``.

@@ -7,13 +7,10 @@ the source cluster. It completes the migration immediately, because there is no 
 from __future__ import annotations
 
 import time
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import Any
 
-import grpc
-from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient
-from pyetcd.remote_cluster.errors import ClusterUnavailable, UnverifiedCluster, WrongCluster
+from pyetcd.pb.mirror_pb2 import MirrorRequest
+from pyetcd.remote_cluster.client import RETRY_SECONDS
 
 from ..errors import MigrateError
 from ..mirror_interface import MirrorMember
@@ -26,7 +23,7 @@ from .preconditions import Precondition
 
 LOST_SOURCE_SECONDS = 0.2  # The request timeout once the source is known to be lost, so that periodic tasks end soon.
 STEPS = (
-    "check that the source is unreachable or has lost its quorum",
+    "ask every known member of the source, and check that the source is down or has lost its quorum",
     "stop replicating from the source",
     "complete the migration; no rollback is possible afterward",
     "make this member the primary: start accepting writes, and restart every lease with its full TTL",
@@ -53,7 +50,12 @@ def promote(
         member.allow_member_add()
         member.accept_writes({})
 
-    state_file.commit_state(State.DONE, cutover={**report, "at": time.time()}, next_ready=None)
+    if revision := report.get("bumped_revision"):
+        state_file.save(moved_in=None)  # After a crash, replication must not resume from an invented revision.
+        member.set_suspended("the mirror is being promoted; try again")  # Watches reconnect and see the compaction.
+        member.apply_changes([MirrorRequest(revision=revision).SerializeToString()])
+        member.compact(revision)
+    state_file.commit_state(State.DONE, cutover={**report, "at": time.time()}, next_ready=None, suspended=None)
     if lock is None:
         accept_writes()
     else:
@@ -77,42 +79,8 @@ def state_condition(state: State, *, has_copy: bool) -> Precondition:
     return Precondition(True, "the mirror has a complete copy of the source")
 
 
-def source_condition(source: ClusterClient, state_file: StateFile) -> Precondition:
-    """Check the precondition of a forced cutover, which is that the source cluster is unavailable.
-
-    A forced cutover does not block writes to the source. If the source still worked, both clusters would accept writes.
-    """
-    with ThreadPoolExecutor() as pool:
-        problems = list(pool.map(partial(_endpoint_problem, source, state_file), source.endpoints))
-    if "" in problems:
-        return Precondition(
-            False,
-            f"the source is still available at {source.endpoints[problems.index('')]}, so the source and the new "
-            "member would both accept writes; cut over without --force, or stop the members of the source first",
-        )
-    return Precondition(True, f"a forced cutover is allowed, because the source is unavailable: {'; '.join(problems)}")
-
-
-def _endpoint_problem(source: ClusterClient, state_file: StateFile, endpoint: str) -> str:
-    """Return why the source cluster cannot accept writes at ``endpoint``, or "" if no problem is found."""
-    try:
-        if not source.for_endpoint(endpoint).status().leader and state_file.get("is_etcd", True):
-            return f"{endpoint} has no quorum"
-    except ClusterUnavailable:
-        return f"{endpoint} does not respond"
-    except grpc.RpcError:  # The server is running, but it might be a different cluster that rejects the credentials.
-        pass
-    try:
-        source.identity.check_still_same(endpoint)
-    except (UnverifiedCluster, ClusterUnavailable, grpc.RpcError):
-        return ""
-    except WrongCluster:
-        return f"{endpoint} now belongs to a different cluster"
-    return ""
-
-
 def loss_report(
-    state_file: StateFile, revision: int, source_revision: int = 0, synced_at: float = 0.0
+    state_file: StateFile, revision: int, source_revision: int = 0, synced_at: float = 0.0, bump: int = 0
 ) -> dict[str, Any]:
     """Build the report of a forced cutover.
 
@@ -124,6 +92,7 @@ def loss_report(
         revision: The pyetcd member's revision.
         source_revision: The source cluster's last known revision.
         synced_at: The Unix time at which the pyetcd member was last in sync with the source cluster.
+        bump: The value of --bump-revision.
     """
     source_revision = max(revision, source_revision, (state_file.get("cluster") or {}).get("revision", 0))
     synced_at = max(synced_at, state_file.get("synced_at", 0.0))
@@ -139,25 +108,35 @@ def loss_report(
             "The mirror was copying the source again, but the new copy did not finish. The mirror has only the data "
             "that it had before the new copy began"
         )
-    warnings += [
-        "Changes to users, roles and leases from the last seconds before the failure may also be missing",
-        "Restart clients that cache data. New writes will reuse the revision numbers of the lost writes, so cached "
-        "data may be wrong",
-    ]
+    warnings.append("Changes to users, roles and leases from the last seconds before the failure may also be missing")
+    if state_file.get("suspended"):
+        warnings.append(
+            "The mirror could not read the source's current users and roles. The new member will grant the older "
+            "permissions, and may have authentication disabled. Check its users before clients can reach it"
+        )
+    if not state_file.get("membership", {}).get("members") and not state_file.get("is_kine"):
+        warnings.append("The source's member list is unknown. Check that the members not listed in --from are down")
+    if revision + bump <= source_revision:
+        warnings.append(
+            "Restart clients that cache data, or promote with '--bump-revision 1000000000 --mark-compacted'. New "
+            "writes will otherwise reuse the revision numbers of the lost writes, so cached data may be wrong"
+        )
     report = {"forced": True, "revision": revision, "source_revision": source_revision, "warnings": warnings}
+    if bump:
+        report["bumped_revision"] = revision + bump
     return {**report, "old_cluster": OLD_CLUSTER, **({"synced_at": synced_at} if synced_at else {})}
 
 
-def current_loss(replication: Replication) -> dict[str, Any]:
+def current_loss(replication: Replication, bump: int = 0) -> dict[str, Any]:
     """Return a report on the writes that would be at risk if a cutover were forced now."""
     lag = replication.replicator.lag
     source_revision = max(lag.source_revision if lag is not None else 0, replication.health.source_revision)
     return loss_report(
-        replication.state_file, replication.member.revision, source_revision, replication.health.synced_at
+        replication.state_file, replication.member.revision, source_revision, replication.health.synced_at, bump
     )
 
 
-def force_cutover(replication: Replication) -> dict[str, Any]:
+def force_cutover(replication: Replication, bump: int = 0) -> dict[str, Any]:
     """Make the running pyetcd member take over from a source cluster that is no longer available.
 
     Return a report of the cutover. Raises MigrateError in these cases:
@@ -173,10 +152,10 @@ def force_cutover(replication: Replication) -> dict[str, Any]:
                 raise MigrateError(condition.text)
             try:
                 replication.replicator.stop()
-                report = current_loss(replication)
+                report = current_loss(replication, bump)
                 promote(replication.member, replication.state_file, report, replication.lock)
             except Exception:
-                if replication.state_file.state is State.FOLLOWING:
+                if replication.state_file.state is State.FOLLOWING and replication.state_file.get("moved_in"):
                     replication.lock.run_final_step(replication.replicator.start)
                 raise
     finally:

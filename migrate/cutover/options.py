@@ -20,6 +20,8 @@ class CutoverOptions:
     max_lag_seconds: float = 5.0
     verify_age: float = 3600.0
     max_pause: float = 10.0
+    assume_source_lost: bool = False  # This option and the next apply only to a forced cutover.
+    bump_revision: int = 0
 
     @classmethod
     def from_json(cls, values: Mapping[str, Any]) -> Self:

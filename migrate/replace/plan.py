@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,7 @@ from .membership import MembershipClient
 from .membership_model import ClusterView, MemberPair
 from .preflight import run_preflight_checks
 from .steps import STEPS, Action, ReplaceStep, next_pair, next_step
+from .tls_settings import check_tls
 
 SECONDS_PER_MEMBER = 15  # to add, start, promote and remove; mostly etcd's wait for stable peer connections
 BYTES_PER_SECOND = 20 << 20  # to send, write and open a snapshot on a small machine
@@ -94,9 +95,14 @@ def _is_idle(step: ReplaceStep, view: ClusterView, pair: MemberPair) -> bool:
 
 
 def make_replace_plan(
-    membership: MembershipClient, view: ClusterView, pairs: Sequence[MemberPair], folder: Path, accept_v2_loss: bool
+    membership: MembershipClient,
+    view: ClusterView,
+    pairs: Sequence[MemberPair],
+    folder: Path,
+    accept_v2_loss: bool,
+    settings: Mapping[str, Any] | None = None,
 ) -> ReplacePlan:
     steps, largest = remaining_steps(view, pairs), max((each.size for each in view.members), default=0)
     count = sum(next_step(view, each) is not None for each in pairs)
-    findings = run_preflight_checks(membership, view, pairs, folder)
+    findings = [*run_preflight_checks(membership, view, pairs, folder), *check_tls(settings or {}, pairs)]
     return ReplacePlan([*findings, *membership.check_v2(view, accept_loss=accept_v2_loss)], steps, largest, count)

@@ -7,6 +7,7 @@ from typing import Any
 from .membership_model import ClusterView, MemberPair, MemberView
 from .state_file import ReplacementState
 from .steps import Action, next_step
+from .tls_settings import check_tls
 
 STATES = {
     (False, False): "replacing",
@@ -30,6 +31,7 @@ def summary(record: ReplacementState, view: ClusterView | None) -> dict[str, Any
     """
     pairs = [_pair_status(each, view) for each in record.pairs if not each.is_idle]
     is_completed = any(each.completes for each in record.pairs)
+    warnings = list(map(str, check_tls(record.settings.get(record.direction, {}), record.pairs)))
     return {
         "state": STATES[is_completed, record.is_finished],
         "towards": record.direction,
@@ -38,6 +40,7 @@ def summary(record: ReplacementState, view: ClusterView | None) -> dict[str, Any
         "members": {}
         if view is None
         else {display_name(each, record, view): member_role(each, view) for each in view.members},
+        **({"warnings": warnings} if warnings else {}),
     }
 
 

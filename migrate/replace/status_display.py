@@ -9,7 +9,7 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from ..ui.terminal import add_stall_rows, grid, stall_lines, state
+from ..ui.terminal import add_stall_rows, add_warning_rows, grid, stall_lines, state
 from .status import action_names
 
 COLORS = {"over": "green", "complete": "green", "not running": "red"}
@@ -33,6 +33,7 @@ class ReplacementRenderer:
             rows.add_row("", ProgressBar(total=learner["of"], completed=learner["entry"], width=WIDTH))
         if status.get("members"):
             rows.add_row("members", ", ".join(f"{name} ({role})" for name, role in status["members"].items()))
+        add_warning_rows(rows, status)
         add_stall_rows(rows, status)
         return Group(rows, _steps(status))
 

@@ -83,7 +83,7 @@ class AccessGuard:
         self._set_suspended("")
 
     def _source_status(self, enabled: bool, revision: int) -> tuple[bool, int]:
-        """Return the source's authentication status. The arguments replace the parts that the source does not report."""
+        """Return the source's authentication status. The arguments replace any part that is not reported."""
         source = self._users.source
         source.identity.check_still_same()
         if status := self._users.source_status(backs_off=not enabled):

@@ -15,7 +15,6 @@ from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import WATCH, ClusterClient, error_message
 from pyetcd.remote_cluster.errors import ClusterUnavailable, Diverged
-from pyetcd.remote_cluster.kine import is_client_write
 from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler, check_readable, raise_if_ended
 
 from ..mirror_interface import Replica
@@ -149,8 +148,6 @@ class ReplicationSession:
             self.source.identity.check_still_same(self.endpoint)
         raise_if_ended(self.source, self.endpoint, response)
         for event in response.events if self.source.is_kine else ():
-            if is_client_write(event):
-                self.lag.written_at = time.monotonic()
             if event.type == kvpb.Event.DELETE:  # kine can report the lease of a deleted key
                 event.kv.lease = 0
         for transaction in self.transactions.feed(response):
@@ -178,6 +175,8 @@ class ReplicationSession:
             return self._knows_revision
         batch, failure = self._batch(first)
         if batch:
+            if self.source.is_kine and any(self._is_client_write(event) for each in batch for event in each.events):
+                self.lag.written_at = time.monotonic()
             different = self.replica.apply_changes(self._encode(batch))
             self.lag.record_applied(batch[-1].revision, len(batch))
             self.source.identity.record_event(batch[-1].events[-1])
@@ -187,6 +186,16 @@ class ReplicationSession:
         if failure is not None and not self._stopped.is_set():  # stop() also ends the watch
             raise failure
         return True
+
+    def _is_client_write(self, event: kvpb.Event) -> bool:
+        """Return whether a client must have caused an event that is not applied yet.
+
+        kine itself deletes the keys that have a TTL, and its delete events do not show the TTL.
+        """
+        if event.type == kvpb.Event.PUT or self.leases is None:
+            return True
+        current = rpc.RangeResponse.FromString(self.leases.member.range(rpc.RangeRequest(key=event.kv.key)))
+        return any(not kv.lease for kv in current.kvs)
 
     def _batch(self, first: Any) -> tuple[list[Transaction], Exception | None]:
         batch: list[Transaction] = []

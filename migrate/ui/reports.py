@@ -198,6 +198,7 @@ def _sample(sample: Result) -> str:
 
 OPERATION_FIELDS: Fields = {
     "revision": ("Revision", str),
+    "bumped_revision": ("Bumped revision", str),
     "pause_ms": ("Write pause", "{} ms".format),
     "hash": ("History hashes", _hashes),
     "hash_after": ("Hashes afterward", _hashes),

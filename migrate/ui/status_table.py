@@ -12,7 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from .formatting import format_copy, format_duration, format_verification, sparkline
-from .terminal import add_stall_rows, grid, stall_lines, state
+from .terminal import add_stall_rows, add_warning_rows, grid, stall_lines, state
 
 LAGS = 60
 COLORS = {"following": "green", "reversing": "green", "done": "green", "failed": "red", "not running": "red"}
@@ -69,6 +69,7 @@ def render_status(status: dict[str, Any], lags: list[int]) -> RenderableType:
     if "cutover" in status and "pause_ms" in status["cutover"]:
         since = format_duration(time.time() - status["cutover"]["at"])
         rows.add_row("last cutover", f"{since} ago; writes paused for {status['cutover']['pause_ms']} ms")
+    add_warning_rows(rows, status)
     add_stall_rows(rows, status)
     if status.get("last_error"):
         rows.add_row(f"last error{format_error_age(status)}", Text(status["last_error"], style="red"))

@@ -93,6 +93,11 @@ def grid() -> Table:
     return rows
 
 
+def add_warning_rows(rows: Table, status: dict[str, Any]) -> None:
+    for text in filter(None, (*status.get("warnings", ()), status.get("suspended"))):
+        rows.add_row("warning", Text(text, style="yellow"))
+
+
 def add_stall_rows(rows: Table, status: dict[str, Any]) -> None:
     for each in status.get("stands_still", ()):
         since = format_duration(time.time() - each["since"])

@@ -126,6 +126,13 @@ class ClusterClient:
         """The endpoint in use."""
         return self.endpoints[self._current]
 
+    @property
+    def url(self) -> str:
+        """The endpoint in use, with its scheme."""
+        address = self._addresses[self.endpoint]
+        scheme = "unix" if address.target.startswith("unix:") else "http"
+        return f"{scheme}{'s' * address.secure}://{address.target.removeprefix('unix:')}"
+
     def next_endpoint(self, failed: str) -> None:
         """Switch to the next endpoint, unless another thread has already switched away from ``failed``."""
         with self._lock:

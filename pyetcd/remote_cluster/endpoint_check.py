@@ -11,7 +11,7 @@ READS = frozenset(
     f"/etcdserverpb.{name}"
     for name in (
         *("KV/Range", "Watch/Watch", "Lease/LeaseLeases", "Lease/LeaseTimeToLive"),
-        *("Maintenance/HashKV", "Maintenance/Status", "Maintenance/Snapshot"),
+        *("Maintenance/HashKV", "Maintenance/Status", "Maintenance/Snapshot", "Cluster/MemberList"),
         *("Auth/AuthStatus", "Auth/UserList", "Auth/UserGet", "Auth/RoleList", "Auth/RoleGet"),
     )
 )

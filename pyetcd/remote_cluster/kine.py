@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.kv_pb2 import Event
 
 END_OF_KEYS = "\U0010ffff".encode() * 2
 """An upper bound for all keys. Some kine versions take the usual ``range_end`` of a zero byte literally.
@@ -22,11 +21,6 @@ kine keeps its own bookkeeping in an empty row with the first name, and it lists
 def is_kine(status: rpc.StatusResponse) -> bool:
     """Return whether a Status response comes from kine, which reports no cluster ID, member ID or Raft term."""
     return not (status.header.cluster_id or status.header.member_id or status.raftTerm)
-
-
-def is_client_write(event: Event) -> bool:
-    """Return whether a client must have caused a watch event. kine itself deletes the keys that have a TTL."""
-    return event.type == Event.PUT or not (event.kv.lease or event.prev_kv.lease)
 
 
 def adapt_range(request: rpc.RangeRequest) -> rpc.RangeRequest:

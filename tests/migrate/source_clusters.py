@@ -5,10 +5,18 @@ from __future__ import annotations
 from pathlib import Path
 
 from pyetcd.launch.certificates import Authority
+from pyetcd.launch.etcd_process import Advertised
 from pyetcd.launch.program import Program
 from tests.migrate.migration_process import upstream_server
 from tests.servers import Server, etcdctl, free_ports
 from tests.upstream_tools import require_tool
+
+
+def advertising_server(folder: Path, *flags: str) -> Server:
+    """Return an unstarted server that advertises its real URLs. A forced cutover connects to the advertised URLs."""
+    server = upstream_server(folder, *flags)
+    server.advertised = Advertised(f"http://{server.endpoint}", f"http://127.0.0.1:{server.peer_port}")
+    return server
 
 
 def three_member_cluster(program: Path, folder: Path) -> list[Server]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -13,10 +14,16 @@ from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import State
 
 from tests.migrate.migration_process import Mirror, run_subcommand
-from tests.migrate.source_clusters import three_member_cluster
+from tests.migrate.source_clusters import advertising_server, three_member_cluster
 from tests.migrate.workload import Client, until
 from tests.servers import Server, command_under_test
 from tests.upstream_tools import require_tool
+
+
+@pytest.fixture
+def source(tmp_path: Path) -> Iterator[Server]:
+    with advertising_server(tmp_path / "source") as server:
+        yield server
 
 
 def test_forced_cutover_reports_the_minimum_number_of_lost_revisions(

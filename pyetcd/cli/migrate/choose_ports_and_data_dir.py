@@ -16,6 +16,7 @@ from pathlib import Path
 
 from pyetcd.cli.migrate.config import config_file, effective_settings
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.source_membership import address_of, known_endpoints, known_members
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import PRIMARY_STATES, State
 from pyetcd.operations.config.initial_cluster import single_node_cluster
@@ -87,21 +88,25 @@ def choose_data_dir(endpoints: Sequence[str], *, once: bool) -> str:
     """Return the default data directory for a migration from the cluster at ``endpoints``.
 
     If the current directory has an unfinished migration from that cluster, return that migration's directory so that
-    the migration resumes. Otherwise, return the first unused name among ``migrated.etcd``, ``migrated-2.etcd`` and so
-    on.
+    the migration resumes. The next choice is a completed migration, so that a repeated command is refused instead of
+    serving the old cluster's data. Otherwise, return the first unused name among ``migrated.etcd``,
+    ``migrated-2.etcd`` and so on.
 
     ``once`` is true for a one-time copy (``--once``). One-time copies and continuous migrations never reuse each
     other's directories.
     """
-    targets = set(map(normalize_endpoint, endpoints))
-    for path in sorted(Path().glob("migrated*.etcd")):
-        state_file = _read_state_file(str(path))
-        # A continuous migration may be left unfinished on purpose, as a replica for disaster recovery. A one-time copy
-        # must not take over its directory.
-        if state_file is not None and state_file.state is not State.DONE and state_file.get("once", False) == once:
-            saved = state_file.get("source")
-            if isinstance(saved, list) and targets & set(map(normalize_endpoint, saved)):
-                return str(path)
+    targets = {address_of(normalize_endpoint(each)) for each in endpoints}
+    found = filter(None, (_read_state_file(str(path)) for path in sorted(Path().glob("migrated*.etcd"))))
+    for state_file in sorted(found, key=lambda each: each.state is State.DONE):
+        if state_file.state is State.DONE:
+            is_same_kind = not once and state_file.get("cutover") is not None
+        else:  # A continuous migration may be a standby for disaster recovery. A one-time copy must not take it over.
+            is_same_kind = state_file.get("once", False) == once
+        urls = known_endpoints(state_file)
+        if state_file.state in PRIMARY_STATES:  # Before the cutover, a second mirror of the same cluster is harmless.
+            urls += [url for each in known_members(state_file) for url in each["client_urls"]]
+        if is_same_kind and targets & set(map(address_of, urls)):
+            return str(state_file.data_dir)
     names = ("migrated.etcd" if number == 1 else f"migrated-{number}.etcd" for number in count(1))
     return next(filter(_is_unused, names))
 

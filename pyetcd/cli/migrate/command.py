@@ -69,7 +69,7 @@ def _run(args: argparse.Namespace, server_flags: list[str]) -> int:
 
 def _plan(args: argparse.Namespace, server_flags: list[str]) -> int:
     from pyetcd.cli.migrate.choose_ports_and_data_dir import choose_settings
-    from pyetcd.cli.migrate.config import data_dir_problem, quiet_member_config, without_ports
+    from pyetcd.cli.migrate.config import data_dir_problem, listen_urls, quiet_member_config, tls_flags
     from pyetcd.cli.migrate.find_migration import remove_leftover_fence
     from pyetcd.migrate.plan import make_plan
     from pyetcd.operations.config.raw_flag_values import FatalExit
@@ -81,15 +81,14 @@ def _plan(args: argparse.Namespace, server_flags: list[str]) -> int:
         config = quiet_member_config(choices.data_dir, choices.flags)
     except FatalExit as ending:
         return report_fatal_exit(ending)
-    used = without_ports(config) if args.once else config
-    urls = (*used.listen_client_urls, *used.listen_client_http_urls, *used.listen_peer_urls, *used.listen_metrics_urls)
     plan = make_plan(
         ClusterClient(split_endpoints(args.source), access_from_args(args)),
         Path(choices.data_dir),
         config.quota_backend_bytes,
         args.fence,
         data_dir_problem(choices.data_dir),
-        listen_urls=tuple(map(str, urls)),
+        listen_urls=() if args.once else listen_urls(config),
+        tls=tls_flags(config),
         copy=args.copy,
         once=args.once,
         accept_v2_loss=args.accept_v2_loss,

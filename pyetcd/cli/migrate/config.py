@@ -6,9 +6,12 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 
 from pyetcd.errors import ConfigError, sentence
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.tls_comparison import TLSFlags
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.config_file import read_config_file
@@ -57,6 +60,40 @@ def without_ports(config: Config) -> Config:
     return config._replace(
         listen_client_urls=(), listen_client_http_urls=(), listen_peer_urls=(), listen_metrics_urls=()
     )
+
+
+def listen_urls(config: Config) -> tuple[str, ...]:
+    """Return all URLs on which the member listens."""
+    clients = (*config.listen_client_urls, *config.listen_client_http_urls)
+    return tuple(map(str, (*clients, *config.listen_peer_urls, *config.listen_metrics_urls)))
+
+
+def tls_flags(config: Config) -> TLSFlags:
+    """Return the member's TLS settings by flag name, wherever the settings came from."""
+    client, peer = config.client_tls, config.peer_tls
+    lists = {
+        "listen-client-urls": config.listen_client_urls,
+        "listen-client-http-urls": config.listen_client_http_urls,
+        "advertise-client-urls": config.advertise_client_urls,
+        "listen-peer-urls": config.listen_peer_urls,
+        "initial-advertise-peer-urls": config.initial_advertise_peer_urls,
+    }
+    flags = {name: ",".join(map(str, urls)) for name, urls in lists.items()}
+    for side, prefix, info in (("client", "", client), ("peer", "peer-", peer)):
+        flags |= {
+            f"{prefix}cert-file": info.cert_file,
+            f"{prefix}key-file": info.key_file,
+            f"{prefix}trusted-ca-file": info.trusted_ca_file,
+            f"{prefix}client-cert-auth": "true" * info.client_cert_auth,
+            f"{side}-crl-file": info.crl_file,
+            f"{side}-cert-allowed-cn": ",".join(info.allowed_cns),
+            f"{side}-cert-allowed-hostname": ",".join(info.allowed_hostnames),
+        }
+    return flags | {
+        "peer-skip-client-san-verification": "true" * peer.skip_client_san_verification,
+        "tls-min-version": client.min_version,
+        "cipher-suites": ",".join(client.cipher_suites),
+    }
 
 
 def config_file(flags: Sequence[str]) -> str:
@@ -157,6 +194,7 @@ def data_dir_problem(data_dir: str) -> str:
     if os.path.exists(data_dir):
         try:
             os.close(lock_data_dir(data_dir, MIGRATE_KINDS))
+            StateFile(Path(data_dir)).require_unfinished()
         except MigrateError as error:
             return str(error)
     return ""

@@ -25,6 +25,7 @@ from pyetcd.migrate.ui import reports
 from pyetcd.migrate.ui.progress_bar import show_progress, verify_progress
 
 FAILED = 1
+MAX_BUMP = 1 << 60
 CUTOVER_OPTIONS = ("fence", "command", "undo", "max_lag", "max_lag_seconds", "verify_age", "max_pause")
 
 
@@ -85,6 +86,15 @@ def _verify(args: argparse.Namespace, data_dir: Path) -> int:
 
 
 def _cutover(args: argparse.Namespace, data_dir: Path) -> int:
+    if not args.force and (args.assume_source_lost or args.bump_revision or args.mark_compacted):
+        raise MigrateError("--assume-source-lost, --bump-revision and --mark-compacted require --force")
+    if not 0 <= args.bump_revision <= MAX_BUMP:
+        raise MigrateError(f"invalid --bump-revision {args.bump_revision}: expected a number from 1 to {MAX_BUMP}")
+    if bool(args.bump_revision) != args.mark_compacted:
+        raise MigrateError(
+            "--bump-revision and --mark-compacted must be used together, as in --bump-revision 1000000000 "
+            "--mark-compacted"
+        )
     if args.force:
         return _forced_cutover(args, data_dir)
     options = {name: getattr(args, name) for name in CUTOVER_OPTIONS}
@@ -114,13 +124,15 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
             print(f"{reports.format_warnings(plan)}\n", flush=True)
 
     dry_run = args.dry_run or args.check
+    # A migration process of an earlier version rejects these options, so send them only if they are set.
+    options = {name: value for name in ("assume_source_lost", "bump_revision") if (value := getattr(args, name))}
     advice = "The new member accepts writes. Point your clients at the new member."
     try:
-        result = send_with_retry(data_dir, "cutover", force=True, dry_run=True)
+        result = send_with_retry(data_dir, "cutover", force=True, dry_run=True, **options)
     except RequestInterrupted:
         raise
     except NotRunning:
-        result = promote_stopped_mirror(data_dir, announce, dry_run=dry_run)
+        result = promote_stopped_mirror(data_dir, announce, dry_run=dry_run, **options)
         advice = (
             "Next, start the new member with the following command, plus your usual server flags: pyetcd --data-dir "
             f"{shlex.quote(str(data_dir))}"
@@ -130,7 +142,7 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
             if result["obstacles"]:
                 raise MigrateError("; ".join(result["obstacles"]))
             announce(result)
-            result = send_with_retry(data_dir, "cutover", force=True)
+            result = send_with_retry(data_dir, "cutover", force=True, **options)
     if dry_run:
         return _print_dry_run(args, result)
     _print_result(args, result, "The forced cutover has finished, and the migration is complete.", advice)

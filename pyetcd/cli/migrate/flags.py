@@ -171,8 +171,28 @@ def _add_cutover(group: CommandParser) -> None:
         action="store_true",
         help="Make the mirror (the new pyetcd member) accept writes without waiting for the source cluster. Use this "
         "option only if the source cluster is permanently lost. The mirror may lack the most recent writes that the "
-        "source cluster accepted, and you cannot roll back. The command fails if the source cluster still has a "
-        "quorum.",
+        "source cluster accepted, and you cannot roll back. The command asks every known member of the source "
+        "cluster, and fails if the cluster may still have a quorum.",
+    )
+    add(
+        "--assume-source-lost",
+        action="store_true",
+        help="With --force, do not check whether the source cluster is lost. Warning: If clients can still write to "
+        "the source cluster, there will be two primaries.",
+    )
+    add(
+        "--bump-revision",
+        type=int,
+        default=0,
+        metavar="N",
+        help="With --force, increase the revision by N, so that new writes do not reuse the revisions of lost writes "
+        "(default: no increase). Requires --mark-compacted.",
+    )
+    add(
+        "--mark-compacted",
+        action="store_true",
+        help="After --bump-revision has increased the revision, mark all earlier revisions as compacted. Clients that "
+        "watch keys then receive a compaction error and reload their caches. Requires --bump-revision.",
     )
     add(
         "--fence",
@@ -326,8 +346,8 @@ def _source_flags(parser: argparse.ArgumentParser) -> None:
         choices=("auto", "snapshot", "range"),
         default="auto",
         help="Method for the initial copy (default: %(default)s). 'snapshot' downloads a snapshot of the source "
-        "cluster. 'range' reads the current keys with range requests, so it copies neither the revision history nor "
-        "the password hashes. 'auto' selects 'snapshot' if the source supports snapshots, and 'range' otherwise.",
+        "cluster. 'range' reads the current keys with range requests, so it does not copy the revision "
+        "history. 'auto' selects 'snapshot' if the source supports snapshots, and 'range' otherwise.",
     )
     add(
         "--accept-v2-loss",

@@ -3,29 +3,30 @@
 from __future__ import annotations
 
 import os
-import socket
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from pyetcd.cli.migrate.config import lock_data_dir, quiet_member_config, without_ports
 from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
 from pyetcd.migrate.cutover.forced_cutover import STEPS, loss_report, promote, state_condition
-from pyetcd.migrate.cutover.preconditions import Precondition, conditions_as_json, require_all
+from pyetcd.migrate.cutover.lost_source import source_condition
+from pyetcd.migrate.cutover.preconditions import conditions_as_json, require_all
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.mirror_interface import MirrorMember
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.operations.config.raw_flag_values import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger
-from pyetcd.remote_cluster.client import normalize_endpoint
 from pyetcd.server.datadir.classify import MIGRATE_KINDS, classify_directory
-
-CONNECT_SECONDS = 3.0
 
 
 def promote_stopped_mirror(
-    data_dir: Path, announce: Callable[[dict[str, Any]], object], *, dry_run: bool
+    data_dir: Path,
+    announce: Callable[[dict[str, Any]], object],
+    *,
+    dry_run: bool,
+    assume_source_lost: bool = False,
+    bump_revision: int = 0,
 ) -> dict[str, Any]:
     """Force a cutover, so that the stopped pyetcd member in ``data_dir`` takes over from the source cluster.
 
@@ -38,7 +39,7 @@ def promote_stopped_mirror(
     - ``data_dir`` has no migration, or another process is using the directory.
     - The member cannot be started, or stops before the cutover has finished.
     - The member has no complete copy of the data, the member has already taken over, or a server still listens at an
-      endpoint of the source cluster. A dry run does not raise an error for these three problems. It returns them in the
+      address of the source cluster. A dry run does not raise an error for these three problems. It returns them in the
       ``obstacles`` field, without the report.
     """
     if not StateFile(data_dir).path.exists():
@@ -48,14 +49,14 @@ def promote_stopped_mirror(
         state_file = StateFile(data_dir)
         conditions = [state_condition(state_file.state, has_copy=classify_directory(str(data_dir)).has_member)]
         if conditions[0].met:
-            conditions.append(_source_condition(state_file.get("source", [])))
+            conditions.append(source_condition(state_file, is_assumed=assume_source_lost))
         plan = {"steps": list(STEPS), **conditions_as_json(conditions), "warnings": []}
         if dry_run and plan["obstacles"]:
             return plan
         require_all(conditions)
 
         def work(member: MirrorMember) -> dict[str, Any]:
-            report = loss_report(state_file, member.revision)
+            report = loss_report(state_file, member.revision, bump=bump_revision)
             if dry_run:
                 return plan | report
             announce(plan | report)
@@ -78,41 +79,3 @@ def _with_member(data_dir: Path, task: FinalTask) -> dict[str, Any]:
         raise MigrateError(ending.reason or ending.text.strip()) from None
     serve_mirror(without_ports(config), Logger(level=Level.ERROR), task.start)
     return task.result()
-
-
-def _source_condition(endpoints: list[str]) -> Precondition:
-    """Return a Precondition that is met if no endpoint of the source cluster accepts connections.
-
-    A forced cutover requires the source to be unavailable. This command cannot query the source's health, because the
-    command does not have the source's credentials.
-    """
-    with ThreadPoolExecutor() as pool:
-        listening = [each for each, found in zip(endpoints, pool.map(_is_listening, endpoints), strict=True) if found]
-    if listening:
-        return Precondition(
-            False,
-            f"a server is still listening at {listening[0]}, so the source may still accept writes. Stop that "
-            "server, and repeat this command. If you cannot stop the server, keep 'pyetcd migrate start' running "
-            "while you repeat this command. The running migration can check whether the source has lost its "
-            "quorum",
-        )
-    return Precondition(
-        True,
-        "a forced cutover is allowed, because the source is unavailable: no server accepts connections at "
-        f"{', '.join(endpoints)}",
-    )
-
-
-def _is_listening(endpoint: str) -> bool:
-    target = normalize_endpoint(endpoint)
-    try:
-        if target.startswith("unix:"):
-            with socket.socket(socket.AF_UNIX) as connection:
-                connection.settimeout(CONNECT_SECONDS)
-                connection.connect(target.removeprefix("unix:"))
-        else:
-            host, _, port = target.rpartition(":") if target.rpartition(":")[2].isdecimal() else (target, "", "443")
-            socket.create_connection((host.strip("[]"), int(port)), CONNECT_SECONDS).close()
-    except OSError:
-        return False
-    return True

@@ -72,6 +72,7 @@ def _settings(
         "program": args.program or known.get("program", ""),
         "run": args.run or known.get("run", ""),
         "flags": server_flags or known.get("flags", []),
+        "old_tls": known.get("old_tls", {}),
     }
 
 
@@ -120,12 +121,14 @@ def _find_program(name: str) -> list[str]:
 def _plan(args: argparse.Namespace, server_flags: list[str]) -> int:
     from pyetcd.migrate.replace.plan import make_replace_plan
     from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement, resolve_pairs
+    from pyetcd.migrate.replace.tls_settings import with_tls_settings
 
     record = read_replacement(Path(args.data_dir))
     membership = connect_membership(args, record)
     view = membership.poll()
     pairs = resolve_pairs(record, TO_PYETCD, view, args.new)
-    plan = make_replace_plan(membership, view, pairs, Path(args.data_dir), args.accept_v2_loss)
+    settings = with_tls_settings(_settings(args, server_flags, record, TO_PYETCD), view, pairs, membership.access)
+    plan = make_replace_plan(membership, view, pairs, Path(args.data_dir), args.accept_v2_loss, settings)
     print(json.dumps(plan.as_dict(), indent=1) if args.json else plan.text())
     return 0 if plan.possible else FAILED
 
@@ -165,6 +168,7 @@ def _run(args: argparse.Namespace, server_flags: list[str], direction: str, prep
     from pyetcd.migrate.replace.launch import Launcher
     from pyetcd.migrate.replace.replacement_loop import Replacement
     from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement
+    from pyetcd.migrate.replace.tls_settings import check_tls
     from pyetcd.migrate.ui.progress_bar import show_progress
     from pyetcd.remote_cluster.recent_errors import ErrorTracker
     from pyetcd.server.datadir.classify import REPLACE_KINDS
@@ -176,6 +180,8 @@ def _run(args: argparse.Namespace, server_flags: list[str], direction: str, prep
     settings = _settings(args, server_flags, record, direction)
     if not (prepare or _prepare_replacement)(record, membership, direction, settings, args):
         return FAILED
+    for warning in check_tls(record.settings[direction], record.pairs):
+        print(f"Warning: {warning}", file=sys.stderr, flush=True)
     program = _program(settings, direction, record.pairs)
     errors = ErrorTracker(_StderrLogger(), identifiers=IDENTIFIERS)
     launcher = Launcher(data_dir, settings["run"], _print_line)
@@ -227,16 +233,18 @@ def _prepare_replacement(
     from pyetcd.migrate.replace.listen_addresses import with_listen_urls
     from pyetcd.migrate.replace.plan import make_replace_plan
     from pyetcd.migrate.replace.state_file import resolve_pairs
+    from pyetcd.migrate.replace.tls_settings import with_tls_settings
 
     view = membership.poll()
     found = resolve_pairs(record, direction, view, args.new)
     _program(settings, direction, found)  # Fail early if the program is missing.
     pairs = with_listen_urls(found, view, membership.fetch_argv)
+    settings = with_tls_settings(settings, view, pairs, membership.access)
     if found == record.pairs and record.direction == direction:
         record.begin(direction, pairs, settings)
         return True
     accept_v2_loss = args.verb == "rollback" or args.accept_v2_loss  # A rollback must always be possible.
-    plan = make_replace_plan(membership, view, pairs, Path(args.data_dir), accept_v2_loss)
+    plan = make_replace_plan(membership, view, pairs, Path(args.data_dir), accept_v2_loss, settings)
     if not plan.possible:
         print(plan.text(), file=sys.stderr)
         return False
@@ -267,6 +275,7 @@ def _prepare_completion(
     from pyetcd.migrate.replace.finalize import mark_for_completion
     from pyetcd.migrate.replace.listen_addresses import with_listen_urls
     from pyetcd.migrate.replace.state_file import resolve_pairs
+    from pyetcd.migrate.replace.tls_settings import with_tls_settings
 
     if record.pairs and record.direction != direction:
         raise MigrateError(
@@ -283,6 +292,7 @@ def _prepare_completion(
     view = membership.poll()
     pairs = mark_for_completion(view, resolve_pairs(record, direction, view, args.new))
     pairs = with_listen_urls(pairs, view, membership.fetch_argv)
+    settings = with_tls_settings(settings, view, pairs, membership.access)
     record.record_addresses(view, args.source)
     record.begin(direction, pairs, settings)
     return True

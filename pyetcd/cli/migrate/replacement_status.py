@@ -46,8 +46,11 @@ def show_status(args: argparse.Namespace, _: list[str]) -> int:
     if args.json:
         print(json.dumps(result))
         return 0
+    warnings = result.pop("warnings", ())
     result["exchanges"] = ", ".join(map(_format_pair, result["exchanges"]))
     print("\n".join(f"{name}: {_format_value(value)}" for name, value in result.items()))
+    for warning in warnings:
+        print(f"warnings: {warning}")
     return 0
 
 

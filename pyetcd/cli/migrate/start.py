@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -20,16 +21,18 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.cli.hide_secrets_from_ps import reexecute
 from pyetcd.cli.migrate import terminal_output
 from pyetcd.cli.migrate.choose_ports_and_data_dir import MemberSettings, choose_settings, reserve_ports
-from pyetcd.cli.migrate.config import lock_data_dir, member_config, without_ports
+from pyetcd.cli.migrate.config import config_file, listen_urls, lock_data_dir, member_config, tls_flags, without_ports
 from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
 from pyetcd.cli.shutdown_signals import exit_on_next_signal, terminate_after_close
 from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
 from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message
+from pyetcd.migrate.disk_and_port_checks import DEFAULT_QUOTA, check_ports
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.migration import Migration
 from pyetcd.migrate.one_time_copy import check_can_copy_once, remove_migration_state, verify_and_detach
 from pyetcd.migrate.options import MigrationOptions
+from pyetcd.migrate.preflight_results import OK
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import PRIMARY_STATES, State
 from pyetcd.migrate.status import build_status, summarize_data
@@ -49,6 +52,7 @@ if TYPE_CHECKING:
     from pyetcd.server.mirror.migration_interface import MirrorControl
 
 FAILED = 1
+QUOTA_VARIABLE = "ETCD_QUOTA_BACKEND_BYTES"
 FIRST_CONTACT_SECONDS = 10.0  # How long a person waits for a source that has never responded.
 
 
@@ -112,6 +116,10 @@ class StartCommand:
         migration = self._migration
         with ExitStack() as closing:
             self._prepare(closing)
+            if not self._config.quota_backend_bytes:
+                self._config = self._config._replace(quota_backend_bytes=self._state_file.get("quota", 0))
+            command = self._command(str(self._options.data_dir.absolute()))
+            migration.options = replace(migration.options, start_command=command)
             status = serve_mirror(
                 self._config,
                 self._log,
@@ -147,10 +155,15 @@ class StartCommand:
         command = terminal_output.indented(self._command())
         return f"The member has stopped. To start it as an ordinary server, run:\n{command}"
 
-    def _command(self) -> str:
-        return terminal_output.format_command(
-            ["pyetcd", f"--data-dir={self._choices.data_dir}", *self._choices.restart_flags]
-        )
+    def _command(self, data_dir: str = "") -> str:
+        """Return the command that starts the member as an ordinary server, with a quota that fits the data."""
+        argv = ["pyetcd", f"--data-dir={data_dir or self._choices.data_dir}", *self._choices.restart_flags]
+        quota = self._state_file.get("quota", 0)
+        if not 0 < (self._options.quota_bytes or DEFAULT_QUOTA) < quota or config_file(self._choices.flags):
+            return terminal_output.format_command(argv)
+        # The last flag wins over an earlier flag, but the server rejects a flag that is also in the environment.
+        unset = f"env -u {QUOTA_VARIABLE} " if QUOTA_VARIABLE in os.environ else ""
+        return unset + terminal_output.format_command([*argv, f"--quota-backend-bytes={quota}"])
 
     # -- Before the member starts -----------------------------------------------------------------------------------
 
@@ -163,10 +176,15 @@ class StartCommand:
         migration = self._migration
         if self._options.once:
             check_can_copy_once(self._state_file)
+        if self._state_file.state is State.DONE:
+            migration.prepare()  # This call fails, before anything is changed or announced.
         self._save_choices()
         try:
             self._open_controls(closing)
             self._show_choices()
+            for finding in check_ports(self._options.listen_urls):
+                if finding.level != OK:
+                    self._log.warn(f"mirror: {finding.subject}", problem=finding.text)
             ports = () if self._options.once else self._choices.ports.values()
             with reserve_ports(ports), show_progress(lambda: copy_progress(migration.progress.as_dict())):
                 migration.prepare()
@@ -273,6 +291,7 @@ class StartCommand:
         if passed:
             remove_migration_state(self._state_file)
         if self._args.json:
+            summary |= {"warnings": self._state_file.get("warnings", []), "start_command": self._command()}
             print(json.dumps({"passed": passed, "data_dir": self._choices.data_dir, **summary}))
         elif passed:
             print(terminal_output.describe_copy(summary, self._command()))
@@ -302,7 +321,7 @@ def _options(args: argparse.Namespace, choices: MemberSettings, config: Config) 
         overwrite=args.overwrite,
         forward_writes=args.forward_writes,
         ui=args.ui,
-        start_command=terminal_output.format_command(
-            ["pyetcd", f"--data-dir={data_dir.absolute()}", *choices.restart_flags]
-        ),
+        listen_urls=() if args.once else listen_urls(config),
+        tls=tls_flags(config),
+        quota_bytes=config.quota_backend_bytes,
     )

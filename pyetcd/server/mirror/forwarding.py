@@ -61,6 +61,7 @@ class Forwarding:
         self._waiting: list[tuple[int, int, Callable[[], object]]] = []  # (revision, order, action)
         self._order = 0
         self.renewals: WeakSet[ForwardedKeepAlive] = WeakSet()  # Each stream lives as long as its call.
+        self.renewed_in_pause: set[int] | None = None  # The leases renewed during a cutover, or None at other times.
         self._in_flight_bytes = 0
         self._responses = WaitingRequests()
         self.read = MirrorReadBarrier(source.request_revision, loop, self.when_replicated).read
@@ -209,6 +210,8 @@ class ForwardedKeepAlive:
         if code:
             self.call.fail(code, text)
             return
+        if self._forwarding.renewed_in_pause is not None:
+            self._forwarding.renewed_in_pause.add(self._batch[position])
         member = self._forwarding.member
         self._responses[position] = without_header(body)
         while self._answered in self._responses:

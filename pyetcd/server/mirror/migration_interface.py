@@ -189,7 +189,7 @@ class MirrorControl:
             request = rpc.RangeRequest(key=key, range_end=b"\0", limit=max_keys)
             while request.limit:
                 result = self._member.store.range(to_query(request))  # The result refers to the values without a copy.
-                if len(result.kvs) <= max_bytes:
+                if result.kvs.size <= max_bytes:
                     return min(request.limit, result.count)
                 request.limit //= 2
             return 0
@@ -231,7 +231,13 @@ class MirrorControl:
             self._loop.from_thread(self._mirror.end_streams, reason)
 
     def set_write_policy(self, policy: str) -> None:
-        self._run_on_loop(lambda: self._mirror.gate.set_policy(WritePolicy(policy)))
+
+        def change() -> None:
+            if self._mirror.forwarding is not None:
+                self._mirror.forwarding.renewed_in_pause = set() if WritePolicy(policy) is WritePolicy.HOLD else None
+            self._mirror.gate.set_policy(WritePolicy(policy))
+
+        self._run_on_loop(change)
 
     def throttle_writes(self, per_second: float) -> None:
 
@@ -261,8 +267,10 @@ class MirrorControl:
             if not self._mirror.accepts_writes:
                 now, lessor = self._loop.now(), self._member.lessor
                 lessor.promote(now, 0.0)
-                for lease_id, seconds in remaining.items():
-                    lessor.set_remaining(lease_id, seconds, now)
+                forwarding = self._mirror.forwarding
+                renewed = forwarding.renewed_in_pause if forwarding is not None else None
+                for lease_id in remaining.keys() - (renewed or ()):  # A renewal can be newer than ``remaining``.
+                    lessor.set_remaining(lease_id, remaining[lease_id], now)
             revision = self._member.store.revision
             self._mirror.become_primary()
             return revision

@@ -1,0 +1,144 @@
+"""Find the TLS settings that the source has and a new member lacks, for both kinds of migration."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
+from dataclasses import replace
+
+import grpc
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.client import STATUS, AccessSettings, ClusterClient
+
+from .preflight_results import WARNING, Finding
+from .replace.member_http_client import fetch_argv
+
+TLSFlags = Mapping[str, str]
+"""Server flags by name, without the dashes. A flag that is off is missing or empty."""
+UNKNOWN_FILE = "FILE"
+SIDES = {"client": "", "peer": "peer-"}
+"""The prefix of most flags for each kind of connection."""
+URL_FLAGS = {
+    "client": ("listen-client-urls", "listen-client-http-urls", "advertise-client-urls"),
+    "peer": ("listen-peer-urls", "initial-advertise-peer-urls"),
+}
+PROTECTIONS = {
+    "{prefix}cert-file": "a configured certificate",
+    "{prefix}key-file": "a configured certificate",
+    "{prefix}trusted-ca-file": "mutual TLS",
+    "{prefix}client-cert-auth": "mutual TLS",
+    "{side}-crl-file": "a certificate revocation list",
+    "{side}-cert-allowed-cn": "a list of allowed certificate names",
+    "{side}-cert-allowed-hostname": "a list of allowed certificate names",
+    "tls-min-version": "TLS 1.3 as the minimum version",
+    "cipher-suites": "a list of cipher suites",
+}
+SKIP_SAN = "peer-skip-client-san-verification"
+SWITCHES = ("client-cert-auth", "peer-client-cert-auth", SKIP_SAN)
+NAMES = {
+    *SWITCHES,
+    *(name for names in URL_FLAGS.values() for name in names),
+    *(name.format(side=side, prefix=prefix) for name in PROTECTIONS for side, prefix in SIDES.items()),
+}
+
+
+def parse_tls_flags(argv: Sequence[str]) -> dict[str, str]:
+    """Return the TLS flags of an etcd command line."""
+    flags = {}
+    for arg, following in zip(argv, [*argv[1:], ""], strict=False):
+        name, has_value, value = arg.lstrip("-").removeprefix("experimental-").partition("=")
+        if arg.startswith("-") and name in SWITCHES:
+            flags[name] = "" if value.lower() in ("false", "f", "0") else "true"
+        elif arg.startswith("-") and name in NAMES:
+            flags[name] = value if has_value else following
+    return flags
+
+
+def read_tls_flags(url: str, peer_urls: Sequence[str], access: AccessSettings) -> dict[str, str]:
+    """Return the known TLS settings of the member at ``url``.
+
+    The member's command line lacks settings from the environment or from a file, so the member is also probed.
+    """
+    endpoint = access.parse_endpoints([url])[0]
+    flags = {"listen-peer-urls": ",".join(peer_urls), **parse_tls_flags(fetch_argv(url, access))}
+    if endpoint.secure:
+        if not any(map(_is_encrypted, _urls(flags, "listen-client-urls"))):  # A proxy may provide the TLS.
+            flags["listen-client-urls"] = f"https://{endpoint.target}"
+        if access.certificate and not flags.get("trusted-ca-file") and _requires_certificate(url, access):
+            flags["trusted-ca-file"] = UNKNOWN_FILE
+    return flags
+
+
+def _requires_certificate(url: str, access: AccessSettings) -> bool:
+    with closing(ClusterClient([url], replace(access, user="", certificate="", key=""))) as anonymous:
+        try:
+            anonymous.call_once(STATUS, rpc.StatusRequest(), bytes)
+        except grpc.RpcError:
+            return not anonymous.has_responded
+    return False
+
+
+def compare_tls(
+    source: TLSFlags, new: TLSFlags, name: str = "the new member", url_option: str = ""
+) -> Iterator[Finding]:
+    """Yield a warning for each kind of connection that ``new`` protects less well than ``source``.
+
+    ``url_option`` is the option that sets the new member's URLs, if the server flags do not.
+    """
+    for side in SIDES:
+        if missing := {flag: (value, what) for flag, value, what in _missing(side, source, new)}:
+            lacks = ", ".join(dict.fromkeys(what for _, what in missing.values()))
+            urls = [missing.pop(flag)[0] for flag in URL_FLAGS[side] if url_option and flag in missing]
+            flags = [f"--{flag}" if value == "true" else f"--{flag}={value}" for flag, (value, _) in missing.items()]
+            steps = [f"use {url} in {url_option}" for url in urls]
+            if flags:
+                steps.append(f"pass these flags with files that are valid for that member: {shlex.join(flags)}")
+            yield Finding(
+                f"{side} TLS",
+                WARNING,
+                f"{name} has weaker TLS settings for {side} connections than the source (missing: {lacks}). To "
+                f"restore them, {', and '.join(steps)}",
+            )
+
+
+def _missing(side: str, source: TLSFlags, new: TLSFlags) -> Iterator[tuple[str, str, str]]:
+    """Yield the name, the value and the purpose of each flag that ``new`` needs."""
+    prefix, listeners = SIDES[side], [flag for flag in URL_FLAGS[side] if flag.startswith("listen")]
+    before, after = ([_is_encrypted(url) for flag in listeners for url in _urls(each, flag)] for each in (source, new))
+    if not any(before):
+        return
+    if not all(after) and (all(before) or not any(after)):
+        for flag in URL_FLAGS[side]:
+            if not all(map(_is_encrypted, urls := _urls(new, flag))):
+                yield (
+                    flag,
+                    ",".join(url if _is_encrypted(url) else url.replace(":", "s:", 1) for url in urls),
+                    "encryption",
+                )
+        source = {f"{prefix}cert-file": UNKNOWN_FILE, f"{prefix}key-file": UNKNOWN_FILE, **source}
+    if source.get(f"{prefix}trusted-ca-file") == UNKNOWN_FILE and not new.get(f"{prefix}trusted-ca-file"):
+        source = {**source, f"{prefix}client-cert-auth": "true"}
+    for template, what in PROTECTIONS.items():
+        flag = template.format(side=side, prefix=prefix)
+        if source.get(flag) and _is_weaker(flag, source[flag], new):
+            yield flag, source[flag], what
+    if side == "peer" and new.get(SKIP_SAN) and not source.get(SKIP_SAN):
+        yield SKIP_SAN, "false", "verification of peer addresses"
+
+
+def _is_weaker(flag: str, wanted: str, new: TLSFlags) -> bool:
+    value = new.get(flag, "")
+    if flag == "tls-min-version":
+        return wanted == "TLS1.3" != value
+    if flag == "cipher-suites":  # TLS 1.3 has a fixed list.
+        return new.get("tls-min-version") != "TLS1.3" and not set(value.split(",")) <= set(wanted.split(","))
+    return not value
+
+
+def _urls(flags: TLSFlags, name: str) -> list[str]:
+    return [url.strip() for url in flags.get(name, "").split(",") if url]
+
+
+def _is_encrypted(url: str) -> bool:
+    return url.startswith(("https:", "unixs:"))
