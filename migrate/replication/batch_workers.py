@@ -8,7 +8,7 @@ from threading import Condition, Thread
 from typing import Generic, TypeVar
 
 T = TypeVar("T")
-IDLE_SECONDS = 5.0
+IDLE_SECONDS = 2.0
 
 
 class BatchWorkers(Generic[T]):

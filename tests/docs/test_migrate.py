@@ -11,11 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.launch.certificates import Authority
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.doc_pages import blocks
 from tests.docs.shell import commands, run, run_on_free_ports
-from tests.migrate.migration_process import RELAXED_LIMITS
+from tests.migrate.migration_process import RELAXED_LIMITS, upstream_server
+from tests.migrate.replace.test_secured import member_flags
 from tests.servers import UPSTREAM_ETCD
 from tests.upstream_tools import require_raft_extension, require_tool
 
@@ -73,6 +75,38 @@ def test_migration_guide_commands_can_complete_a_migration_even_after_a_rollback
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
     assert "\npossible\n" in output and "\npassed: True\n" in output and output.endswith("OK\n1\n")
     assert "The cutover is possible.\n" in output
+
+
+@pytest.mark.all
+def test_copy_grows_to_three_voting_members_that_have_the_data(tmp_path: Path) -> None:
+    require_tool("etcd")
+    require_raft_extension()
+    script = f"etcdctl put a copied\n({MIRROR_URLS}{commands(PAGE, 'Copy a cluster once')})\n"
+    script += commands(PAGE, "Grow the copy to three members")
+    script += "until etcdctl --endpoints=10.0.0.3:2379 get a; do sleep 0.1; done\n"
+    with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
+        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
+    assert f"{PAGE}#grow-the-copy-to-three-members" in output and output.endswith("a\ncopied\n")
+    assert sorted(re.findall(r", started, (\w+), .*, false", output)) == ["a", "b", "c"]
+
+
+@pytest.mark.all
+def test_kubeadm_example_requires_a_client_certificate_and_causes_no_warning(tmp_path: Path) -> None:
+    authority, old = Authority(tmp_path / "pki"), upstream_server(tmp_path / "old")
+    (tmp_path / "pki/ca.crt").write_bytes(Path(authority.file).read_bytes())
+    authority.server("peer")
+    authority.issue("healthcheck-client", "client")
+    old.flags += (
+        *member_flags(authority),
+        f"--listen-client-urls=https://{old.endpoint}",
+        f"--listen-peer-urls=https://127.0.0.1:{old.peer_port}",
+    )
+    script = commands(PAGE, "Keep mutual TLS").replace("/etc/kubernetes/pki/etcd", "pki")
+    put = "etcdctl --endpoints=https://127.0.0.1:4379 --cacert pki/ca.crt put a 1"
+    script += f"pyetcd migrate status\n{put} --cert pki/peer.crt --key pki/peer.key\ntimeout 2 {put} || echo rejected\n"
+    with old:
+        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
+    assert "warnings" not in output and output.endswith("OK\nrejected\n")
 
 
 def kill_members(data_dir: Path) -> None:

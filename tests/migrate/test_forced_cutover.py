@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
+import grpc
 import pytest
 from pyetcd.migrate.cutover.forced_cutover import loss_report, state_condition
 from pyetcd.migrate.cutover.health import HealthMonitor
+from pyetcd.migrate.cutover.lost_source import Answer, Probe, judge, source_condition
+from pyetcd.migrate.source_membership import read_members
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import State
 
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.client import ClusterClient
 from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.source_clusters import advertising_server, three_member_cluster
 from tests.migrate.workload import Client, until
@@ -107,14 +115,15 @@ def test_forced_cutover_produces_a_usable_data_directory_even_if_the_migration_p
 
 
 @pytest.mark.all
-def test_forced_cutover_succeeds_when_the_source_cluster_has_no_quorum(tmp_path: Path) -> None:
+def test_forced_cutover_succeeds_only_when_the_unlisted_members_have_no_quorum(tmp_path: Path) -> None:
     members = three_member_cluster(require_tool("etcd"), tmp_path)
-    mirror = Mirror([each.endpoint for each in members], tmp_path / "mirror")
+    mirror = Mirror([members[0].endpoint], tmp_path / "mirror")
     try:
         for member in members:
             member.launch()
         mirror.start()
         members[0].kill()
+        assert force(mirror, check=False)["exit_status"] == 1
         members[1].kill()
         assert until(lambda: "has no quorum" in str(force(mirror, "--dry-run")["conditions"]))
         force(mirror)
@@ -122,3 +131,60 @@ def test_forced_cutover_succeeds_when_the_source_cluster_has_no_quorum(tmp_path:
     finally:
         for server in (mirror, *members):
             server.kill()
+
+
+@pytest.mark.parametrize(
+    ("answers", "is_lost"),
+    [
+        ("SILENT SILENT SILENT", True),
+        ("SILENT OTHER_CLUSTER NO_LEADER", True),
+        ("SILENT NO_LEADER NO_LEADER", False),
+        ("SILENT SILENT LISTENING", False),
+        ("SILENT NO_LEADER WORKING", False),
+    ],
+)
+def test_source_is_lost_only_if_the_answers_rule_out_a_quorum(answers, is_lost):
+    probes = {f"m{n}": Probe(Answer[name], n) for n, name in enumerate(answers.split(), 1)}
+    assert judge(probes, [{"id": n, "is_learner": False} for n in (1, 2, 3)]).met is is_lost
+
+
+@pytest.mark.parametrize("kind", ["client_urls", "peer_urls"])
+@pytest.mark.parametrize("is_running", [False, True])
+def test_open_port_of_an_unlisted_member_prevents_a_forced_cutover(kind, is_running, tmp_path, monkeypatch):
+    monkeypatch.setattr(ClusterClient, "status", Mock(side_effect=grpc.RpcError))
+    with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as down:
+        down.bind(("127.0.0.1", 0))
+        url, listed = (f"http://127.0.0.1:{each.getsockname()[1]}" for each in (listener, down))
+        state, member = StateFile(tmp_path), {"id": 1, "is_learner": False, "client_urls": [], "peer_urls": []}
+        state.save(membership={"endpoints": [listed], "members": [{**member, kind: [url]}]})
+        with closing(ClusterClient([listed])) as client:
+            source = client if is_running else None
+            refusal = source_condition(state, source)
+            assert not refusal.met and "--assume-source-lost" in refusal.text
+            assert source_condition(state, source, is_assumed=True).met
+            assert source_condition(state, source, own_urls=[url.replace("127.0.0.1", "0.0.0.0")]).met
+
+
+def test_localhost_in_the_member_list_means_the_machine_of_the_member():
+    source = Mock(endpoint="etcd.example:2379")
+    source.call.return_value.members = [rpc.Member(clientURLs=["http://localhost:2379"])]
+    assert read_members(source)[0]["client_urls"] == ["http://etcd.example:2379"]
+
+
+@pytest.mark.all
+@pytest.mark.parametrize("is_running", [False, True])
+def test_bumped_revision_and_its_compaction_survive_a_crash(source, mirror, is_running):
+    revision = Client(source.endpoint).put(b"k", b"v")
+    assert until(lambda: mirror.has(revision))
+    assert force(mirror, "--assume-source-lost", "--bump-revision=1000", check=False)["exit_status"] == 1
+    if not is_running:
+        mirror.kill()
+    force(mirror, "--assume-source-lost", "--bump-revision=1000", "--mark-compacted")
+    assert not is_running or Client(mirror.endpoint).revision() == revision + 1000
+    mirror.kill()
+    with Server(command_under_test(), mirror.folder) as server:
+        server.restart()
+        client = Client(server.endpoint)
+        with pytest.raises(grpc.RpcError, match="compacted"):
+            client.get_all(revision + 999)
+        assert client.get_all().kvs[0].value == b"v" and client.put(b"k", b"new") == revision + 1001

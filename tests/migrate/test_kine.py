@@ -1,9 +1,10 @@
-"""The procedures of docs/guides/migration/kine.md, with kine on SQLite and a real Kubernetes API server."""
+"""The procedures of docs/guides/migration/kine.md, with kine on SQLite and PostgreSQL, and a real API server."""
 
 from __future__ import annotations
 
 import subprocess
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import grpc
@@ -15,6 +16,7 @@ from pyetcd.launch.program import Program
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.backup.programs import from_conda
 from tests.migrate.migration_process import Mirror, run_subcommand
+from tests.migrate.postgresql import postgresql
 from tests.migrate.workload import KV, Client, until
 from tests.servers import Server, command_under_test, free_ports
 from tests.upstream_tools import require_tool
@@ -24,15 +26,16 @@ CONFIG_MAPS, EVENTS = (f"/api/v1/namespaces/default/{each}" for each in ("config
 
 
 class Kine(Program):
-    """A kine process with an SQLite database."""
+    """A kine process. The default database is SQLite."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, database: str = "") -> None:
         super().__init__([str(require_tool("kine"))], folder, ())
         self.endpoint = f"127.0.0.1:{next(free_ports)}"
+        self.database = database or f"sqlite://{self.folder}/state.db"
 
     def arguments(self) -> list[str]:
         addresses = [f"--listen-address={self.endpoint}", "--metrics-bind-address=0"]
-        return [*self.command, *addresses, f"--endpoint=sqlite://{self.folder}/state.db"]
+        return [*self.command, *addresses, f"--endpoint={self.database}"]
 
     def is_ready(self) -> bool:
         try:
@@ -49,9 +52,10 @@ def create(endpoint: str, key: bytes, lease: int = 0) -> int:
     return int(Client(endpoint).call(KV + "Txn", request, rpc.TxnResponse).header.revision)
 
 
-@pytest.fixture
-def kine(tmp_path: Path) -> Iterator[Kine]:
-    with Kine(tmp_path / "kine") as found:
+@pytest.fixture(params=["sqlite", "postgresql"])
+def kine(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Kine]:
+    database = postgresql() if request.param == "postgresql" else nullcontext("")
+    with database as url, Kine(tmp_path / "kine", url) as found:
         yield found
 
 
@@ -146,3 +150,12 @@ def test_migration_target_accepts_writes_before_and_after_the_cutover_from_kine(
         assert create(mirror.endpoint, b"/after") == revision + 1 and Client(kine.endpoint).revision() == revision
     finally:
         mirror.kill()
+
+
+@pytest.mark.parametrize("kine", ["postgresql"], indirect=True)
+def test_cutover_succeeds_while_kine_deletes_expired_keys(kine: Kine, tmp_path: Path) -> None:
+    for n in range(300):
+        last_write = create(kine.endpoint, b"/registry/events/%d" % n, 1 + n % 30)
+    with Mirror([kine.endpoint], tmp_path / "mirror") as mirror:
+        assert run_subcommand("verify", mirror.data_dir)["passed"]
+        assert run_subcommand("cutover", mirror.data_dir)["revision"] > last_write

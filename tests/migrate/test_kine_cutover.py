@@ -1,5 +1,6 @@
 """Failures during a cutover from kine. The tests replace the replication with a mock."""
 
+from contextlib import suppress
 from threading import Event
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -46,3 +47,17 @@ def test_cutover_retries_if_enabling_writes_on_the_new_member_fails():
     assert report["revision"] == 9
     assert accepts_writes.wait(60)
     replication.undo_cutover.assert_not_called()
+
+
+@pytest.mark.parametrize("client_writes", [False, True])
+def test_rising_revision_aborts_the_cutover_only_if_a_client_caused_it(client_writes):
+    def next_revision():
+        replication.member.revision += 1
+        replication.replicator.lag.written_at += client_writes
+        return replication.member.revision
+
+    replication = Mock(**{"member.revision": 9, "member.leases.return_value": {}, "replicator.lag.written_at": 1})
+    replication.source.revision = next_revision
+    with suppress(MigrateError):
+        cut_over_from_kine(replication, SimpleNamespace(max_pause=60.0, fence="command"), fence=Mock())
+    assert replication.state_file.commit_state.called is not client_writes

@@ -64,6 +64,13 @@ class TestDataDirectory:
         assert choose(source="192.0.2.9:2379,192.0.2.1:2379").data_dir == "migrated-2.etcd"
         assert choose(source="192.0.2.9:2379").data_dir == "migrated-3.etcd"
 
+    @pytest.mark.parametrize("source", [SOURCE, "localhost:7", "192.0.2.3:2379"])
+    def test_completed_migration_is_found_by_any_address_of_its_source(self, source: str) -> None:
+        membership = {"endpoints": ["127.0.0.1:7"], "members": [{"client_urls": ["http://192.0.2.3:2379"]}]}
+        migration("migrated.etcd", "done", cutover={}, membership=membership)
+        assert choose(source=source).data_dir == "migrated.etcd"
+        assert choose(source=source, once=True).data_dir == "migrated-2.etcd"
+
     def test_one_time_copy_does_not_reuse_the_data_directory_of_a_mirror(self) -> None:
         migration("migrated.etcd")
         assert choose(once=True).data_dir == "migrated-2.etcd"

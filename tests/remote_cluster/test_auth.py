@@ -126,3 +126,15 @@ def test_next_login_uses_the_new_password_after_the_password_file_is_updated(ser
         assert source.revision() == 1
         source.log_in_as("ann", "secret")  # Another user does not use the file.
         assert not has_root_role(source)
+
+
+def test_two_pollers_without_metrics_stop_triggering_each_other_but_notice_auth_enable(server, monkeypatch):
+    monkeypatch.setattr("pyetcd.remote_cluster.auth.BUSY_POLL_SECONDS", 3600)
+    server.flags += (f"--listen-client-http-urls=http://127.0.0.1:{next(free_ports)}",)
+    server.start()
+    with closing(ClusterClient([server.endpoint], ROOT)) as source:
+        pollers, index = [AuthPoller(source), AuthPoller(source)], source.status().raftIndex
+        assert {each.status(fresh=True, backs_off=True) for each in pollers * 10} == {(False, 1)}
+        assert source.status().raftIndex - index < 10
+        enable_auth(server.endpoint)
+        assert pollers[0].status(fresh=True, backs_off=True) == (True, 4)

@@ -34,7 +34,7 @@ from pyetcd.migrate.one_time_copy import check_can_copy_once, remove_migration_s
 from pyetcd.migrate.options import MigrationOptions
 from pyetcd.migrate.preflight_results import OK
 from pyetcd.migrate.state_file import StateFile
-from pyetcd.migrate.states import PRIMARY_STATES, State
+from pyetcd.migrate.states import PRIMARY_STATES, State, StateRecord
 from pyetcd.migrate.status import build_status, summarize_data
 from pyetcd.migrate.ui.progress_bar import copy_progress, show_progress, verify_progress
 from pyetcd.migrate.ui.reports import format_verification_result, table
@@ -202,8 +202,8 @@ class StartCommand:
         This method also opens the log file, which is next to the state file.
         """
         ports = {**self._state_file.get("ports", {}), **self._choices.ports}
-        values = {"ports": ports or None, "once": self._options.once or None}
-        is_changed = any(self._state_file.get(name) != value for name, value in values.items())
+        values = StateRecord(ports=ports or None, once=self._options.once or None)
+        is_changed = any(self._state_file.as_dict().get(name) != value for name, value in values.items())
         if is_changed or (self._log_file is not None and not self._state_file.path.exists()):
             self._state_file.save(**values)
         if self._log_file is not None:
