@@ -256,7 +256,7 @@ class ClusterClient:
             request = rpc.RangeRequest.FromString(request.SerializeToString())
             request.serializable = True
         if path == RANGE:
-            self._fatal_reads.check(endpoint, request)
+            self._fatal_reads.check(request)
         method = self._channels[endpoint].unary_unary(path)
         try:
             body: bytes = method(request.SerializeToString(), metadata=metadata, timeout=timeout)

@@ -46,7 +46,7 @@ class RevisionGap(Diverged):
 
 
 class MemberExited(ClusterError):
-    """A read was not sent, because another member exited while it was reading the same keys."""
+    """A read was not sent, because a member exited while it was reading the same keys."""
 
 
 class TimelineChanged(Exception):

@@ -36,10 +36,10 @@ class FatalReads:
         if is_lost and not request.count_only and len(self._addresses) > 1:
             self._interrupted[endpoint, request.key, request.range_end] = time.monotonic()
 
-    def check(self, endpoint: str, request: rpc.RangeRequest) -> None:
-        """Raise MemberExited if another member exited during a read of the same keys, and is still down."""
+    def check(self, request: rpc.RangeRequest) -> None:
+        """Raise MemberExited if a member exited during a read of the same keys, and is still down."""
         for (failed, key, range_end), since in self._interrupted.copy().items():
-            if failed == endpoint or request.count_only or not _repeats(request, key, range_end):
+            if request.count_only or not _repeats(request, key, range_end):
                 continue
             time.sleep(max(0.0, since + EXIT_SECONDS - time.monotonic()))
             if _has_exited(self._addresses[failed]):

@@ -34,7 +34,7 @@ def status_of(send, *arguments):
 @pytest.mark.parametrize("user", ["", pytest.param("root", marks=pytest.mark.all)])
 def test_forwarded_request_carries_neither_the_certificate_name_nor_the_login_of_the_migration(user, tmp_path):
     secured = SecuredSource(tmp_path, "secret")
-    after_test(secured.server.kill)
+    after_test.callback(secured.server.kill)
     own, put = secured.authority.issue("root", "root"), rpc.PutRequest(key=b"k").SerializeToString()
     access = AccessSettings(user, "secret", str(secured.files["cacert"]), own.cert, own.key)
     lease = int(secured.etcdctl("lease", "grant", "600").split()[1], 16)

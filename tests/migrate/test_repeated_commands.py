@@ -42,7 +42,7 @@ def source(tmp_path):
 @pytest.fixture
 def mirror(source, tmp_path):
     found = Mirror([source.endpoint], tmp_path / "mirror")
-    after_test(found.kill)
+    after_test.callback(found.kill)
     return found
 
 

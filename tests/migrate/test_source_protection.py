@@ -88,7 +88,7 @@ def test_retry_delay_doubles_only_after_an_attempt_that_downloaded_data():
 def test_key_that_crashes_etcd_stops_only_one_member(program, method, others, tmp_path):
     members = three_member_cluster(require_tool(program), tmp_path)
     for member in members:
-        after_test(member.kill)
+        after_test.callback(member.kill)
         member.launch()
     assert until(lambda: all(member.is_ready() for member in members))
     client = Client(members[0].endpoint)

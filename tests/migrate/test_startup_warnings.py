@@ -47,7 +47,7 @@ def test_each_weaker_tls_setting_is_reported_with_the_flag_that_restores_it(flag
 @pytest.mark.all
 def test_start_and_status_report_missing_mutual_tls_until_the_flags_are_added(tmp_path, monkeypatch):
     secured = SecuredSource(tmp_path / "source", "secret")
-    after_test(secured.server.kill)
+    after_test.callback(secured.server.kill)
     monkeypatch.setattr("pyetcd.migrate.tls_comparison.fetch_argv", lambda *_: [])
     assert read_tls_flags(secured.endpoint, [], AccessSettings("", "", *secured.files.values()))["trusted-ca-file"]
     with Mirror([secured.endpoint], tmp_path / "mirror", *secured.flags()) as mirror:

@@ -37,6 +37,8 @@ def run_control_command(args: argparse.Namespace) -> int:
     Raises MigrateError if the subcommand fails, for example because the migration process is not running. Also raises
     MigrateError if ``--data-dir`` is omitted and the data directory cannot be determined.
     """
+    if args.verb == "cutover":
+        _check_force_options(args)
     data_dir = Path(args.data_dir) if args.data_dir else find_migration()
     remove_leftover_fence(data_dir)
     return SUBCOMMANDS[args.verb](args, data_dir)
@@ -85,7 +87,7 @@ def _verify(args: argparse.Namespace, data_dir: Path) -> int:
     return 0 if outcome["passed"] else FAILED
 
 
-def _cutover(args: argparse.Namespace, data_dir: Path) -> int:
+def _check_force_options(args: argparse.Namespace) -> None:
     if not args.force and (args.assume_source_lost or args.bump_revision or args.mark_compacted):
         raise MigrateError("--assume-source-lost, --bump-revision and --mark-compacted require --force")
     if not 0 <= args.bump_revision <= MAX_BUMP:
@@ -95,6 +97,9 @@ def _cutover(args: argparse.Namespace, data_dir: Path) -> int:
             "--bump-revision and --mark-compacted must be used together, as in --bump-revision 1000000000 "
             "--mark-compacted"
         )
+
+
+def _cutover(args: argparse.Namespace, data_dir: Path) -> int:
     if args.force:
         return _forced_cutover(args, data_dir)
     options = {name: getattr(args, name) for name in CUTOVER_OPTIONS}

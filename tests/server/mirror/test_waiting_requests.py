@@ -9,7 +9,6 @@ from pyetcd.server.mirror import waiting_requests
 from pyetcd.server.mirror.forwarding import Forwarding
 from pyetcd.server.mirror.migration_interface import MirrorControl
 from pyetcd.server.mirror.write_gate import WritePolicy
-from pyetcd.transport.http2.grpc_method import Code
 from tests.server.mirror.test_write_gate import PUT, RANGE, World
 
 LOOP = Mock(from_thread=lambda action, *arguments: action(*arguments), now=lambda: 0)
@@ -26,7 +25,7 @@ def test_full_queue_rejects_requests_until_one_is_canceled(policy, path, monkeyp
     world.fence.forwarder = forwarding(send=lambda _path, _message, respond: lambda: respond(b"", 14, "canceled"))
     world.fence.set_policy(WritePolicy(policy))
     first, second, third = (world.call(path, message) for _ in range(3))
-    assert second.status is None and third.status[0] == Code.RESOURCE_EXHAUSTED
+    assert second.status is None and third.status[1] == "etcdserver: too many requests"
     first.on_cancel()
     assert world.call(path, message).status is None
 
