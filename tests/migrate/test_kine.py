@@ -154,8 +154,13 @@ def test_migration_target_accepts_writes_before_and_after_the_cutover_from_kine(
 
 @pytest.mark.parametrize("kine", ["postgresql"], indirect=True)
 def test_cutover_succeeds_while_kine_deletes_expired_keys(kine: Kine, tmp_path: Path) -> None:
-    for n in range(300):
-        last_write = create(kine.endpoint, b"/registry/events/%d" % n, 1 + n % 30)
+    """As with k3s, the kine that received the writes stops, and the mirror follows a second kine."""
     with Mirror([kine.endpoint], tmp_path / "mirror") as mirror:
-        assert run_subcommand("verify", mirror.data_dir)["passed"]
-        assert run_subcommand("cutover", mirror.data_dir)["revision"] > last_write
+        with Kine(tmp_path / "built-in", kine.database) as built_in:
+            for n in range(300):
+                create(built_in.endpoint, b"/registry/events/%d" % n, 1 + n % 30)
+            last_write = create(built_in.endpoint, b"/registry/last")
+            assert until(lambda: mirror.has(last_write))
+            assert run_subcommand("verify", mirror.data_dir)["passed"]
+        assert run_subcommand("cutover", mirror.data_dir)["revision"] >= last_write
+        assert b"/registry/last" in {kv.key for kv in Client(mirror.endpoint).get_all().kvs}
