@@ -192,6 +192,7 @@ class Read(Request):
         message, history = request(op), client.history
         if serializable:
             message.serializable = True
+        self._serializable = serializable
         self.since = history.applied_index(client.node) if serializable else history.last_index
         super().__init__(client, field or KINDS[type(op)], message, op)
 
@@ -200,6 +201,8 @@ class Read(Request):
         if (applied := history.applied_index(node)) < self.since:
             history.report(f"non-linearizable read: member {node.name} read at entry {applied}, before {self.since}")
         history.read(self.op, outcome, self.since, self.user)
+        if not self._serializable and not history.is_confirmed(history.roster.voters, self.began):
+            history.report(f"member {node.name} served a read that no quorum confirmed after the read began")
 
 
 class StreamedRead(Read):

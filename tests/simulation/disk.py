@@ -198,6 +198,8 @@ class Disk(FileOps):
 
     def sync_directory(self, path: str) -> None:
         self._operation()
+        if os.path.basename(path) == "snap":  # No restart reads these files, and this sync must not cover the WAL.
+            return
         self._names = self._names[self._last_synced_version(self.loop.clock.time) :]
         now = self.loop.running.now()
         self._names.append(DirectoryVersion(self._scan_files(), now, now))

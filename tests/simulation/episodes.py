@@ -45,6 +45,8 @@ class Episodes:
         """Return the steps that start the background clients."""
         steps = [f"load {self._pick(0.25, 0.5, 1)} {self._kinds}"]
         steps += [step for id in range(1, self._size + 1) for step in self._clients(id)]
+        if "checkpoints" in self._features:
+            steps += ["holder 3.5 ttl=7 on=any"]
         if "thousand-keys" in self._features:
             steps += ["bulk-put k on=leader"]
         return [*steps, f"send 6 {self._kinds} on=leader", "wait 0.2"]
@@ -155,8 +157,8 @@ class Episodes:
 
     def _failover(self) -> list[str]:
         """Degrade the cluster, and then replace its leader once or twice."""
-        if self._chance(0.2):
-            return self._successive_failovers()
+        if self._chance(0.5):
+            return self._pick(*[self._successive_failovers, self._late_messages] * 3, self._long_outage)()
         steps = [step for _ in range(self._pick(0, 1, 1, 2)) for step in self._faults.condition()]
         steps += [f"wait {self._pick(0.1, 0.5, 1)}"]
         for _ in range(self._pick(1, 1, 1, 2)):
@@ -170,6 +172,17 @@ class Episodes:
         steps += self._pick(["await-leader", "wait 0.2"], ["isolate-next-leader", "await-leader", "wait 0.05"])
         fault = self._pick(["isolate target"], self._faults.crash())
         return [*steps, "target leader", "heal-network", *fault, "await-leader", "wait 0.2"]
+
+    def _late_messages(self) -> list[str]:
+        """Deliver old messages and their retries to a leader that can no longer reach the other members."""
+        reads = ["send 1 get on=follower", "wait 0.25"]
+        steps = ["target leader", f"hold {self._pick(0.3, 0.5, 0.7)} target", "repeats 0.5", *reads * self._pick(3, 8)]
+        steps += ["isolate target", *self._pick([], [], ["pause on=target", "await-leader", "wait 0.1", "resume-all"])]
+        return [*steps, "send 2 get on=target", "wait 0.01", "release", *["send 1 get on=target", "wait 0.05"] * 4]
+
+    def _long_outage(self) -> list[str]:
+        """Let the members elect a leader, but commit nothing for longer than the request timeout."""
+        return ["lose-appends", "target leader", *self._pick(["depose target"], self._faults.outage()), "wait 9"]
 
     # -- parts of episodes ------------------------------------------------------------------------------------------
 
@@ -186,7 +199,7 @@ class Episodes:
         if "failovers" in self._features:
             steps += [f"reader {self._pick(0.3, 0.8)} on={id}"]
         if "leases" in self._features and id <= 3:
-            holder = self._pick("0.4 renewals=100", "0.4 renewals=100", "0.8 renewals=2", "3 ttl=6 renewals=5")
+            holder = self._pick("0.4 renewals=100", "0.4 renewals=100", "0.8 renewals=2")
             steps += [f"holder {holder} on={id}"]
         return steps
 

@@ -35,12 +35,12 @@ class Faults:
         """Return steps that degrade a cluster without stopping it."""
         choice = self._random.choice
         on = f"on={choice(('leader', 'follower'))}"
-        held_messages = [f"hold {choice((0.3, 0.5))} leader", "repeats 0.5", "wait 1.5"]
+        held_messages = [f"hold {choice((0.3, 0.5))} leader", "repeats 0.5"]
         bad_network = [f"loss {choice((0, 0.2))}", f"delay {choice((0.05, 0.5))}", "repeats 0.2"]
         lost_appends = ["lose-appends"]
         slow_applies = [f"slow-apply {choice((0.1, 0.5))} {on}", f"send 12 put {self._kinds} on=leader"]
         slow_disk = [f"slow-disk {choice((0.05, 0.2))} {on}"]
-        return choice((held_messages, held_messages, bad_network, lost_appends, slow_applies, slow_disk))
+        return choice((held_messages, bad_network, lost_appends, slow_applies, slow_disk))
 
     def crash(self) -> list[str]:
         """Kill the target now, or during one of its next disk operations."""

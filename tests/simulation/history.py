@@ -7,7 +7,7 @@ The model therefore provides the expected response to every request and the expe
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any
@@ -55,6 +55,7 @@ class History:
         self.rules = RaftRules(report)
         self.quorums = Quorums(report)
         self.roster = self._previous_roster = Roster()
+        self._was_reconfigured = False
         self._state_by_index = [self._expected()]
         self._rows: dict[int, object] = {}  # the replicated rows of the first member that reached each index
         self._hashes: dict[tuple[int, int], int] = {}  # by revision and compact revision
@@ -166,6 +167,19 @@ class History:
         if replaced == inf:
             for lease in member.lessor._leases.values():
                 self.leases.check_deadline(lease.id, lease.deadline)
+                if lease.checkpointed and member.lessor.primary:  # A successor would continue from the checkpoint.
+                    remaining = lease.checkpointed + member.limits.election_timeout
+                    self.leases.check_deadline(lease.id, node.loop.now() + remaining)
+        since = member.leadership.confirmed_until - member.limits.election_timeout
+        if since > 0 and not self.is_confirmed([node.id], since):
+            self.report(f"leader {node.name} would renew leases an election timeout after it last heard from a quorum")
+
+    def is_confirmed(self, leaders: Iterable[int], since: float) -> bool:
+        """Return whether a quorum has confirmed one of ``leaders`` since that time.
+
+        After a membership change, the result is always True, because a leader may still use an earlier membership.
+        """
+        return self._was_reconfigured or any(self.quorums.is_confirmed(id, since, self.roster) for id in leaders)
 
     # -- the model --------------------------------------------------------------------------------------------------
 
@@ -174,6 +188,7 @@ class History:
         self.quorums.check_commit(entry, (self.roster, self._previous_roster))
         if entry.type:
             roster = self.roster.after(entry)
+            self._was_reconfigured = entry.term > 1
             self.roster, self._previous_roster = roster, self.roster if entry.term > 1 else roster
         elif entry.data:
             field, message, caller = entry_codec.decode(entry.data)

@@ -49,7 +49,7 @@ def main() -> int | str:
         detection = first_detection(name, range(options.first, options.first + options.seeds))
         seeds, text = f">{options.seeds}", "MISSED"
         if detection is not None:
-            seed, text = detection[0], str(detection[1])
+            seed, text = detection[0], " ".join(str(detection[1]).split())
             if baseline_violation := unmutated_violation(seed):
                 return f"seed {seed} fails without any mutation: {baseline_violation}"
             seeds, found = str(seed - options.first + 1), found + 1

@@ -105,15 +105,17 @@ class SimulatedPeers:
         # etcd 3.6 relies on the transport never to duplicate a ReadIndex request, which holds for TCP.
         # Every version relies on the same for a proposal.
         once = message[1] == raftpb.MsgProp or (self.node.has_old_reads and message[1] == raftpb.MsgReadIndex)
-        arrive = partial(self._arrive, to, message, state)
+        arrive = partial(self._arrive, to, message, state, self.node.loop.now())
         return self.network.send(self.node.id, to, self.node.loop.now(), arrive, once=once)
 
-    def _arrive(self, to: int, message: bytes, state: MemoryBackend | None) -> None:
+    def _arrive(self, to: int, message: bytes, state: MemoryBackend | None, sent_at: float) -> None:
         node = self.nodes[to]
         if not node.is_up:
             self.node.loop.soon(self.member.engine.report_unreachable, to)
             self.node.loop.soon(self.member.undelivered, message)
         elif self.node.id not in node.member.membership.removed:
+            if message[1] == raftpb.MsgHeartbeatResp:
+                node.history.quorums.heard(to, self.node.id, sent_at)
             node.loop.soon(node.receive, message, state)
 
     def announce_exit(self) -> None:

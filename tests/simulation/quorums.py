@@ -1,9 +1,10 @@
-"""A reference model of the membership, which checks that each commit and each election had a quorum."""
+"""A reference model of the membership, which checks that each commit, election and read had a quorum."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from math import inf
 from typing import NamedTuple
 
 from pyetcd.consensus.raft import Entry
@@ -44,6 +45,7 @@ class Quorums:
         self._report = report
         self._stored: defaultdict[tuple[int, int], set[int]] = defaultdict(set)  # by term and index
         self._votes: defaultdict[tuple[int, int], set[int]] = defaultdict(set)  # by term and candidate
+        self._heard: defaultdict[int, dict[int, float]] = defaultdict(dict)  # by leader and follower
 
     def stored(self, id: int, entries: Iterable[Entry]) -> None:
         for entry in entries:
@@ -52,6 +54,14 @@ class Quorums:
     def sent(self, id: int, message: bytes) -> None:
         if message[1] == raftpb.MsgVoteResp and not (vote := raftpb.Message.FromString(message)).reject:
             self._votes[vote.term, vote.to].add(id)
+
+    def heard(self, leader: int, follower: int, sent_at: float) -> None:
+        """Record the arrival of a heartbeat response."""
+        self._heard[leader][follower] = max(sent_at, self._heard[leader].get(follower, -inf))
+
+    def is_confirmed(self, leader: int, since: float, roster: Roster) -> bool:
+        """Return whether a leader has heartbeat responses that a quorum sent at the time ``since`` or later."""
+        return roster.is_quorum({leader, *(id for id, sent_at in self._heard[leader].items() if sent_at >= since)})
 
     def check_commit(self, entry: Entry, rosters: Iterable[Roster]) -> None:
         """Check a committed entry. ``rosters`` are the memberships that the leader may have used."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import traceback
 from collections.abc import Mapping
 from pathlib import Path
 from random import Random
@@ -50,7 +51,8 @@ class World:
         """Raise Violation if a node raised an unexpected exception or an invariant was violated."""
         errors = [error for node in self.nodes.values() for error in node.loop.errors]
         if errors:
-            raise Violation(f"{type(errors[0]).__name__}: {errors[0]}") from errors[0]
+            places = "".join(traceback.format_tb(errors[0].__traceback__, -3))
+            raise Violation(f"{type(errors[0]).__name__}: {errors[0]}\n{places}".rstrip()) from errors[0]
         if self.violations:
             raise Violation(self.violations[0])
 
