@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.state.auth.permissions import Permissions
 from pyetcd.state.mvcc.backend import Bucket
 from tests.model import KV
 from tests.simulation.quorums import Roster
@@ -15,6 +16,7 @@ from tests.state.apply.translate import kv
 if TYPE_CHECKING:
     from tests.simulation.node import Node
 
+PROBED_KEYS = (b"a", b"b", b"c", b"k00", b"k05", b"k10", b"k15", b"w")
 REPLICATED_BUCKETS = tuple(bucket for bucket in Bucket if bucket not in (Bucket.KEY, Bucket.META))
 
 
@@ -60,5 +62,12 @@ def _comparisons(node: Node, expected: Expected) -> Iterator[tuple[str, object, 
     yield "members", (set(members.voters), set(members.learners), member.membership.removed), expected.roster
     for name in ("enabled", "revision", "users", "roles"):
         yield f"auth store field '{name}'", getattr(member.auth, name), getattr(expected.users.auth, name)
+    for user, cached in member.auth._permissions.items():
+        fresh = expected.users.auth.permissions(user)
+        yield f"cached permissions of user {user}", _access(cached), _access(fresh)
     prefixes = {token.decode().partition(".")[0] for token in member.auth.tokens._tokens}
     yield "revoked auth tokens", prefixes - expected.tokens, set()
+
+
+def _access(permissions: Permissions) -> list[tuple[bytes, bool, bool]]:
+    return [(key, permissions.read.covers(key, b""), permissions.write.covers(key, b"")) for key in PROBED_KEYS]

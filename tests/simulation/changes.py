@@ -17,9 +17,7 @@ def _add(node: Node, step: Command) -> None:
 
 
 def _remove(node: Node, step: Command) -> None:
-    """Remove a member, unless the cluster has only one voter."""
-    if len(node.member.membership.conf_state().voters) > 1:
-        _propose(node, membership_changes.removal(int(step.words[0])))
+    _propose(node, membership_changes.removal(int(step.words[0])))
 
 
 def _promote(node: Node, step: Command) -> None:

@@ -177,6 +177,12 @@ class Request(Call):
         elif text and text not in INDETERMINATE_MESSAGES:
             self._check_outcome(text)
 
+    def cancel(self) -> None:
+        """Cancel the request. A write that Raft has not accepted yet must never be applied."""
+        if self.open and any(proposal.call is self for _, proposal in self.client.node.member.pending.requests):
+            self.client.history.deny((self.field, self.body))
+        super().cancel()
+
     def _check_outcome(self, outcome: Any) -> None:
         self.client.history.wrote((self.field, self.body), outcome, self._earlier)
 

@@ -58,6 +58,7 @@ class Episodes:
     def grow(self) -> list[str]:
         """Return an episode in which a busy single node switches its Raft engine, and gains one or two members."""
         steps = ["target leader", *self._begin(self._pick(*LOCAL[:5], "sliced-apply")), *self._requests()]
+        steps += ["remove 1 on=target", "wait 0.1"] * self._chance(0.2)  # The last voter must remain.
         id = next(self._ids)
         addition = f"add {id}{self._pick('', ' learner')} on=target"
         transition = self._pick("engine-switch", "engine-switch-end", "membership-change", "membership-change-end")

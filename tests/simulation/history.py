@@ -263,6 +263,14 @@ class History:
         except Refused as refused:
             return refused.text
 
+    def may_read(self, node: Node, user: str, op: Range) -> bool:
+        """Return whether the user may read the range, according to the entries that the node has applied."""
+        try:
+            self._state_by_index[self.applied_index(node)].users.check_reader(user, op)
+        except Refused:
+            return False
+        return True
+
     def was_compacted(self, index: int) -> bool:
         """Return whether the revision that was current at ``index`` has been compacted."""
         return self._state_by_index[index].revision < self.model.compacted
@@ -296,5 +304,5 @@ class History:
         """
         sent, applied = self.request_counts[request], len(self.outcomes.get(request, ()))
         if sent and request[0] != "lease_revoke" and applied > sent - self.denied[request]:
-            counts = f"applied {applied}, sent {sent}, reported as not stored {self.denied[request]}"
+            counts = f"applied {applied}, sent {sent}, rejected or canceled {self.denied[request]}"
             self.report(f"a write was applied too often ({counts}): {self.requests[request] or request}")

@@ -21,7 +21,7 @@ REQUESTS = {
     "leases": ("lease", "lease"),
     "watches": ("watch", "progress"),
     "slow-clients": ("slow-client", "cancel"),
-    "auth": ("auth", "auth", "login"),
+    "auth": ("auth", "auth", "access", "login"),
     "alarms": ("alarm",),
 }
 """The kinds of request that each feature adds to the load."""

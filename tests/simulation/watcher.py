@@ -9,7 +9,7 @@ from typing import Any
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.auth.store import ROOT
-from tests.model import DeleteRange, Event
+from tests.model import DeleteRange, Event, Range
 from tests.simulation.client import Call, Client
 from tests.state.apply.translate import kv
 
@@ -28,6 +28,21 @@ class WatchCall(Call):
     def on_status(self, text: str) -> None:
         self.watcher.call = None
         self.client.node.loop.later(RECONNECT_SECONDS, self.watcher.connect)
+
+
+class WatchAttempt(Call):
+    """A watch that checks only whether its user is admitted, and then ends."""
+
+    def __init__(self, client: Client, key: bytes, end: bytes) -> None:
+        self._range = Range(key, end)
+        super().__init__(client, "watch", rpc.WatchRequest(create_request={"key": key, "range_end": end}))
+
+    def on_response(self, response: Any) -> None:
+        history, node = self.client.history, self.client.node
+        if response.created and response.canceled == history.may_read(node, self.user, self._range):
+            verdict = "denied" if response.canceled else "allowed"
+            history.report(f"member {node.name} wrongly {verdict} a watch of {self._range} by user {self.user}")
+        node.loop.soon(self.cancel)
 
 
 class Watcher:

@@ -11,7 +11,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.auth.store import ROOT
 from tests.model import ABSENT, Compare, DeleteRange, Model, Op, Put, Range, Txn
 from tests.simulation.client import Call, Client, Hash, Read, StreamedRead
-from tests.simulation.watcher import WATCH_OPTIONS, Watcher
+from tests.simulation.watcher import WATCH_OPTIONS, WatchAttempt, Watcher
 
 FEW_KEYS = (b"a", b"b", b"c", b"d")
 MANY_KEYS = tuple(b"k%02d" % number for number in range(16))
@@ -136,6 +136,12 @@ class Workload:
             ]
         client.user = "u" if self._chance(0.1) else ROOT
         client.change(*self._random.choice(changes))
+
+    def access(self, client: Client) -> None:
+        """Read and watch as the restricted user, which also fills the member's permission cache."""
+        client.user = "u"
+        Read(client, Range(self._key()), serializable=True)
+        WatchAttempt(client, *self._interval(0.5))
 
     def login(self, client: Client) -> None:
         """Create or revoke the tokens of the user ``p``. audit.py checks that no member keeps a revoked token."""
