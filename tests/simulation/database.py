@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from pyetcd.errors import DamagedState, DiskFailure
+from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 
@@ -49,6 +50,11 @@ class Database(MemoryBackend):
 
     def rows(self, bucket: Bucket) -> dict[bytes, bytes]:
         return dict(self._tables[bucket].values)
+
+    def flushed_index(self) -> int:
+        """Return the applied index that remains if a crash loses all unflushed commits."""
+        undone = (old for batch in (*self._unflushed, self._open) for _, key, old in batch if key == CONSISTENT_INDEX)
+        return int.from_bytes(next(undone, self.get(Bucket.META, CONSISTENT_INDEX)) or b"")
 
     def commit_eventually(self) -> None:
         self._commits += 1

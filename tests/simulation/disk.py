@@ -146,7 +146,7 @@ class Disk(FileOps):
 
     def cut_power(self, when: float, random: Random | None) -> None:
         """Keep only the data that was synced by ``when``. With ``random``, also keep a random part of the rest."""
-        surviving = self._after_power_cut(when, random)
+        surviving = self.after_power_cut(when, random)
         for file in self._files.values():
             os.close(file.descriptor)
         shutil.rmtree(self.directory)
@@ -168,7 +168,7 @@ class Disk(FileOps):
             os.close(file.descriptor)
         self._reset()
 
-    def _after_power_cut(self, when: float, random: Random | None) -> dict[str, bytes]:
+    def after_power_cut(self, when: float, random: Random | None) -> dict[str, bytes]:
         possible = [names for names in self._names[self._last_synced_version(when) :] if names.made <= when]
         names = possible[0] if random is None else random.choice(possible)
         return {name: file.after_power_cut(when, random) for name, file in names.files.items()}
@@ -222,7 +222,7 @@ class Disk(FileOps):
     def remove(self, path: str) -> None:
         self._operation(0.0)
         super().remove(path)
-        self.removals += 1
+        self.removals += path.endswith(".wal")
         self._names.append(DirectoryVersion(self._scan_files(), self.loop.running.now()))
 
     def write_file(self, path: str, data: bytes, mode: int = 0o600) -> None:

@@ -85,6 +85,12 @@ class Durability:
         self._state = self._synced_state = state
         self._synced, self._writing = self.check_log(applied, entries), []
 
+    def check_hard_state(self, state: HardState) -> None:
+        """Check the hard state that recovery would return."""
+        self._votes.recovered(state)
+        if state.term < self._synced_state.term:
+            self._report(f"member {self._name} would return from term {self._synced_state.term} to term {state.term}")
+
     def check_log(self, applied: int, entries: list[Entry]) -> list[Entry]:
         """Check the log after entry ``applied`` that recovery has returned.  Return the matching log of the model."""
         found, log, unsynced = [entry.row() for entry in entries], list(self._synced), list(self._writing)

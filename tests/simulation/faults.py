@@ -90,7 +90,7 @@ class Faults:
 
     def _disk_error(self) -> list[str]:
         error = self._random.choice((*[f"break-disk {self._random.randint(1, 5)}"] * 2, "fill-disk", "break-flush"))
-        writes = ["send 4 put big-value on=target", "wait 0.1"]
+        writes = [f"send {12 if error == 'break-flush' else 4} put big-value on=target", "wait 0.1"]
         return [f"{error} on=target", *writes, *writes, *self._random.choice(([], self.crash()))]
 
     def _read_error(self) -> list[str]:

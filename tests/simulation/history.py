@@ -79,6 +79,21 @@ class History:
         disk = self._disks.setdefault(node.name, Durability(node.name, partial(self._report_data_loss, node)))
         disk.recovered(applied, contents.entries, contents.hard_state)
 
+    def check_recovery(self, node: Node, applied: int, contents: WalContents) -> None:
+        """Check the WAL contents that the running node would recover after a power loss."""
+        if contents.needs_bootstrap:
+            return
+        self._disks[node.name].check_log(applied, contents.entries)
+        self._disks[node.name].check_hard_state(contents.hard_state)
+        commit = contents.hard_state.commit
+        for entry in contents.entries:
+            if entry.index <= min(commit, self.last_index) and entry.term != self._applied[entry.index - 1].term:
+                self.report(f"after a power loss, member {node.name} would apply the overwritten entry {entry.index}")
+        if commit > contents.last_index:
+            self.report(f"after a power loss, member {node.name} would lack the committed entry {commit}")
+        if not node.member._saving and max(applied, commit) < node.applied_change:
+            self.report(f"after a power loss, member {node.name} would undo membership change {node.applied_change}")
+
     def _report_data_loss(self, node: Node, text: str) -> None:
         if not node.has_corrupt_wal:  # A corrupt last record is indistinguishable from a torn write.
             self.report(text)
@@ -107,6 +122,8 @@ class History:
         if index <= before:
             self.report(f"member {node.name} applied entry {index} after entry {before}")
         for at in range(before + 1, index + 1):
+            if log[at].type and log[at].term > 1 and not node.member.engine.is_single_node:
+                node.applied_change = at
             if at > len(self._applied):
                 self._apply_entry(log[at], node)
             elif log[at].row() != self._applied[at - 1].row():

@@ -19,10 +19,13 @@ from tests.simulation.client_requests import REQUEST_STEPS
 from tests.simulation.history import History
 from tests.simulation.network import STEPS, Network
 from tests.simulation.node import Node
+from tests.simulation.recovery_probe import schedule_probe
 from tests.simulation.thresholds import DEFAULT_TUNING, Tuning
 from tests.simulation.world import World
 
 CHECKPOINT_SECONDS = 1.1  # A lease gets no checkpoint within the first second after a renewal.
+PROBES = {"file-removal": 0.6, "wal-rotation": 0.1, "membership-change-end": 1.0, "snapshot-install-end": 1.0}
+"""The probability with which a transition triggers a recovery probe."""
 ROLES = ("leader", "follower", "learner", "any")
 ELECTION_SECONDS = 4.0
 SETTLE_SECONDS = 40.0
@@ -178,6 +181,8 @@ class Members(World):
             self._awaited = None
 
     def _on_transition(self, node: Node, name: str) -> None:
+        if self.random.random() < PROBES.get(name, 0.3 if node.is_installing else 0.0):
+            schedule_probe(node)
         step = self._awaited
         if step is not None and step.words[0] == name and step.options.get("on", node.name) == node.name:
             self._targets.append(node.name)

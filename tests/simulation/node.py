@@ -50,6 +50,7 @@ from tests.simulation.database import Database
 from tests.simulation.history import History
 from tests.simulation.machine import CLUSTER_ID, load_machine
 from tests.simulation.process import Process
+from tests.simulation.recovery_probe import schedule_probe
 from tests.simulation.slow_applies import SlowApplies
 from tests.simulation.thresholds import Tuning
 
@@ -76,6 +77,8 @@ class ObservedWal:
                 self.node.history.saved(self.node, ready.entries)
             done(error)
 
+        if len(ready.entries) > 2 and ready.hard_state and ready.hard_state.commit >= ready.entries[0].index:
+            schedule_probe(self.node)  # A member that catches up writes entries together with their commit.
         done_now = self.wal.save(ready, saved)
         # The write finished by the loop's time, which is ahead of the shared clock. A crash can still come first.
         if done_now and ready.must_sync:
@@ -176,10 +179,11 @@ class Node(Process):
         loop.after_iteration = partial(self.observer, self)
 
     def _reset_activities(self) -> None:
-        """Reset the attributes that activities.py reads."""
+        """Reset the attributes that the checks and activities.py read."""
         self.observed: tuple[object, ...] = ()
         self.is_installing = self.is_stopping = False
         self.snapshots_in_flight = 0
+        self.applied_change = 0  # the index of the last membership change that this process applied
         self.pending_change = 0  # the index of a membership change that is in the log but not applied
         self.loop.lag = self.tuning.iteration_us / 1e6
 

@@ -23,7 +23,7 @@ class Process:
         self.loop.alive = False
         self.exit_callbacks: list[Callable[[], object]] = []  # callbacks that close connections when the process exits
         self._crash_options = (False, 0)
-        self._opened_at = 0.0
+        self.opened_at = 0.0
         self.has_corrupt_wal = False  # The WAL was corrupted, and the node must detect that at startup.
         self.is_lost = False  # The node detected the corruption and stays down.
 
@@ -37,7 +37,7 @@ class Process:
         self.loop.errors = errors
         self.disk.mount(self.loop)
         self.loop.run_on(self.loop, self._open_or_exit)
-        self._opened_at = self.loop.now()
+        self.opened_at = self.loop.now()
 
     def crash(self, *, power_cut: bool = False, seed: int = 0, operation: int = 0) -> None:
         """Kill the process now, or during the future disk operation with the number ``operation``.
@@ -79,7 +79,7 @@ class Process:
         self.disk.close_all()
         if power_cut:
             # The checks have seen the whole recovery, although its syncs end later on the shared clock.
-            self.disk.cut_power(max(when, self._opened_at), random)
+            self.disk.cut_power(max(when, self.opened_at), random)
         self.lose_unsynced(random)
         when_gone, self.exit_callbacks = self.exit_callbacks, []
         for action in when_gone:
