@@ -17,7 +17,8 @@ rules:
 1. The current leader acknowledges renewals only until t + E/2. No client therefore expects its lease to last beyond t +
    E/2 + TTL.
 2. A new leader gives each lease its full TTL plus E. Any new leader is elected after t, so it expires no lease before t
-   + E + TTL.
+   + E + TTL. A renewal within E/2 after the takeover counts from the end of that period, because the previous leader
+   may acknowledge a later renewal of the same lease until then.
 
 If a renewal arrives after t + E/2, the current leader first makes a new ReadIndex request, which advances t. The
 guarantee holds even if an election is slow or the quorum's responses are delayed.
@@ -189,6 +190,8 @@ class Leadership:
         self._lessor.promote(self._loop.now(), self._lease_extension())
         if self._consensus.engine.is_single_node:
             self.confirmed_until = inf
+        else:
+            self._lessor.renewals_count_from = self._loop.now() + self._span
         if self._expires_leases:
             self._revoker.start()
         if self.on_promoted is not None:

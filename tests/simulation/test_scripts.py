@@ -128,3 +128,10 @@ def test_member_can_compact_again_after_a_snapshot_install_interrupted_its_compa
     behind = "compact 140 on=1; wait 0.05; isolate 3; " + "; ".join(f"put b {value} on=1" for value in range(10))
     script = f"members 3; lead 1 on=2; lead 1 on=3; wait 1; {writes}; wait 1; {behind}; wait 0.5; heal-network; wait 2"
     run_script(f"{script}; compact 155 on=1; wait 10", tmp_path / "world")
+
+
+def test_renewal_at_a_new_leader_does_not_shorten_a_later_renewal_at_the_previous_leader(tmp_path: Path) -> None:
+    require_raft_extension()
+    failover = "target leader; isolate target; depose target; wait 0.02"
+    renewals = "keep 5 on=leader; wait 0.03; keep 5 on=target; wait 0.2"
+    run_script(f"members 3; grant 5 2 on=leader; wait 0.15; {failover}; {renewals}", tmp_path / "world")

@@ -50,6 +50,7 @@ class Lessor:
         "granted_ttl_buckets",
         "min_ttl",
         "primary",
+        "renewals_count_from",
         "renewals_read_until",
         "renewed_count",
         "revoked_count",
@@ -62,6 +63,7 @@ class Lessor:
         self.checkpoint_serial = 0
         """The number of checkpoints that ``due_checkpoints`` has returned."""
         self.primary = False
+        self.renewals_count_from = -inf  # an earlier renewal lasts as if it were made at this time
         self.renewals_read_until = inf
         """The time up to which all incoming renewals have been read. The member updates this value."""
         self.granted_count = self.renewed_count = self.revoked_count = self.expired_count = 0  # for the metrics
@@ -241,7 +243,7 @@ class Lessor:
         # lease therefore counts as expired only once all requests from before its deadline have been read.
         if now >= lease.deadline <= self.renewals_read_until:
             return 0
-        lease.deadline = now + (lease.checkpointed or lease.ttl)
+        lease.deadline = max(now, self.renewals_count_from) + (lease.checkpointed or lease.ttl)
         if lease.checkpointed:  # the deadline may have moved earlier
             self._expiries.schedule(id, lease.deadline)
         self.renewed_count += 1
@@ -259,7 +261,7 @@ class Lessor:
         lease = self._leases.get(id)
         if lease is None or lease.checkpointed or lease.proposed_checkpoint or not now < lease.deadline < inf:
             return 0
-        lease.deadline = now + lease.ttl
+        lease.deadline = (now if now > self.renewals_count_from else self.renewals_count_from) + lease.ttl
         self.renewed_count += 1
         return lease.ttl
 
