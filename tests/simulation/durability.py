@@ -51,6 +51,8 @@ class Durability:
         return self._base + len(self._synced)
 
     def writing(self, entries: list[Entry], state: HardState | None) -> None:
+        if state and state.term == self._state.term and self._state.vote not in (0, state.vote):
+            self._report(f"member {self._name} changed its stored vote in term {state.term}")
         self._state = state or self._state
         self._writing += entries
 

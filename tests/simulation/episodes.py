@@ -86,6 +86,8 @@ class Episodes:
         steps += [f"target {role}", f"slow-worker {self._pick(0, 0.05, 0.2, 0.5, 0.8)} on=target"]
         for name in chosen:
             steps += self._begin(name)
+        if "reads" in self._features and self._chance(0.4):
+            steps += ["slow-loop 0.02 on=target", "send 8 long-read long-read hash watch every=0.1 on=target"]
         name = self._pick(*chosen, chosen[-1])
         for transition in self._random.choices((*TRANSITIONS[name], f"{name}-end"), k=self._pick(0, 1, 1, 2)):
             steps += [*self._requests(), f"await {transition} {1.5 if name == 'election' else 0.7} on=target"]
@@ -107,7 +109,12 @@ class Episodes:
             case "checkpoint":
                 steps = [*pick([], [], [slow_disk]), "send 10 put on=leader"]
             case "compaction":
-                steps = ["send 2 fill on=leader", "wait 0.05", "send 3 read hash on=target", "send 1 compact on=leader"]
+                steps = [
+                    "send 2 fill on=leader",
+                    "wait 0.05",
+                    "send 3 long-read read hash on=target",
+                    "send 1 compact on=leader",
+                ]
             case "sliced-apply":
                 steps = [pick(slow_apply, slow_apply, slow_loop), f"send 1 large on={pick('leader', 'target')}", writes]
                 name, seconds = pick(name, "draft", "watch-delivery"), 1

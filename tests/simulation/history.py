@@ -13,7 +13,10 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from pyetcd.consensus.raft import Entry, Ready
+from pyetcd.member.applier import TERM
+from pyetcd.member.proposal import LeaderProposal
 from pyetcd.state.apply import entry_codec
+from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.wal_reader import WalContents, read_wal
 from tests.model import KV, DeleteRange, Event, Model, Op, OpReply, Put, Range, Refused, Txn, in_range
 from tests.simulation.audit import Expected, differences, replicated_rows
@@ -140,6 +143,9 @@ class History:
             self.report(f"at index {index}, member {node.name} has {difference}")
 
     def _check_rows(self, node: Node, index: int) -> None:
+        term = int.from_bytes(node.backend.get(Bucket.META, TERM) or b"")
+        if index and term != self._applied[index - 1].term:
+            self.report(f"member {node.name} stores the wrong term {term} for its applied index {index}")
         rows = replicated_rows(node)
         if self._rows.setdefault(index, rows) != rows:
             self.report(f"at index {index}, member {node.name} has the rows {rows}, expected {self._rows[index]}")
@@ -171,7 +177,11 @@ class History:
         if not member.is_leader:
             if member.lessor.primary:
                 self.report(f"member {node.name} manages leases although it is not the leader")
+            if any(isinstance(proposal, LeaderProposal) for _, proposal in member.pending.requests):
+                self.report(f"member {node.name} would forward a proposal that only a leader may make")
             return
+        if member.lessor.primary and member.applier.term != term:
+            self.report(f"leader {node.name} took over the leases before it applied an entry of its own term")
         roster, peers = self._state_by_index[member.applied_index].roster, member.engine.matched().keys()
         if peers != roster.voters | roster.learners:
             self.report(f"leader {node.name} replicates to the members {sorted(peers)}, expected {roster}")

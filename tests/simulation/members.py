@@ -131,8 +131,7 @@ class Members(World):
             if step.name in traffic.STEPS:
                 self._traffic.take(client, step)
             elif step.name == "send":
-                for _ in range(int(step.words[0])):
-                    self._traffic.send(client, step.words[1:])
+                self._traffic.send_many(client, step)
             else:
                 REQUEST_STEPS[step.name](client, step)
 

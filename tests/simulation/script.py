@@ -23,6 +23,7 @@ Requests:
     watch a [z] [from=2]        Start a watcher that reconnects after crashes.
                                 Its options are prev, progress, fragment, no-put and no-delete.
     send 5 put txn              Send 5 random requests.  Each kind names a method of workload.Workload.
+                                With every=0.1, the requests are that many seconds apart.
     load 0.2 put txn            Send such requests to random members at this interval until the end of the script.
     writer 0.3, reader 0.1      Put or get a key at this interval until the end of the script.
     holder 0.4 [ttl=2] [renewals=20]          Grant leases, and renew each up to that many times at this interval.

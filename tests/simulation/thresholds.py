@@ -27,7 +27,7 @@ class Tuning(NamedTuple):
 
 DEFAULT_TUNING = Tuning()
 TUNINGS = {
-    "segment_bytes": (1500, 5000, 20_000),
+    "segment_bytes": (1600, 5000, 20_000),  # multiples of 8, the alignment of WAL records
     "checkpoint_entries": (5, 20, 50, 1000),
     "kept_entries": (1, 3, 5, 5, 10_000),
     "compaction_batch": (1, 3, 20),

@@ -42,6 +42,15 @@ class Traffic:
         getattr(self._workload, self._random.choice(kinds).replace("-", "_"))(client)
         client.user = ROOT
 
+    def send_many(self, client: Client, step: Command) -> None:
+        """Run a ``send`` step."""
+        total, *kinds = step.words
+        for number in range(int(total)):
+            if delay := number * float(step.options.get("every", 0)):
+                self._clock.at(self._clock.time + delay, lambda: self._stopped or self.send(client, kinds))
+            else:
+                self.send(client, kinds)
+
     def start_load(self, clients: Callable[[], list[Client]], interval: float, kinds: Sequence[str]) -> None:
         """Keep sending short bursts of random requests to random members."""
 

@@ -70,6 +70,11 @@ class Workload:
         else:
             Read(client, self._range(), serializable=kind < 0.6)
 
+    def long_read(self, client: Client) -> None:
+        """Read all keys without the leader. With small thresholds, the read lasts for many event loop iterations."""
+        revision = max(0, client.node.store.revision - self._random.choice((0, 1, 5))) if client.node.is_up else 0
+        Read(client, Range(b"a", b"z", revision=revision, order=self._random.choice((0, 2))), serializable=True)
+
     def compact(self, client: Client) -> None:
         revision = max(1, self._model.revision - self._random.choice((0, 0, 1, 3, 10)))
         client.change("compaction", rpc.CompactionRequest(revision=revision, physical=self._chance(0.2)))
