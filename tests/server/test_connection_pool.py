@@ -10,7 +10,7 @@ from contextlib import suppress
 import pytest
 
 from pyetcd.consensus.rafthttp.dialer import Dialer
-from pyetcd.consensus.rafthttp.peer_client import MAX_CONNECTIONS, PeerClient
+from pyetcd.consensus.rafthttp.peer_client import PeerClient
 from pyetcd.consensus.rafthttp.task_group import gather
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from tests.transport.net.on_reactor import run, turn
@@ -77,7 +77,9 @@ def test_peer_request_reconnects_after_the_peer_closes_the_connection(pause: flo
     assert peer.connections == 10
 
 
-def test_concurrent_peer_requests_share_a_limited_number_of_connections(peer):
+def test_concurrent_peer_requests_share_a_limited_number_of_connections(peer, monkeypatch):
+    monkeypatch.setattr("pyetcd.consensus.rafthttp.peer_client.MAX_CONNECTIONS", 8)
+
     async def scene(reactor):
         client = PeerClient(Dialer(reactor, 60), timeout=60)
         responses = await gather(client.request("GET", [peer.url], "/") for _ in range(200))
@@ -85,4 +87,4 @@ def test_concurrent_peer_requests_share_a_limited_number_of_connections(peer):
         assert [response.body for response in responses] == [b"ok"] * 200
 
     run(scene)
-    assert peer.connections <= MAX_CONNECTIONS
+    assert peer.connections <= 8

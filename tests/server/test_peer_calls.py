@@ -111,11 +111,12 @@ def test_leader_without_batch_support_gets_single_renewals_until_the_leader_chan
 
 def test_backlog_of_every_kind_leaves_connections_for_version_and_hash_checks():
     forwarder = Forwarder(1, "/leases")
-    forwarder.renew(*range(500))
+    forwarder.renew(*range(1000))
     forwarder.respond(404)
     for path in ("/leases", "/leases/internal", "/members/promote/4") * 100:
         forwarder.post(path, b"", forwarder.results.append)
     forwarder.clock.advance(0)
+    forwarder.clock.pump([0.1] * 30)
     assert sum(not response.called for _, response in forwarder.attempts) <= MAX_CONNECTIONS - 2
 
 
@@ -129,3 +130,12 @@ def test_full_queue_rejects_queries_before_renewals_and_a_cancellation_frees_spa
     forwarder.elect(1)
     assert [type(result) for result in forwarder.results] == [TooManyRequests] * 2
     assert forwarder.sent == [(lease_batch.PATH, lease_batch.encode([1, 3]))]
+
+
+def test_renewals_that_the_leader_holds_do_not_block_later_renewals():
+    forwarder = Forwarder(1, "/leases")
+    forwarder.respond(404)
+    forwarder.renew(*range(1, 101))
+    assert len(forwarder.sent) < 30
+    forwarder.clock.pump([0.1] * 5)
+    assert forwarder.sent[-1] == ("/leases", rpc.LeaseKeepAliveRequest(ID=100).SerializeToString())

@@ -14,7 +14,7 @@ from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.consensus.rafthttp.headers import CLUSTER_MISMATCH
 from pyetcd.consensus.rafthttp.http_client import HTTPResponse, PeerConnection
 
-MAX_CONNECTIONS = 40
+MAX_CONNECTIONS = 256
 """The maximum number of connections for each URL. Further requests wait for a connection."""
 
 

@@ -64,7 +64,9 @@ class LeaderRequests:
         self._timer: Any = None
         self._leader_accepts_batches = True
         self._batches = WorkerQueue(reactor, self._send_batch, 4, lease_batch.MAX_RENEWALS)
-        self._renewals = WorkerQueue(reactor, self._send_single, 24)
+        # A leader holds the renewal of an expired lease until the lease is revoked. Without spare workers, a few such
+        # renewals would block the queue until the other leases had also expired.
+        self._renewals = WorkerQueue(reactor, self._send_single, 24, spare_workers=216)
         self._queries = WorkerQueue(reactor, self._send_single, 8)
         self._promotions = WorkerQueue(reactor, self._send_single, 2)
         self._queues = (self._batches, self._renewals, self._queries, self._promotions)

@@ -10,18 +10,29 @@ from pyetcd.consensus.rafthttp.task_group import TaskGroup
 from pyetcd.transport.net.twisted_event_loop import Reactor
 
 T = TypeVar("T")
+SLOW_CALL_SECONDS = 0.06
+"""This is longer than the pause before a retry, so that failing requests do not start spare workers."""
 
 
 class WorkerQueue(Generic[T]):
     """Passes up to ``batch_size`` items at a time to ``process``, with at most ``workers`` calls in progress.
 
     At most one worker starts in each event loop iteration, which also spreads out the TLS handshakes of a burst.
+    Up to ``spare_workers`` additional workers stand in for workers whose call takes longer than SLOW_CALL_SECONDS.
     """
 
     def __init__(
-        self, reactor: Reactor, process: Callable[[list[T]], Awaitable[None]], workers: int, batch_size: int = 1
+        self,
+        reactor: Reactor,
+        process: Callable[[list[T]], Awaitable[None]],
+        workers: int,
+        batch_size: int = 1,
+        spare_workers: int = 0,
     ) -> None:
+        self._reactor = reactor
         self._process = process
+        self._spare_workers = spare_workers
+        self._slow_calls: set[object] = set()
         self._workers = workers
         self._batch_size = batch_size
         self._items: OrderedDict[T, None] = OrderedDict()
@@ -44,7 +55,7 @@ class WorkerQueue(Generic[T]):
         self._is_starting = False
 
     def _start_worker(self) -> None:
-        if self._items and not self._is_starting and self._running < self._workers:
+        if self._items and not self._is_starting and self._running < self._limit():
             self._is_starting = True
             self._tasks.start(self._work())
 
@@ -52,9 +63,27 @@ class WorkerQueue(Generic[T]):
         self._is_starting = False
         self._running += 1
         try:
-            while self._items:
+            while self._items and self._running <= self._limit():
                 batch = [self._items.popitem(last=False)[0] for _ in range(min(self._batch_size, len(self._items)))]
                 self._start_worker()
-                await self._process(batch)
+                await self._run(batch)
         finally:
             self._running -= 1
+
+    def _limit(self) -> int:
+        return self._workers + min(len(self._slow_calls), self._spare_workers)
+
+    async def _run(self, batch: list[T]) -> None:
+        call = object()
+        timer = self._reactor.callLater(SLOW_CALL_SECONDS, self._call_is_slow, call)
+        try:
+            await self._process(batch)
+        finally:
+            if call in self._slow_calls:
+                self._slow_calls.remove(call)
+            else:
+                timer.cancel()
+
+    def _call_is_slow(self, call: object) -> None:
+        self._slow_calls.add(call)
+        self._start_worker()

@@ -131,3 +131,16 @@ def test_peer_prober_measures_round_trip_time_and_warns_of_clock_drift_and_faile
             await until(lambda: one.log.count("prober detected unhealthy status"))
 
     asyncio.run(main())
+
+
+def test_pipeline_drops_messages_once_its_queue_has_reached_the_byte_limit():
+    async def main():
+        async with members(CLUSTER, CLUSTER) as (one, two):
+            one.transport.remove_peer(2)
+            one.transport.add_remote(2, two.transport.identity.peer_urls)
+            to, kind, message = heartbeat(2)
+            one.transport.send([(to, kind, message.ljust(pipeline.MAX_QUEUED_BYTES // 2))] * 5)
+            assert one.transport.peers[2].status.sent_failures == 3
+            one.transport.remove_peer(2)
+
+    asyncio.run(main())
