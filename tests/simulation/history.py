@@ -45,6 +45,7 @@ class History:
         self.denied: Counter[Request] = Counter()  # requests whose error said that they had no effect
         self.outcomes: dict[Request, list[Outcome]] = {}
         self._elected: dict[int, float] = {}  # when the leader of each term was elected
+        self._renewable: dict[int, dict[int, float]] = {}  # by term and lease, the latest expiry that could be promised
         self.leases = LeaseRules(report)
         self._disks: dict[str, Durability] = {}  # by node
         self.model = Model()
@@ -197,9 +198,19 @@ class History:
                 if lease.checkpointed and member.lessor.primary:  # A successor would continue from the checkpoint.
                     remaining = lease.checkpointed + member.limits.election_timeout
                     self.leases.check_deadline(lease.id, node.loop.now() + remaining)
+        if node.checkpoint_interval is None:
+            self._check_lease_handover(node, term)
         since = member.leadership.confirmed_until - member.limits.election_timeout
         if since > 0 and not self.is_confirmed([node.id], since):
             self.report(f"leader {node.name} would renew leases an election timeout after it last heard from a quorum")
+
+    def _check_lease_handover(self, node: Node, term: int) -> None:
+        """Check that a leader's deadlines cover every renewal that its predecessor could have acknowledged."""
+        leases, until = node.member.lessor._leases.values(), node.member.leadership.confirmed_until
+        self._renewable[term] = {lease.id: until + lease.ttl for lease in leases}
+        for lease in leases:
+            if (early := self._renewable.get(term - 1, {}).get(lease.id, -inf) - lease.deadline) > 0:
+                self.report(f"lease {lease.id} would expire {early:.3f} s too early if the previous leader renewed it")
 
     def is_confirmed(self, leaders: Iterable[int], since: float) -> bool:
         """Return whether a quorum has confirmed one of ``leaders`` since that time.
