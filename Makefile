@@ -49,7 +49,7 @@
 #+  make migrate-kubernetes  Migrate a control plane under load, and roll back. Builds Kubernetes first.
 #+  Reliability tests:
 #+  make simulate            Run the deterministic simulation with fault injection.
-#+                             Example: SIMULATE="--seeds 5000 --worlds members"
+#+                             Example: SIMULATE="--cpu-seconds 60 --first 1000"
 #+  make simulate-compiled   Run the simulation with the mypyc build.
 #+  make simulate-mutations  Plant known bugs, and print how many seeds the simulation needs to find each one.
 #+  make cluster-faults      Inject faults into a three-node cluster.
@@ -236,6 +236,7 @@ migrate-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built
 	@mkdir -p build
 	$(BIN)/python -m tests.migrate.bench $(MIGRATE)
 	$(BIN)/python -m tests.migrate.replace.bench $(MIGRATE)
+	$(BIN)/python -m tests.migrate.bench_load
 
 .PHONY: operators
 operators: $(VENV)/.installed-test
