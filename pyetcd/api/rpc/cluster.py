@@ -152,16 +152,17 @@ class ClusterService:
     def member_update(self, call: Call, body: bytes) -> None:
         """Handle a MemberUpdate request by proposing the new peer URLs to Raft.
 
-        The URLs are validated only if the request updates another member. For this member, any URLs are accepted.
+        The URLs are validated unless this member updates itself and has no peer that would connect to them.
         """
-        # etcd never validates the URLs. An invalid URL is harmless for the member that serves the request, so pyetcd
-        # accepts it too. An invalid URL for any other member crashes etcd, so the check protects the etcd members of a
-        # mixed cluster.
+        # etcd never validates the URLs. An invalid URL is harmless for a single node, so pyetcd accepts it too. In a
+        # cluster, it makes the updated member unreachable, and the other etcd members crash at every start.
         r = decode(call, rpc.MemberUpdateRequest, body)
         if r is None or not self.guard.require_root(call):
             return
-        is_peer = self.member.id != r.ID and r.ID in self.membership.members
-        if not is_peer or check_or_fail(call, self.new_member, r.peerURLs, False):
+        members = self.membership.members
+        has_peer = any(m.id != self.member.id and (m.name or not m.is_learner) for m in members.values())
+        needs_check = r.ID in members and (has_peer or self.member.id != r.ID)
+        if not needs_check or check_or_fail(call, self.new_member, r.peerURLs, False):
             self._propose(call, membership_changes.update(r.ID, tuple(r.peerURLs)))
 
     def member_promote(self, call: Call, body: bytes) -> None:

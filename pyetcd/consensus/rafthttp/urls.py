@@ -29,12 +29,13 @@ class Urls:
 
     @property
     def current(self) -> str:
-        return self._urls[self._at]
+        # An etcd member can commit an empty list. Connecting to "" fails, and is retried until the list is corrected.
+        return self._urls[self._at] if self._urls else ""
 
     def failed(self, url: str) -> None:
         """Switch to the next URL, because a connection to ``url`` has failed.
 
         Do nothing if ``url`` is no longer the current URL, so that simultaneous failures cause only one switch.
         """
-        if url == self.current:
+        if self._urls and url == self.current:
             self._at = (self._at + 1) % len(self._urls)

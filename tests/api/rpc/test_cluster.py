@@ -175,3 +175,10 @@ def test_member_add_fails_with_unavailable_on_disk_failure() -> None:
     cluster.world.loop.run()
     cluster.world.log.complete(DiskFailure())
     assert call.status == (Code.UNAVAILABLE, "etcdserver: disk failure, the request was not stored")
+
+
+@pytest.mark.parametrize("peer", [MemberInfo(5, ("voter",)), MemberInfo(5, ("learner",), "started", is_learner=True)])
+def test_update_of_the_serving_member_with_invalid_urls_is_rejected_if_it_has_a_peer(peer) -> None:
+    cluster = Cluster()
+    cluster.member.membership.add(peer)
+    assert cluster.update(MEMBER_ID) == (Code.INVALID_ARGUMENT, "etcdserver: given member URLs are invalid")
