@@ -15,8 +15,11 @@ import pytest
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.member.constructor_arguments import Limits
 from pyetcd.server.corruption.checks import CorruptionChecks
+from pyetcd.server.corruption.peer_hashes import PeerHash
 from pyetcd.state.cluster.alarms import CORRUPT
 from pyetcd.state.mvcc.hashes import HashResult
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
+from pyetcd.state.mvcc.store import Store
 from tests.server.history import Client
 from tests.servers import Server, command_under_test
 from tests.upstream_tools import require_tool
@@ -84,7 +87,7 @@ class FakeStore:
     told: list[HashResult | DiskFailure | None]
     revision: int = 9
 
-    def hash_kv_steps(self, revision: int) -> Iterator[HashResult | None]:
+    def hash_kv_steps(self, revision: int, *, cached: bool = True) -> Iterator[HashResult | None]:
         while True:
             result = self.told.pop(0)
             if isinstance(result, DiskFailure):
@@ -171,3 +174,25 @@ def test_corruption_check_fails_without_raising_an_alarm_if_the_database_is_unre
     member = FakeMember(FakeStore([DamagedState("block 7")]))
     with pytest.raises(DamagedState):
         CorruptionChecks(member, FakeConfig(), FakeLog()).run_initial_check()  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("revisions", [[0], [0, 2]])
+@pytest.mark.parametrize("is_corrupt", [False, True])
+def test_periodic_check_after_a_compaction_at_revision_0_raises_an_alarm_only_for_corruption(revisions, is_corrupt):
+    leader, follower = Store(MemoryBackend()), Store(MemoryBackend())
+    for store, value in ((leader, b"right"), (follower, b"wrong" if is_corrupt else b"right")):
+        store.put(b"key", value)
+        for revision in revisions:
+            compaction = store.compact(revision)
+            while not compaction.step():
+                pass
+    follower.hashes.results.clear()  # A restart empties the cache.
+
+    def request_hashes(revision, respond):
+        found = follower.hash_kv(revision)
+        respond({2: PeerHash(found.hash, found.compact_revision, follower.revision)})
+
+    member = FakeMember(leader)
+    CorruptionChecks(member, FakeConfig(), FakeLog(), request_hashes).start()
+    member.waiting.pop()()
+    assert bool(member.proposed) == is_corrupt

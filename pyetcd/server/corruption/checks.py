@@ -56,7 +56,7 @@ class CorruptionChecks:
 
         self._log.info("starting initial corruption check", self._with_timeout())
         try:
-            own = [result for result in self._member.store.hash_kv_steps(0) if result is not None][-1]
+            own = [result for result in self._member.store.hash_kv_steps(0, cached=False) if result is not None][-1]
             if count_mismatches(self._member, self._config, own, self._log):
                 raise StartError(f"{format_id(self._member.id)} found data inconsistency with peers")
         except (DiskFailure, StartError) as error:
@@ -131,7 +131,7 @@ class CorruptionChecks:
             else:
                 on_hash(result)
 
-        run_in_slices(self._member.store.hash_kv_steps(0), self._member.soon, hashed)
+        run_in_slices(self._member.store.hash_kv_steps(0, cached=False), self._member.soon, hashed)
 
     def _compare(self, first: HashResult, second: HashResult, peers: PeerHashes, done: Callable[[], None]) -> None:
         corrupt = []

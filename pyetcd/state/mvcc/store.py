@@ -219,13 +219,16 @@ class Store(Index):
         """
         return next(result for result in self.hash_kv_steps(revision) if result is not None)
 
-    def hash_kv_steps(self, revision: int) -> Iterator[HashResult | None]:
+    def hash_kv_steps(self, revision: int, *, cached: bool = True) -> Iterator[HashResult | None]:
         """Compute the HashKV checksum of a revision incrementally.
 
         The iterator yields None periodically so that other requests can run, and finally yields the result. The result
         reflects the state of the store when the iteration began.
+
+        If ``cached`` is false, the hashes of compactions are ignored. Revision 0 then means the current revision, even
+        after a compaction at revision 0.
         """
-        return self.restart_if_replaced(lambda: hash_steps(self, self.hashes, revision))
+        return self.restart_if_replaced(lambda: hash_steps(self, self.hashes if cached else HashCache(), revision))
 
     # -- checking
 
