@@ -306,3 +306,12 @@ def test_sender_is_not_blamed_if_the_receiver_cannot_read_the_snapshot(receiver,
     monkeypatch.setattr(os, "symlink", fail)
     error = receiver.receive(9)
     assert "Input/output error" in str(error) and not isinstance(error, CorruptSnapshot)
+
+
+@pytest.mark.parametrize(
+    ("key", "value"), [(b"clusterVersion", b"3/7.0"), (b"downgrade", b'{"target-version":"3/6.0","enabled":true}')]
+)
+def test_snapshot_with_a_malformed_version_is_rejected_on_receipt(receiver, key, value):
+    receiver.sent.backend.put(Bucket.CLUSTER, key, value)
+    receiver.sent.backend.commit()
+    assert isinstance(receiver.receive(9), CorruptSnapshot)

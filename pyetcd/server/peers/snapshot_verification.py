@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable
 
+from pyetcd.cluster_version import parse_stored
 from pyetcd.errors import DiskFailure
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.pb import kv_pb2
@@ -87,6 +88,9 @@ def _verify_metadata(rows: Callable[[Bucket], Iterable[Row]]) -> int:
     Lessor(copy).load()
     Alarms(copy).load()
     AuthRecords(copy).load()
-    Membership(copy, 0).load()
+    membership = Membership(copy, 0)
+    membership.load()
+    for version in filter(None, (membership.version, membership.downgrade.target)):
+        parse_stored(version)
     prune_members(copy, ())
     return int.from_bytes(copy.get(Bucket.META, CONSISTENT_INDEX) or b"")
