@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.experimental_flags import replacement
@@ -30,6 +30,14 @@ def warn_ignored(command_line: Settings, settings: Settings, config: Config, log
             log.warn(NO_EFFECT, setting=name, reason="the configuration file overrides all flags; set it in the file")
     for name, reason in (*_without_effect(settings, config), *_unused_tls_settings(settings, config)):
         log.warn(NO_EFFECT, setting=name, reason=reason)
+
+
+def warn_ignored_variables(environ: Mapping[str, str], log: Logger) -> None:
+    """Log the names of the ETCD_* variables that are ignored because there is a configuration file."""
+    reason = "the configuration file overrides all environment variables; set it in the file"
+    for name, flag in FLAGS.items():
+        if environ.get(flag.env_var) and name not in ("config-file", "version"):
+            log.warn(NO_EFFECT, setting=flag.env_var, reason=reason)
 
 
 def _hint(key: str) -> str:

@@ -17,7 +17,7 @@ from pyetcd.operations.config.config import Config, build_config
 from pyetcd.operations.config.config_file import read_config_file
 from pyetcd.operations.config.default_host import default_host, with_default_host
 from pyetcd.operations.config.environment import apply_environment
-from pyetcd.operations.config.ignored_settings import warn_ignored
+from pyetcd.operations.config.ignored_settings import warn_ignored, warn_ignored_variables
 from pyetcd.operations.config.logging_flags import build_logger
 from pyetcd.operations.config.raw_flag_values import FatalExit, Settings, UnsetAdvertiseClientUrls
 from pyetcd.operations.config.urls import Url
@@ -71,6 +71,8 @@ def load_config(
         raise FatalExit("", reason=str(config_error))
     config = _build(settings, log)
     warn_ignored(command_line, settings, config, log)
+    if path:
+        warn_ignored_variables(environ, log)
     return config, log
 
 

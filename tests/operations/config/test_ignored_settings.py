@@ -40,10 +40,10 @@ def file(tmp_path):
     return write
 
 
-def load(*flags):
+def load(*flags, **environ):
     """Return the configuration and the fields of the warnings about ignored settings."""
     log = MagicMock()
-    config, _ = load_config(["pyetcd"], parse_command_line(flags), {}, log)
+    config, _ = load_config(["pyetcd"], parse_command_line(flags), environ, log)
     return config, [call.kwargs for call in log.warn.call_args_list if call.args[0] in (NO_EFFECT, UNKNOWN_KEY)]
 
 
@@ -63,6 +63,12 @@ def test_unknown_and_misplaced_keys_are_logged_without_their_values(file):
         {"key": "discovery-config.client.auth.pasword", "hint": "correct or remove the key"},
         {"key": "peer-cert-file", "hint": "set cert-file in the section peer-transport-security instead"},
     ]
+
+
+def test_environment_variable_that_the_file_overrides_is_logged_without_its_value(file):
+    warnings = load(ETCD_CONFIG_FILE=file({}), ETCD_TRUSTED_CA_FILE="secret", ETCD_VERSION="3", ETCD_NAME="")[1]
+    assert [each["setting"] for each in warnings] == ["ETCD_TRUSTED_CA_FILE"]
+    assert "secret" not in str(warnings)
 
 
 def test_flag_that_the_file_overrides_is_logged(file):
