@@ -6,6 +6,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+import pytest
+
 from pyetcd.api.http.json_gateway.gateway import JSONGateway
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.api.rpc.router import ServiceRouter
@@ -68,7 +70,10 @@ class World:
     def __init__(self) -> None:
         self.loop, self.worker = Loop(), SteppedWorker()
         self.heard: list[bytes] = []
+        self.has_leader = True
+        self.puts = []
         methods = [
+            Method(b"/etcdserverpb.KV/Put", Kind.UNARY, lambda call, body: self.puts.append(call)),
             Method(b"/etcdserverpb.KV/Range", Kind.UNARY, self._range),
             Method(b"/etcdserverpb.Lease/LeaseKeepAlive", Kind.BIDI, lambda call: KeepAlive(self, call)),
         ]
@@ -79,6 +84,7 @@ class World:
             loop=self.loop,
             on_error=lambda error: None,
             submit=self.worker.submit,
+            has_leader=lambda: self.has_leader,
         )
 
     def _range(self, call: Call, body: bytes) -> None:
@@ -145,3 +151,12 @@ def test_server_pauses_lease_renewals_while_the_client_does_not_read_the_respons
     while world.loop.turn():
         pass
     assert len(world.heard) == 20_000 and client.answers[-1] == "end"
+
+
+@pytest.mark.parametrize("has_leader", [False, True])
+def test_waiting_write_survives_a_half_close_only_if_there_is_a_leader(has_leader):
+    world = World()
+    client = world.post("/v3/kv/put", b'{"key":"YQ=="}')
+    world.has_leader = has_leader
+    client.on_end()
+    assert [call.open for call in world.puts] == [has_leader]

@@ -184,13 +184,14 @@ class GatewayCall(Call):
             self._close(Code.CANCELLED)
             self._run_callback()
 
-    def client_ended(self) -> None:
+    def client_ended(self, has_leader: Callable[[], bool]) -> None:
         """Handle a half-close, which means that the client has stopped sending.
 
         The method cancels a streaming call. It also cancels a unary call that can block until another client acts, such
-        as a Lock request. Other unary calls continue.
+        as a Lock request. Other unary calls continue only if there is a leader. A client that has given up looks like
+        a half-close, and its request must not stay queued for the next leader.
         """
-        if self.method.kind is not Kind.UNARY or self.method.path in WAITS_FOR_OTHERS:
+        if self.method.kind is not Kind.UNARY or self.method.path in WAITS_FOR_OTHERS or not has_leader():
             self.abandon(Code.CANCELLED, "context canceled")
 
     def expire(self) -> None:

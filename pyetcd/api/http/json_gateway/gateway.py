@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import partial
 
 from pyetcd.api.http.json_gateway import websocket
 from pyetcd.api.http.json_gateway.call import GatewayCall, Responder
@@ -50,6 +51,7 @@ class JSONGateway:
         loop: EventLoop,
         on_error: Callable[[Exception], object],
         submit: Submit,
+        has_leader: Callable[[], bool] = lambda: True,
     ) -> None:
         """Create the gateway.
 
@@ -63,6 +65,7 @@ class JSONGateway:
         self._traffic = traffic
         self._loop = loop
         self._on_error = on_error
+        self._has_leader = has_leader
 
     def body_limit(self, method: str, path: str) -> int:
         return self.largest_body if method == "POST" and path in self._routes else 0
@@ -111,7 +114,7 @@ class JSONGateway:
         peer = str(writer.peer)  # drops the certificate's common name, which grants no permissions through the gateway
         call = GatewayCall(method, fields, peer, responder, self._traffic, self._on_error)
         writer.on_lost = call.cancel
-        writer.on_end = call.client_ended
+        writer.on_end = partial(call.client_ended, self._has_leader)
         writer.on_drain = call.drained
         if seconds is not None and seconds < _SHORTEST_TIMER:
             call.discard()
