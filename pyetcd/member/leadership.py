@@ -32,8 +32,8 @@ from functools import partial
 from math import inf
 from typing import Any, Final, Protocol
 
-from pyetcd.errors import ApplyWaitTimeout, EtcdError, NotPrimaryLessor, Timeout
-from pyetcd.event_loop_interface import WaitingCall
+from pyetcd.errors import ApplyWaitTimeout, EtcdError, NotPrimaryLessor, Timeout, TooManyRequests
+from pyetcd.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.log_interface import LineLog
 from pyetcd.member.constructor_arguments import Limits, Loop
 from pyetcd.member.election_logging import ElectionLog
@@ -41,6 +41,7 @@ from pyetcd.member.lease_revoker import LeaseRevoker
 from pyetcd.member.linearizable_reads import Action, QuorumCheck
 from pyetcd.member.pending_proposals import PendingProposals
 from pyetcd.member.proposal import Done
+from pyetcd.member.queue_limits import MAX_LEASE_WAIT_BYTES, REQUEST_OVERHEAD
 from pyetcd.member.raft_state import Consensus
 from pyetcd.state.lease.lessor import Lessor
 
@@ -126,6 +127,9 @@ class Leadership:
         self._next_refresh = -inf
         self._regular_election_at = -inf  # the earliest time for an election without fast failover
         self._waiters: deque[Waiter] = deque()  # in order of arrival
+        self._hold_since = inf  # the arrival time of the request that holds back lease expiry (_hold_expiry)
+        self._hold_index = 0
+        self._hold_until = -inf
 
     # -- terms ------------------------------------------------------------------------------------------------------
 
@@ -211,6 +215,7 @@ class Leadership:
         self.term = 0
         self.is_primary = False
         self.confirmed_until = self._next_refresh = -inf
+        self._hold_since = inf
         self._revoker.stop()
         self._lessor.demote()
         self._pending.drop_leader_proposals()
@@ -240,15 +245,32 @@ class Leadership:
     def _lease_time_limit(self) -> float:
         """Return the cutoff time for revoking leases. This leader may revoke only leases that expired by that time.
 
-        The cutoff time is on the event loop's clock, and is the earlier of two times:
+        The cutoff time is on the event loop's clock, and is the earliest of these times:
 
         - The time until which this member is certain to be the leader (``self.confirmed_until``). After that time,
           another member may be the leader and may be renewing leases.
         - The arrival time of the oldest lease request that is still waiting, if any. That request may be a renewal that
           arrived before its lease expired.
+        - The arrival time of a request that gave up waiting for entries to be applied (``_hold_expiry``).
         """
+        self._update_hold(self._loop.now())
         waiters = self._waiters
-        return min(self.confirmed_until, waiters[0].since) if waiters else self.confirmed_until
+        return min(self.confirmed_until, self._hold_since, waiters[0].since if waiters else inf)
+
+    def _hold_expiry(self, waiter: Waiter) -> None:
+        """Delay lease expiry until one election timeout after the entries that ``waiter`` needed have been applied.
+
+        The request may have blocked the renewals of other leases on its stream, and its client needs time to resend
+        them. Later requests do not prolong the hold, so leases still expire on a leader that always lags.
+        """
+        if waiter.index and self._hold_since == inf:
+            self._hold_since, self._hold_index, self._hold_until = waiter.since, waiter.index, inf
+
+    def _update_hold(self, now: float) -> None:
+        if self._consensus.engine.applied_index >= self._hold_index:
+            self._hold_until = min(self._hold_until, now + self._limits.election_timeout)
+            if now >= self._hold_until:
+                self._hold_since = inf
 
     # -- confirmation by a quorum -----------------------------------------------------------------------------------
 
@@ -259,6 +281,8 @@ class Leadership:
         method at every heartbeat.
         """
         now = self._loop.now()
+        if self._waiters:
+            self._drop_canceled()
         if self.is_primary and now >= self._next_refresh and len(self._lessor):
             self._next_refresh = now + self._limits.request_timeout  # a response makes this time earlier
             self._request_confirmation(None)
@@ -287,13 +311,17 @@ class Leadership:
         - NotPrimaryLessor if this member steps down first.
         - Timeout if no quorum responds within the request timeout.
         - ApplyWaitTimeout if a quorum responds, but the entries are not applied within the request timeout.
+        - TooManyRequests if the waiting requests have reached MAX_LEASE_WAIT_BYTES.
 
         ``call`` is the client request that is waiting, if any.
 
         If this member is not currently the primary lessor (the leader that manages leases), this method raises
         NotPrimaryLessor and never runs ``action``.
         """
-        self._wait(Waiter(action, call, self._loop.now(), True))
+        if len(self._waiters) * REQUEST_OVERHEAD >= MAX_LEASE_WAIT_BYTES:
+            self._loop.soon(abort_on_error(call, partial(action, TooManyRequests())))
+        else:
+            self._wait(Waiter(action, call, self._loop.now(), True))
 
     def is_caught_up(self) -> bool:
         """Return True if this member is certain that it has applied every committed entry.
@@ -346,7 +374,19 @@ class Leadership:
         for waiter in [waiter for waiter in self._waiters if waiter.index is not None and waiter.index <= applied]:
             self._finish(waiter, None)
 
+    def _drop_canceled(self) -> None:
+        """Free the canceled requests that wait for entries. The Raft engine still refers to unconfirmed requests."""
+        for waiter in self._waiters:
+            if waiter.index and waiter.action is not None and waiter.call is not None and not waiter.call.open:
+                self._hold_expiry(waiter)
+                waiter.action = None
+                waiter.call = None
+                if waiter.cancel_timer is not None:
+                    waiter.cancel_timer()
+        self._waiters = deque([waiter for waiter in self._waiters if waiter.action is not None])
+
     def _time_out(self, waiter: Waiter) -> None:
+        self._hold_expiry(waiter)
         self._finish(waiter, Timeout() if waiter.index is None else ApplyWaitTimeout())
 
     def _finish(self, waiter: Waiter, error: EtcdError | None) -> None:

@@ -12,3 +12,5 @@ MAX_READ_BYTES: Final = 128 << 20
 """The limit on linearizable reads that wait for the leader, or for entries to be applied."""
 MAX_BACKLOG_BYTES: Final = 256 << 20
 """The limit on committed entries that wait to be applied. Beyond it, the member also takes no entries from peers."""
+MAX_LEASE_WAIT_BYTES: Final = 16 << 20
+"""The limit on lease requests that wait for the leader to apply entries. Renewals of known leases need no such wait."""

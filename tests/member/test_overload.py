@@ -4,7 +4,7 @@ import pytest
 
 from pyetcd.consensus.raft.in_flight_requests import MAX_IN_FLIGHT_BYTES
 from pyetcd.errors import TooManyRequests
-from pyetcd.member import applier, queue_limits
+from pyetcd.member import applier, leadership, queue_limits
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.cluster import membership_changes
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
@@ -125,3 +125,41 @@ def test_member_with_a_slow_wal_stops_although_another_member_keeps_writing(id):
         if node.wal.waiting:
             node.wal.complete()
     assert stopped
+
+
+@pytest.mark.parametrize("cancels", [False, True], ids=["timeout", "cancellation"])
+@pytest.mark.parametrize("id", [1, 3], ids=["leader", "follower"])
+def test_lease_whose_renewals_wait_behind_an_unapplied_grant_survives_the_stall(stalled, id, cancels):
+    cluster = SteppedCluster()
+    cluster.grant(1, 3)
+    cluster.grant(9, 3)  # never renewed
+    stalled.append(cluster.first.member.backend)
+    cluster.second.grant(2, 60)
+    cluster.run(0.1)
+    for _ in range(15):
+        call = cluster.nodes[id].renew(2, 2, 1)
+        cluster.run(1)
+        if cancels:
+            call.reset()
+    stalled.clear()
+    cluster.run(0.5)
+    call = cluster.nodes[id].renew(1)
+    cluster.run(1.5)
+    assert ttls(call) == [3]
+    assert [lease in cluster.second.member.lessor for lease in (1, 9)] == [True, False]
+
+
+def test_lease_queries_beyond_the_byte_limit_are_rejected_until_a_client_gives_up(stalled, monkeypatch):
+    monkeypatch.setattr(leadership, "MAX_LEASE_WAIT_BYTES", 2 * queue_limits.REQUEST_OVERHEAD)
+    cluster = SteppedCluster()
+    cluster.grant(1, 3)
+    stalled.append(cluster.first.member.backend)
+    put(cluster.second)
+    cluster.run(0.1)
+    calls = [cluster.first.time_to_live(1) for _ in range(3)]
+    assert ttls(cluster.first.renew(1)) == [3]
+    calls[1].reset()
+    cluster.run(0.1)
+    calls.append(cluster.first.time_to_live(1))
+    cluster.settle()
+    assert [call.open for call in calls] == [True, False, False, True]
