@@ -90,7 +90,7 @@ def source_condition(
     for _ in range(2):  # A surviving member can have a newer member list.
         ask([*endpoints, *(url for each in members for url in each["client_urls"])], query)
         members += [each for probe in probes.values() for each in probe.members]
-    ask([url for each in members if not _has_reported(each, probes) for url in each["peer_urls"]], _connect)
+    ask([url for each in members if not _has_reported(each, members, probes) for url in each["peer_urls"]], _connect)
     return judge(probes, members)
 
 
@@ -98,10 +98,13 @@ def judge(probes: Mapping[str, Probe], members: Sequence[SourceMember]) -> Preco
     """Decide from the answer of each address whether the source is lost."""
     texts = {address: f"{address} {probe.answer.value}" for address, probe in sorted(probes.items())}
     alive = [text for address, text in texts.items() if probes[address].answer in (Answer.WORKING, Answer.LISTENING)]
-    voters = {each["id"] for each in members if not each["is_learner"]}
-    running = voters & {each.member_id for each in probes.values() if each.answer is Answer.NO_LEADER}
-    if 2 * len(running) > len(voters):
-        alive.append(f"{len(running)} of {len(voters)} voting members are running, so they can elect a leader")
+    survivors = [each for each in probes.values() if each.answer is Answer.NO_LEADER]
+    for survivor in survivors:  # A candidate counts votes by its own member list.
+        voters = {each["id"] for each in survivor.members or members if not each["is_learner"]}
+        running = voters & {each.member_id for each in survivors}
+        if 2 * len(running) > len(voters):
+            alive.append(f"{len(running)} of {len(voters)} voting members are running, so they can elect a leader")
+            break
     if alive:
         return Precondition(
             False, f"the source and the new member could both accept writes: {'; '.join(alive)}. {ADVICE}"
@@ -111,9 +114,12 @@ def judge(probes: Mapping[str, Probe], members: Sequence[SourceMember]) -> Preco
     )
 
 
-def _has_reported(member: SourceMember, probes: Mapping[str, Probe]) -> bool:
+def _has_reported(member: SourceMember, members: Sequence[SourceMember], probes: Mapping[str, Probe]) -> bool:
     """Return whether a client port has already shown what runs at this member's addresses."""
-    answers = {probes[address].answer for address in map(address_of, member["client_urls"]) if address in probes}
+    # A shared address, such as a load balancer, answers for only one of the members behind it.
+    shared = {address_of(url) for each in members if each["id"] != member["id"] for url in each["client_urls"]}
+    own = set(map(address_of, member["client_urls"])) - shared
+    answers = {probes[address].answer for address in own if address in probes}
     return bool(answers - {Answer.SILENT}) or any(0 != each.member_id == member["id"] for each in probes.values())
 
 

@@ -188,3 +188,22 @@ def test_bumped_revision_and_its_compaction_survive_a_crash(source, mirror, is_r
         with pytest.raises(grpc.RpcError, match="compacted"):
             client.get_all(revision + 999)
         assert client.get_all().kvs[0].value == b"v" and client.put(b"k", b"new") == revision + 1001
+
+
+def test_removed_members_do_not_count_toward_the_quorum_of_the_survivors():
+    saved, current = ([{"id": n, "is_learner": False} for n in ids] for ids in ((1, 2, 3), (2, 3, 4)))
+    probes = {f"m{n}": Probe(Answer.NO_LEADER, n, current) for n in (2, 3)}
+    assert not judge(probes, saved + current).met
+
+
+@pytest.mark.parametrize("probe", [Probe(Answer.NO_LEADER, 1), Probe(Answer.OTHER_CLUSTER)])
+def test_peer_ports_are_asked_if_the_members_share_one_client_url(probe, tmp_path, monkeypatch):
+    shared, state = "http://balancer:2379", StateFile(tmp_path)
+    members = [
+        {"id": n, "is_learner": False, "client_urls": [shared], "peer_urls": [f"http://m{n}:2380"]} for n in (1, 2, 3)
+    ]
+    state.save(membership={"endpoints": [shared], "members": members})
+    monkeypatch.setattr(
+        "pyetcd.migrate.cutover.lost_source._connect", lambda url: probe if url == shared else Probe(Answer.LISTENING)
+    )
+    assert "m2:2380 is still listening" in source_condition(state).text

@@ -71,6 +71,15 @@ class TestDataDirectory:
         assert choose(source=source).data_dir == "migrated.etcd"
         assert choose(source=source, once=True).data_dir == "migrated-2.etcd"
 
+    def test_unreadable_state_prevents_a_new_mirror_but_not_a_copy_or_a_resumed_mirror(self) -> None:
+        migration("migrated.etcd", "done", cutover={})
+        Path("migrated.etcd/migrate/state.json").write_text("{")
+        with pytest.raises(MigrateError, match="--data-dir"):
+            choose()
+        assert choose(once=True).data_dir == "migrated-2.etcd"
+        migration("migrated-2.etcd")
+        assert choose().data_dir == "migrated-2.etcd"
+
     def test_one_time_copy_does_not_reuse_the_data_directory_of_a_mirror(self) -> None:
         migration("migrated.etcd")
         assert choose(once=True).data_dir == "migrated-2.etcd"

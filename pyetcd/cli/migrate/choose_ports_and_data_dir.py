@@ -96,8 +96,8 @@ def choose_data_dir(endpoints: Sequence[str], *, once: bool) -> str:
     other's directories.
     """
     targets = {address_of(normalize_endpoint(each)) for each in endpoints}
-    found = filter(None, (_read_state_file(str(path)) for path in sorted(Path().glob("migrated*.etcd"))))
-    for state_file in sorted(found, key=lambda each: each.state is State.DONE):
+    found = {path: _read_state_file(str(path)) for path in sorted(Path().glob("migrated*.etcd"))}
+    for state_file in sorted(filter(None, found.values()), key=lambda each: each.state is State.DONE):
         if state_file.state is State.DONE:
             is_same_kind = not once and state_file.get("cutover") is not None
         else:  # A continuous migration may be a standby for disaster recovery. A one-time copy must not take it over.
@@ -107,6 +107,12 @@ def choose_data_dir(endpoints: Sequence[str], *, once: bool) -> str:
             urls += [url for each in known_members(state_file) for url in each["client_urls"]]
         if is_same_kind and targets & set(map(address_of, urls)):
             return str(state_file.data_dir)
+    for path, each in found.items():
+        if each is None and not once:
+            raise MigrateError(
+                f"cannot read the migration state in {path}, so that member may already have taken over from this "
+                "source. Check that directory and its permissions, or pass --data-dir to start a new migration"
+            )
     names = ("migrated.etcd" if number == 1 else f"migrated-{number}.etcd" for number in count(1))
     return next(filter(_is_unused, names))
 
