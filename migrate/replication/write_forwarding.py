@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import grpc
 from pyetcd.remote_cluster.auth import is_access_denied
-from pyetcd.remote_cluster.client import ClusterClient, error_message, is_retryable
+from pyetcd.remote_cluster.client import ClusterClient, is_retryable
 from pyetcd.remote_cluster.recent_errors import describe_error
 
 from .batch_workers import BatchWorkers
@@ -196,7 +196,8 @@ class WriteForwarder:
         self.source.record_failure(endpoint, error)
         if is_retryable(error):
             self.source.next_endpoint(endpoint)
-        return UNAVAILABLE if error.code() is grpc.StatusCode.CANCELLED else error.code().value[0], error_message(error)
+        code = UNAVAILABLE if error.code() is grpc.StatusCode.CANCELLED else error.code().value[0]
+        return code, error.details() or error.code().name  # Clients recognize etcd's errors by their exact text.
 
 
 def _cancel(future: Any) -> None:

@@ -25,6 +25,7 @@ class MemberStatus:
         self.member = member
         self.unversioned_storage = unversioned_storage
         self.id = member.id
+        self.suspended = ""  # Why this member rejects all requests. Only a mirror suspends its service.
 
     @property
     def has_leader(self) -> bool:
@@ -150,6 +151,8 @@ class MemberStatus:
         # etcd exits after a disk failure, but pyetcd keeps serving reads. A successful read would hide the failure.
         if self.member.availability.failure is not None:
             read(self.member.availability.failure)
+        elif linearizable and self.suspended:  # Liveness checks still pass, because a restart would not help.
+            done(self.suspended)
         elif linearizable:
             self.member.linearizable(read)
         else:

@@ -14,7 +14,7 @@ from pyetcd.remote_cluster.leases import KEEP_ALIVE
 from tests.migrate.auth_client import User, ask
 from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.source_clusters import SecuredSource
-from tests.migrate.workload import KV, Client, until
+from tests.migrate.workload import KV, LEASE, Client, until
 from tests.plugins.cleanup import after_test
 from tests.remote_cluster.test_auth import enable_auth
 
@@ -73,6 +73,8 @@ def test_mirror_without_access_to_the_users_serves_no_client_until_access_return
     with pytest.raises(grpc.RpcError, match="does not serve clients"):
         next(watch)
     assert until(lambda: "suspended" in mirror.status())
+    with closing(ClusterClient([mirror.endpoint])) as prober:
+        assert [prober.http_response(path).status for path in ("/health", "/readyz", "/livez")] == [503, 503, 200]
     source.kill()
     mirror.restart()
     for request in (Client(mirror.endpoint).get_all, Client(mirror.endpoint).hash_kv):
@@ -92,3 +94,26 @@ def test_renewals_keep_their_order_and_share_streams_that_do_not_count_as_direct
         assert renew(client, *leases * 700) == [600, 700, 800] * 700
         usage = run_subcommand("cutover", mirror.data_dir, "--fence=none", "--dry-run")["usage"]
         assert usage["calls"]["LeaseKeepAlive"] <= 2 * RENEWAL_STREAMS and not usage["direct_streams"]
+
+
+def test_forwarded_error_has_the_exact_text_of_the_source(source):
+    enable_auth(source.endpoint)
+    text, put = Future(), rpc.PutRequest(key=b"k").SerializeToString()
+    with closing(ClusterClient([source.endpoint])) as client:
+        WriteForwarder(client).send(KV + "Put", put, lambda *response: text.set_result(response[2]))
+        assert text.result(60) == "etcdserver: user name is empty"
+
+
+@pytest.mark.all
+def test_lease_queries_show_forwarded_changes_at_once_and_still_work_without_the_source(source, tmp_path):
+    with Mirror([source.endpoint], tmp_path / "mirror", "--forward-writes") as mirror:
+        client = Client(mirror.endpoint)
+        kept, revoked = client.grant(600), client.grant(600)
+        assert client.time_to_live(kept).grantedTTL == 600
+        assert len(client.call(LEASE + "LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse).leases) == 2
+        client.put(b"a", b"v", kept)
+        client.put(b"b", b"v", revoked)
+        client.revoke(revoked)
+        assert client.time_to_live(revoked).TTL == -1
+        source.kill()
+        assert client.time_to_live(kept).keys == [b"a"]

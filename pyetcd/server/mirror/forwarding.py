@@ -74,14 +74,17 @@ class Forwarding:
         """The number of forwarded requests that are waiting for the source cluster."""
         return len(self._in_flight)
 
-    def unary(self, call: Call, path: bytes, message: bytes) -> None:
+    def unary(self, call: Call, path: bytes, message: bytes, fallback: Callable[[], object] | None = None) -> None:
         if self.member.auth.enabled:
-            fail(call, Fenced())
+            if fallback is None:
+                fail(call, Fenced())
+            else:
+                fallback()
             return
         if is_full(len(self._in_flight) + len(self._responses), self._in_flight_bytes + self._responses.size):
             fail(call, TooManyRequests())
             return
-        on_response = abort_on_error(call, partial(self._on_response, call, len(message)))
+        on_response = abort_on_error(call, partial(self._on_response, call, len(message), fallback))
         cancel = self.source.send(path.decode(), message, partial(self._loop.from_thread, on_response))
         self._in_flight[call] = (path, cancel)
         self._in_flight_bytes += len(message)
@@ -118,12 +121,17 @@ class Forwarding:
             if path in WAITS_FOR_OTHERS:
                 cancel()
 
-    def _on_response(self, call: Call, size: int, body: bytes, code: int, text: str) -> None:
+    def _on_response(
+        self, call: Call, size: int, fallback: Callable[[], object] | None, body: bytes, code: int, text: str
+    ) -> None:
         self._in_flight_bytes -= size
         self._in_flight.pop(call, None)
         call.on_cancel = None
         if code:
-            call.fail(code, text)
+            if fallback is None:
+                call.fail(code, text)
+            elif call.open:
+                fallback()
             return
         if call.open:
             revision = rpc.CompactionResponse.FromString(body).header.revision  # This type decodes only the header.
@@ -213,6 +221,8 @@ class ForwardedKeepAlive:
         if self._forwarding.renewed_in_pause is not None:
             self._forwarding.renewed_in_pause.add(self._batch[position])
         member = self._forwarding.member
+        if (ttl := rpc.LeaseKeepAliveResponse.FromString(body).TTL) > 0:
+            member.lessor.set_remaining(self._batch[position], ttl, member.now())
         self._responses[position] = without_header(body)
         while self._answered in self._responses:
             self.call.send(member.header(member.store.revision) + self._responses.pop(self._answered))

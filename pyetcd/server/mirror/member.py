@@ -37,7 +37,6 @@ class MirrorRole:
         self.admits_others = False
         self._leader_tasks = leader_tasks
         self.gate = WriteGate(on_error=parts.loop.failed)
-        self.suspended = ""  # Why this member rejects all requests.
         parts.services.router.intercept(Layer.MIRROR, parts.services.router.methods, self._intercept)
         # Until the migration sets a policy, shortly after the ports open, a member that is not the primary holds
         # writes.
@@ -51,9 +50,9 @@ class MirrorRole:
         return partial(self._unless_suspended, method, start)
 
     def _unless_suspended(self, method: Method, start: Start, call: Call, *message: bytes) -> Inbound | None:
-        if not self.suspended:
+        if not (reason := self.parts.status.suspended):
             return start(call, *message)
-        call.fail(Code.UNAVAILABLE, self.suspended)
+        call.fail(Code.UNAVAILABLE, reason)
         return RejectedStream() if method.kind is Kind.BIDI else None
 
     def end_streams(self, text: str) -> None:
@@ -82,7 +81,7 @@ class MirrorRole:
 
         Repeated calls have no further effect.
         """
-        self.suspended = ""
+        self.parts.status.suspended = ""
         if not self.accepts_writes:
             self.accepts_writes = True
             self._leader_tasks.start()

@@ -226,7 +226,7 @@ class MirrorControl:
     # -- the fence --------------------------------------------------------------------------------------------------
 
     def set_suspended(self, reason: str) -> None:
-        self._mirror.suspended = reason
+        self._parts.status.suspended = reason
         if reason:
             self._loop.from_thread(self._mirror.end_streams, reason)
 

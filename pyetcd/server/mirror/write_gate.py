@@ -48,7 +48,9 @@ WRITES = frozenset(
 """The gRPC methods that modify replicated data."""
 READS = frozenset((b"/etcdserverpb.KV/Range", b"/etcdserverpb.KV/RangeStream"))
 """The gRPC methods that are linearizable unless the request asks for a serializable read."""
-INTERCEPTED = WRITES | READS
+LEASE_QUERIES = frozenset((b"/etcdserverpb.Lease/LeaseTimeToLive", b"/etcdserverpb.Lease/LeaseLeases"))
+"""Leases change without a new revision, so waiting for the source's revision would not make these reads current."""
+INTERCEPTED = WRITES | READS | LEASE_QUERIES
 
 
 class WritePolicy(Enum):
@@ -69,8 +71,11 @@ SECONDARY_POLICIES = (WritePolicy.FORWARD, WritePolicy.HOLD)
 class Forwarder(Protocol):
     """Forwards writes to the source cluster."""
 
-    def unary(self, call: Call, path: bytes, message: bytes) -> None:
-        """Forward a request, and respond to ``call`` with the source cluster's response."""
+    def unary(self, call: Call, path: bytes, message: bytes, fallback: Callable[[], object] | None = None) -> None:
+        """Forward a request, and respond to ``call`` with the source cluster's response.
+
+        ``fallback`` answers the request instead if authentication is enabled or the forwarded request fails.
+        """
 
     def stream(self, call: Call, path: bytes) -> Inbound:
         """Forward a streaming RPC to the source cluster, and relay the responses to the client."""
@@ -113,6 +118,8 @@ class WriteGate:
         """
         if method.path in READS:
             return partial(self._read, range_is_serializable, start)
+        if method.path in LEASE_QUERIES:
+            return partial(self._query_leases, method, start)
         return partial(self._stream if method.kind is Kind.BIDI else self._unary, method, start)
 
     def set_policy(self, policy: WritePolicy) -> None:
@@ -150,6 +157,12 @@ class WriteGate:
             self._queue(partial(self._unary, method, start), call, message)
         else:
             fail(call, Fenced())
+
+    def _query_leases(self, method: Method, start: Start, call: Call, message: bytes) -> None:
+        if self.policy is WritePolicy.FORWARD and self.forwarder is not None:
+            self.forwarder.unary(call, method.path, message, partial(start, call, message))
+        else:
+            start(call, message)
 
     def _queue(self, retry: Callable[[Call, bytes], None], call: Call, message: bytes) -> None:
         self._waiting.admit(call, len(message), partial(retry, call, message))
