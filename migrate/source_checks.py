@@ -241,5 +241,9 @@ def check_leases(source: ClusterClient) -> Iterator[Finding]:
 
 def check_tls(source: ClusterClient, new: TLSFlags) -> Iterator[Finding]:
     """Compare the TLS settings of the source with ``new``, the settings of the new member."""
+    return compare_tls(read_source_tls(source), new)
+
+
+def read_source_tls(source: ClusterClient) -> dict[str, str]:
     peer_urls = [] if source.is_kine else [url for each in list_members(source) for url in each.peerURLs]
-    return compare_tls(read_tls_flags(source.url, peer_urls, source.access), new)
+    return read_tls_flags(source.url, peer_urls, source.access)

@@ -87,6 +87,7 @@ class StateRecord(TypedDict, total=False):
     membership: Membership | None  # The addresses that a forced cutover must ask.
     is_etcd: bool | None  # False if the source has no snapshots and may skip revisions. The default is True.
     is_kine: bool | None
+    source_tls: dict[str, str] | None  # The source's last known TLS flags, for a start while the source is down.
 
     # The copy and the replication
     base: Literal["snapshot", "range"] | None  # How the copy was made.
@@ -118,6 +119,6 @@ StateKey = Literal[
     "state", "failure", "once", "ports", "quota", "warnings", "home", "source", "endpoint", "cluster", "membership",
     "is_etcd", "is_kine", "base", "next_ready", "moved_in", "recopies", "synced_at", "suspended", "claim", "fence",
     "closed", "left_fence", "cutover", "rollback", "reverse_at", "lockstep", "foreign_writes", "unmended", "position",
-    "prefix_hex", "target",
+    "prefix_hex", "target", "source_tls",
 ]  # fmt: skip
 """The keys of StateRecord, which a type checker cannot derive."""

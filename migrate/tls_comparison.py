@@ -13,6 +13,7 @@ from pyetcd.remote_cluster.client import STATUS, AccessSettings, ClusterClient
 
 from .preflight_results import WARNING, Finding
 from .replace.member_http_client import fetch_argv
+from .source_membership import host_of
 
 TLSFlags = Mapping[str, str]
 """Server flags by name, without the dashes. A flag that is off is missing or empty."""
@@ -34,6 +35,7 @@ PROTECTIONS = {
     "tls-min-version": "TLS 1.3 as the minimum version",
     "cipher-suites": "a list of cipher suites",
 }
+ENCRYPTED, PLAIN_LOCAL, PLAIN_NETWORK = range(3)
 SKIP_SAN = "peer-skip-client-san-verification"
 SWITCHES = ("client-cert-auth", "peer-client-cert-auth", SKIP_SAN)
 NAMES = {
@@ -105,10 +107,10 @@ def compare_tls(
 def _missing(side: str, source: TLSFlags, new: TLSFlags) -> Iterator[tuple[str, str, str]]:
     """Yield the name, the value and the purpose of each flag that ``new`` needs."""
     prefix, listeners = SIDES[side], [flag for flag in URL_FLAGS[side] if flag.startswith("listen")]
-    before, after = ([_is_encrypted(url) for flag in listeners for url in _urls(each, flag)] for each in (source, new))
-    if not any(before):
+    before, after = ({_exposure(url) for flag in listeners for url in _urls(each, flag)} for each in (source, new))
+    if ENCRYPTED not in before:
         return
-    if not all(after) and (all(before) or not any(after)):
+    if after and (max(after) > max(before) or ENCRYPTED not in after):
         for flag in URL_FLAGS[side]:
             if not all(map(_is_encrypted, urls := _urls(new, flag))):
                 yield (
@@ -133,7 +135,16 @@ def _is_weaker(flag: str, wanted: str, new: TLSFlags) -> bool:
         return wanted == "TLS1.3" != value
     if flag == "cipher-suites":  # TLS 1.3 has a fixed list.
         return new.get("tls-min-version") != "TLS1.3" and not set(value.split(",")) <= set(wanted.split(","))
+    if "-cert-allowed-" in flag and set(value.split(",")) > set(wanted.split(",")):
+        return True
     return not value
+
+
+def _exposure(url: str) -> int:
+    if _is_encrypted(url):
+        return ENCRYPTED
+    host = host_of(url)
+    return PLAIN_LOCAL if host in ("", "::1") or host.startswith("127.") else PLAIN_NETWORK
 
 
 def _urls(flags: TLSFlags, name: str) -> list[str]:

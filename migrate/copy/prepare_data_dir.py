@@ -69,6 +69,7 @@ class DataDirPreparer:
         self.state_file.require_unfinished()
         if self.state_file.get("cluster") is not None or self.state_file.get("moved_in"):
             self._verify_source()
+        self.checks.check_saved_tls()
         state = self.state_file.state
         install_copy(self.state_file)
         has_copy = self.state_file.get("moved_in") and self._has_member()
@@ -181,7 +182,14 @@ class DataDirPreparer:
         # Writes to the previous source may still be blocked. "left_fence" keeps the information that the user needs to
         # unblock them manually.
         replaced: dict[str, Any] = dict(
-            StateRecord(fence=None, left_fence=self.state_file.get("fence"), claim=None, closed=None, membership=None)
+            StateRecord(
+                fence=None,
+                left_fence=self.state_file.get("fence"),
+                claim=None,
+                closed=None,
+                membership=None,
+                source_tls=None,
+            )
         )
         if self.state_file.state is State.REVERSING:
             self.identity.adopt_or_verify()

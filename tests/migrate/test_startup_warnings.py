@@ -26,6 +26,7 @@ WEAKENINGS = [
     "--listen-client-http-urls=http://b:3",
     "--listen-peer-urls=http://b:2",
     "--peer-skip-client-san-verification",
+    "--peer-cert-allowed-cn=n,other",
 ]
 
 
@@ -56,9 +57,15 @@ def test_start_and_status_report_missing_mutual_tls_until_the_flags_are_added(tm
         mirror.kill()
         assert run_subcommand("status", mirror.data_dir)["warnings"] == [warning]
         files = [each for each in secured.server.flags if "-file=" in each]
+        plain = mirror.flags
         mirror.flags += (*re.findall(r"--\S+", warning), *files)
         mirror.start()
         assert until(lambda: "warnings" not in mirror.status())
+        mirror.kill()
+        secured.server.kill()
+        mirror.flags = plain
+        mirror.start()
+        assert mirror.status()["warnings"] == [warning]
 
 
 @pytest.mark.all
@@ -69,3 +76,9 @@ def test_one_time_copy_reports_an_alarm_and_raises_the_quota_in_the_start_comman
     summary = copy_once(tmp_path, f"--from={source.endpoint}", "--quota-backend-bytes=1000")
     assert [each.partition(":")[0] for each in summary["warnings"]] == ["alarms", "quota"]
     assert summary["start_command"].endswith(f"--quota-backend-bytes={1 << 30}")
+
+
+@pytest.mark.parametrize(("host", "is_weaker"), [("localhost", False), ("[::1]", False), ("0.0.0.0", True)])
+def test_plain_http_is_reported_only_if_it_reaches_further_than_at_the_source(host, is_weaker):
+    source, new = ([*STRICT, f"--listen-client-urls=https://a:1,http://{each}:3"] for each in ("127.0.0.1", host))
+    assert bool(advised_flags(source, new)) is is_weaker
