@@ -203,7 +203,10 @@ class Lessor:
             return None
         if lease.deadline == inf:
             raise NotPrimaryLessor
-        return lease.ttl, lease.remaining(now), list(lease.keys)
+        remaining = lease.remaining(now)
+        if lease.deadline == self.renewals_count_from + lease.ttl:  # As in etcd, a renewed lease shows no extra time.
+            remaining = min(remaining, lease.ttl - 1)
+        return lease.ttl, remaining, list(lease.keys)
 
     def leases(self, now: float) -> list[int]:
         """Return the IDs of all leases in order of expiry."""
