@@ -141,11 +141,14 @@ class KubeAPIServer(Program):
             OSError: If the connection fails or times out.
             HTTPException: If the response is not valid HTTP.
         """
-        trusted = ssl.create_default_context(cafile=self.certificate)
-        with closing(HTTPSConnection("127.0.0.1", self.port, timeout=timeout, context=trusted)) as connection:
+        with closing(self._connect(timeout)) as connection:
             connection.request("GET", path, headers={"Authorization": f"Bearer {self.token}"})
             response = connection.getresponse()
             return response.status, response.read()
+
+    def _connect(self, timeout: float) -> HTTPSConnection:
+        trusted = ssl.create_default_context(cafile=self.certificate)
+        return HTTPSConnection("127.0.0.1", self.port, timeout=timeout, context=trusted)
 
 
 def _write_secret(path: Path, content: bytes) -> None:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import json
-import ssl
 import time
 from collections.abc import Callable
 from difflib import get_close_matches
-from http.client import HTTPException, HTTPSConnection
+from http.client import HTTPException
 from typing import Any, NamedTuple
 
 from pyetcd.launch.kube_apiserver import KubeAPIServer
@@ -60,8 +59,7 @@ class APIClient:
     def __init__(self, server: KubeAPIServer, has_key: Callable[[bytes], bool]) -> None:
         self._token = server.token
         self._has_key = has_key
-        trusted = ssl.create_default_context(cafile=server.certificate)
-        self._connection = HTTPSConnection("127.0.0.1", server.port, timeout=WAIT_SECONDS, context=trusted)
+        self._connection = server._connect(WAIT_SECONDS)
         self.close = self._connection.close
 
     def send(self, path: str, applied: object = None, accept: str = "*/*") -> tuple[int, bytes]:
