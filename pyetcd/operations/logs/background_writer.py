@@ -17,6 +17,7 @@ from pyetcd.operations.logs.rotation import RotatingFile, Rotation
 BATCH_BYTES: Final = 64 << 10
 MAX_QUEUED_BYTES: Final = 16 << 20
 TOO_SLOW: Final = "the disk is too slow"
+NOT_READ: Final = "the reader of the pipe or socket is absent or too slow"
 
 
 class BackgroundFile:
@@ -33,6 +34,7 @@ class BackgroundFile:
     def __init__(self, path: str, max_bytes: int, max_backups: int) -> None:
         self.suspend_reason = ""
         self._path = path
+        self._backlog_reason = NOT_READ if os.path.exists(path) and not os.path.isfile(path) else TOO_SLOW
         self._max_bytes = max_bytes or sys.maxsize
         self._max_backups = max_backups
         self._batch_bytes = min(BATCH_BYTES, self._max_bytes)
@@ -75,7 +77,7 @@ class BackgroundFile:
         batch, self._lines, self._size = "".join(self._lines).encode(), [], 0
         with self._changed:
             if self.suspend_reason or self._queued_bytes > MAX_QUEUED_BYTES:
-                self._drop(batch, self.suspend_reason or TOO_SLOW)
+                self._drop(batch, self.suspend_reason or self._backlog_reason)
             else:
                 self._queue.append(batch)
                 self._queued_bytes += len(batch)
@@ -98,7 +100,7 @@ class BackgroundFile:
         self._thread.join(timeout)
         with self._changed:
             for batch in self._queue:
-                self._drop(batch, TOO_SLOW)
+                self._drop(batch, self._backlog_reason)
 
     def _drop(self, batch: bytes, reason: str) -> None:
         self._dropped += batch.count(b"\n")
@@ -107,7 +109,9 @@ class BackgroundFile:
     def _run(self) -> None:
         while batch := self._next_batch():
             try:
-                self.open().append(batch)
+                file = self.open()
+                file.follow_external_rotation()
+                file.append(batch)
             except OSError as error:
                 with self._changed:
                     self._drop(batch, sentence(error))

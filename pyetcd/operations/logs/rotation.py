@@ -10,7 +10,9 @@ import contextlib
 import gzip
 import json
 import os
+import select
 import shutil
+import stat
 import threading
 import time
 from dataclasses import dataclass
@@ -125,6 +127,9 @@ class RotatingFile:
             if self._size and self._size + len(lines) > self._max_bytes:
                 with contextlib.suppress(OSError):  # if rotation fails, keep appending to the old file
                     self._rotate()
+            if self._is_stream:
+                _write_to_stream(self._descriptor, lines)
+                return
             written = 0
             try:
                 while written < len(lines):
@@ -136,13 +141,36 @@ class RotatingFile:
                 raise
             self._size += written
 
+    def follow_external_rotation(self) -> None:
+        """Reopen the path if a tool such as logrotate has moved or deleted the file, and notice a truncation.
+
+        Raises OSError if the file was deleted and a new file cannot be opened.
+        """
+        with self._lock:
+            old, status = self._descriptor, os.fstat(self._descriptor)
+            self._size = status.st_size
+            if refers_to(self._path, old):
+                return
+            try:
+                self._open(status.st_mode & 0o777)
+            except OSError:
+                if not status.st_nlink:
+                    raise
+            else:
+                os.close(old)
+
     def close(self) -> None:
         with self._lock:
             os.close(self._descriptor)
 
     def _open(self, mode: int) -> None:
-        self._descriptor = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, mode)
-        self._size = os.fstat(self._descriptor).st_size
+        # /dev/stdout cannot be opened if it is a socket, as under systemd, or a pipe that another user created.
+        inherited = [each for each in (1, 2) if refers_to(self._path, each) and not os.path.isfile(self._path)]
+        flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC
+        self._descriptor: int = os.dup(inherited[0]) if inherited else os.open(self._path, flags, mode)
+        status = os.fstat(self._descriptor)
+        self._is_stream: bool = not stat.S_ISREG(status.st_mode)
+        self._size = status.st_size
 
     def _rotate(self) -> None:
         full = self._descriptor
@@ -192,6 +220,19 @@ class RotatingFile:
                         when = when.replace(tzinfo=UTC)
                     found.append((when.timestamp(), os.path.join(directory, entry)))
         return sorted(found, reverse=True)
+
+
+def _write_to_stream(descriptor: int, lines: bytes) -> None:
+    """Write whole lines in pieces that a pipe does not interleave with the output of other writers."""
+    start = 0
+    while start < len(lines):
+        end = lines.rfind(b"\n", start, start + select.PIPE_BUF) + 1 or lines.find(b"\n", start) + 1 or len(lines)
+        try:
+            start += os.write(descriptor, lines[start:end])
+        except BlockingIOError:  # An inherited descriptor can be nonblocking.
+            writable = select.poll()
+            writable.register(descriptor, select.POLLOUT)
+            writable.poll()
 
 
 def _compress(path: str) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from errno import EDQUOT, ENOSPC
 from json.encoder import encode_basestring_ascii as quote
+from pathlib import Path
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
@@ -57,7 +58,8 @@ class AccessLog:
         self._parts = parts
         self._file = BackgroundFile(config.access_log, config.access_log_max_size, config.access_log_max_backups)
         try:
-            self._file.open()
+            if not Path(config.access_log).is_fifo():  # Opening a pipe waits for a reader, so the thread does that.
+                self._file.open()
         except OSError as error:
             if error.errno not in (ENOSPC, EDQUOT):  # The file is opened later, when the disk has room again.
                 raise StartError(f"cannot open --access-log: {sentence(error)}") from None

@@ -13,7 +13,7 @@ import pytest
 
 from pyetcd.launch.program import NotReady
 from pyetcd.operations.logs import background_writer
-from pyetcd.operations.logs.background_writer import TOO_SLOW, BackgroundFile
+from pyetcd.operations.logs.background_writer import NOT_READ, BackgroundFile
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.traffic_capture import free_space_check
 from pyetcd.testing import Etcd
@@ -118,7 +118,7 @@ def test_lines_are_dropped_and_counted_instead_of_blocking_when_writes_to_the_lo
     os.mkfifo(path)  # Opening a pipe blocks until the pipe has a reader.
     file = BackgroundFile(str(path), 1000, 2)
     write_lines(file, 100, timeout=0)
-    assert file.dropped() == (100, TOO_SLOW)
+    assert file.dropped() == (100, NOT_READ)
     assert len(path.read_text().split()) == 30
 
 
