@@ -88,7 +88,7 @@ def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
         help=(
             "Require each client to present a certificate that is signed by a CA in FILE. To connect to etcd for a "
             "client, the proxy then uses the certificate from --client-identity or --cert that has the client's "
-            "common name and issuer. Without this option, the proxy forwards all client traffic without a "
+            "names and issuer. Without this option, the proxy forwards all client traffic without a "
             "certificate."
         ),
     )
@@ -104,7 +104,8 @@ def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
         default=[],
         metavar="CERT,KEY",
         help="Certificate and key that the proxy presents to etcd in place of a client's own certificate. The two "
-        "certificates must have the same common name and issuer. Repeat the option for each client identity. The pair "
+        "certificates must have the same common name and issuer, and CERT must have no additional subject "
+        "alternative names. Repeat the option for each client identity. The pair "
         "in --cert and --key also counts as an identity. The proxy rejects a client whose certificate matches no "
         "identity.",
     )

@@ -2,7 +2,7 @@
 
 The proxy connects to an etcd member on behalf of each client, but it does not have the clients' private keys. The proxy
 therefore needs a substitute certificate and key for each client identity. The substitute must have the same common name
-and issuer as the verified certificate of the client.
+and issuer as the verified certificate of the client, and no host name or IP address that the client lacks.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from pyetcd.grpc_client.credentials import BadCertificate, check_files
 from pyetcd.remote_cluster.connection_settings import AccessSettings
 from pyetcd.traffic_recording.records import RecordingError
@@ -70,6 +71,7 @@ class Certificates:
                 f"cannot load a file given with --cert-file, --trusted-ca-file or --client-crl-file: {problem}"
             ) from None
         self._crl_file = listener.crl_file
+        self._ca_file = listener.trusted_ca_file
         self.anonymous, *self._identities = (
             Identity(cert, ClientContexts(TLSInfo(cert_file=cert, key_file=key, trusted_ca_file=access.ca)))
             for cert, key in (("", ""), *files)
@@ -100,15 +102,33 @@ class Certificates:
         if not member_uses_tls:
             return self.anonymous
         name = read_certificate(client).common_name
+        authorities = [*others, *certificates(read_file(self._ca_file))]
         for identity in self._identities:
-            own = certificates(read_file(identity.cert_file))[0]
-            if (read_certificate(own).common_name, own.issuer) == (name, client.issuer):
+            if _can_substitute(certificates(read_file(identity.cert_file))[0], client, authorities):
                 return identity._replace(common_name=name)
         raise TLSError(
             f"the proxy has no certificate for the common name {name!r} from the issuer "
-            f"{client.issuer.rfc4514_string()!r}, so the proxy cannot connect to etcd as this client. Pass a matching "
-            "certificate with --client-identity CERT,KEY"
+            f"{client.issuer.rfc4514_string()!r} with the client's subject alternative names, so the proxy cannot "
+            "connect to etcd as this client. Pass a matching certificate with --client-identity CERT,KEY"
         )
+
+
+def _can_substitute(own: x509.Certificate, client: x509.Certificate, authorities: list[x509.Certificate]) -> bool:
+    """Return whether every member that accepts the names and the CA of ``own`` also accepts those of ``client``."""
+    ours, theirs = read_certificate(own), read_certificate(client)
+    return own == client or (
+        ours.common_name == theirs.common_name
+        and {*ours.dns_names, *ours.ip_addresses} <= {*theirs.dns_names, *theirs.ip_addresses}
+        and any(_has_issued(each, own) and _has_issued(each, client) for each in authorities)  # CAs can share a name.
+    )
+
+
+def _has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(authority)
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True
 
 
 def _split_pair(text: str) -> tuple[str, str]:

@@ -89,6 +89,21 @@ def test_proxy_rejects_a_tls_client_for_which_it_has_no_matching_certificate(
         certificates.identity_for(chain[0], member_uses_tls=True, chain=chain)
 
 
+def test_proxy_rejects_a_client_that_lacks_a_name_or_the_ca_of_the_substitute_certificate(tmp_path: Path) -> None:
+    authority, namesake = Authority(tmp_path), Authority(tmp_path / "namesake")
+    names = {"dns": ["api.test"], "ips": ["127.0.0.1"]}
+    listener = TLSInfo(*authority.server(), trusted_ca_file=authority.file)
+    certificates = Certificates(listener, [",".join(authority.issue("own", **names))], AccessSettings(), Warnings())
+
+    def connect(client: CertKeyPair):
+        return certificates.identity_for(ssl.PEM_cert_to_DER_cert(Path(client.cert).read_text()), member_uses_tls=True)
+
+    assert connect(authority.issue("same", **names)).cert_file
+    for issuer, changed in ((authority, {"dns": ["web.test"]}), (authority, {"ips": []}), (namesake, {})):
+        with pytest.raises(TLSError, match="--client-identity"):
+            connect(issuer.issue("client", **names | changed))
+
+
 def test_recording_ends_early_instead_of_blocking_traffic_when_the_decoder_is_too_slow(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
