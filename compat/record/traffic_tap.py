@@ -15,7 +15,7 @@ from .console_output import print_message
 EVENT: Final = struct.Struct("<BQdI")
 """The kind, the connection's number, the time, and the size of the data that follows."""
 CONNECTED, FROM_CLIENT, FROM_MEMBER, DISCONNECTED, STOPPED = range(5)
-MAX_BACKLOG_BYTES: Final = 64 << 20
+MAX_BACKLOG_BYTES: Final = 256 << 20
 EVENT_OVERHEAD: Final = 64  # the memory that a queued event needs in addition to its data
 BATCH_BYTES: Final = 1 << 18
 PAUSE_SECONDS: Final = 0.02

@@ -31,7 +31,7 @@ class _Log:
     The buffer is passed to the callback ``submit`` when its size reaches ``block_bytes`` or when ``flush`` is called.
     """
 
-    def __init__(self, submit: Callable[[bytes], None], block_bytes: int) -> None:
+    def __init__(self, submit: Callable[..., None], block_bytes: int) -> None:
         self._submit = submit
         self._block_bytes = block_bytes
         self._parts: list[bytes] = []
@@ -56,7 +56,7 @@ class _Log:
 class CallLog(_Log):
     """The log of client requests and their responses. Passwords and tokens are removed from the messages."""
 
-    def __init__(self, submit: Callable[[bytes], None], block_bytes: int) -> None:
+    def __init__(self, submit: Callable[..., None], block_bytes: int) -> None:
         super().__init__(submit, block_bytes)
         self._origins: dict[Origin, tuple[int, bool]] = {}  # the number in this block, and whether to redact
         self._streams = 0
@@ -92,6 +92,14 @@ class CallLog(_Log):
         self._size += _RECORD_BYTES + request_size + response_size
         if self._size >= self._block_bytes:
             self.flush()
+
+    def large_call(self, origin: Origin, began: float, ended: float, request: bytes, response: list[bytes]) -> None:
+        """Record a successful unary RPC that has no secrets. The writer's thread joins the pieces of ``response``."""
+        number, _ = self._origins.get(origin) or self._define(origin)
+        head = _pack(CALL, 0, number, ended, began, len(request), sum(map(len, response)))
+        parts, self._parts, self._size = self._parts, [], 0
+        self._origins.clear()
+        self._submit(b"".join(parts), head, request, *response)
 
     def open_stream(self, origin: Origin, time: float) -> int:
         """Record the start of a streaming RPC, and return the ID that this log assigns to the stream."""

@@ -54,9 +54,11 @@ class BlockEncoder:
         self._cipher = _BlockCipher(key, salt, recording, name) if key else None
         self._compress = compress
 
-    def pack(self, data: bytes) -> bytes:
-        """Return ``data`` as the payload of a block. The data is compressed if compression is enabled."""
-        return COMPRESSED + zlib.compress(data, 1) if self._compress else STORED + data
+    def pack(self, *parts: bytes, is_urgent: bool = False) -> bytes:
+        """Return ``parts`` as the payload of a block, compressed if compression is enabled and not ``is_urgent``."""
+        if self._compress and not is_urgent:
+            return COMPRESSED + zlib.compress(b"".join(parts), 1)
+        return b"".join((STORED, *parts))  # Unlike +, join releases the GIL while it copies a large block.
 
     def frame(self, packed: bytes) -> bytes:
         """Build a file block from ``packed``, which is the output of the ``pack`` method.
@@ -66,7 +68,7 @@ class BlockEncoder:
         The caller must write every returned block in order, because decryption depends on each block's sequence number.
         """
         block = self._cipher.encrypt(packed) if self._cipher else packed
-        return FRAME.pack(len(block), zlib.crc32(block)) + block
+        return b"".join((FRAME.pack(len(block), zlib.crc32(block)), block))
 
 
 def read_blocks(path: Path, key: bytes, recording: str) -> Iterator[bytes]:

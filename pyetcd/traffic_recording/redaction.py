@@ -10,6 +10,8 @@ from .recorded_rpcs import METHODS
 
 REDACTED: Final = "*"
 """Replaces a password, a password hash or a token. An empty field stays empty, because etcd treats it differently."""
+REDACTED_LONG: Final = REDACTED * 73
+"""Replaces a password that exceeds bcrypt's limit of 72 bytes, which only some etcd versions accept."""
 _SECRET_FIELDS: Final = ("password", "hashedPassword", "token")
 _WITH_SECRETS: Final = {f"/etcdserverpb.Auth/{name}" for name in ("Authenticate", "UserAdd", "UserChangePassword")}
 _SNAPSHOT: Final = "/etcdserverpb.Maintenance/Snapshot"
@@ -37,8 +39,9 @@ def redact(path: str, body: bytes, *, is_response: bool) -> bytes:
         return b""
     message.DiscardUnknownFields()
     for name in _SECRET_FIELDS:
-        if getattr(message, name, ""):
-            setattr(message, name, REDACTED)
+        if secret := getattr(message, name, ""):
+            is_long = name == "password" and len(secret.encode()) >= len(REDACTED_LONG)
+            setattr(message, name, REDACTED_LONG if is_long else REDACTED)
     redacted: bytes = message.SerializeToString()
     return redacted
 

@@ -21,7 +21,9 @@ from .manifest import MANIFEST, Manifest, write_manifest
 from .records import RecordingError
 
 BLOCK_BYTES: Final = 1 << 20
-MAX_QUEUED_BYTES: Final = 32 << 20
+MAX_QUEUED_BYTES: Final = 256 << 20
+URGENT_BYTES: Final = 4 << 20
+"""The backlog above which blocks are written uncompressed, and without waiting for the snapshot."""
 CALLS_SHARE: Final = 0.9
 """The share of the size limit at which requests are no longer written. The remainder is for the changes that the
 recorded requests caused, which arrive later."""
@@ -33,7 +35,7 @@ class RecordingWriter:
     """Writes a traffic recording to a directory. Call ``save_snapshot``, then ``start``, and finally ``close``.
 
     The attributes ``calls`` and ``changes`` are two logs that accept records at any time before ``close``. Records that
-    are added before ``start`` are queued. Each log must be used by only one thread.
+    are added before ``start`` are kept. Each log must be used by only one thread.
 
     The writer can stop recording on its own, for example at the size limit. The writer then stores the reason in the
     attribute ``end_reason``. The caller must check that attribute regularly, and call ``close`` if it is not empty.
@@ -64,9 +66,10 @@ class RecordingWriter:
         self._id = os.urandom(16).hex()
         self._key = key
         self._max_bytes = max_bytes
-        self._queue: deque[tuple[_File, bytes]] = deque()
+        self._queue: deque[tuple[_File, tuple[bytes, ...]]] = deque()
         self._queued_bytes = 0
-        self._is_closing = False
+        self._is_started = self._is_closing = False
+        self._snapshot_bytes = 0
         self._changed = threading.Condition()
         self._thread = threading.Thread(target=self._run, name="recording writer", daemon=True)
         self._calls, self._changes = (
@@ -77,13 +80,16 @@ class RecordingWriter:
         self.calls = CallLog(partial(self._submit, self._calls), block_bytes)
         self.changes = ChangeLog(partial(self._submit, self._changes), block_bytes)
         self._claim_directory()
+        self._thread.start()
 
-    def save_snapshot(self, chunks: Iterable[bytes]) -> None:
+    def save_snapshot(self, chunks: Iterable[bytes], expected_size: int = 0) -> None:
         """Write the etcd snapshot with which the recording begins, and block until the file is synced.
 
         ``chunks`` must yield the whole snapshot, including its trailing SHA-256 digest. Any file from an earlier
-        attempt is overwritten. Raises OSError if the file cannot be written or synced.
+        attempt is overwritten. Raises OSError if the file cannot be written or synced. ``expected_size`` is the
+        part of the size limit that is reserved for the snapshot until its real size is known.
         """
+        self._snapshot_bytes = expected_size
         path = self.directory / (ENCRYPTED_SNAPSHOT_FILE if self._key else SNAPSHOT_FILE)
         encoder = BlockEncoder(self._key, self._id, path.name, compress=False)
         with naming(path), open(path, "wb", opener=partial(os.open, mode=0o600)) as file:
@@ -95,7 +101,7 @@ class RecordingWriter:
             os.fsync(file.fileno())
 
     def start(self, *, recorder: str, server_version: str, revision: int) -> None:
-        """Write the manifest, which makes the recording readable, and start the thread that writes the records.
+        """Write the manifest, which makes the recording readable, and begin to write the records.
 
         This method blocks on disk I/O. ``manifest.Manifest`` describes the arguments.
 
@@ -106,10 +112,18 @@ class RecordingWriter:
         check = key_check(self._key, self._id) if self._key else ""
         manifest = Manifest(self._id, check, recorder, server_version, revision, time.time(), time.monotonic())
         write_manifest(self.directory, manifest)
-        self.size = sum(path.stat().st_size for path in self.directory.iterdir())
-        if self._exceeds(CALLS_SHARE, 0):
-            self._stop(self._calls, SIZE_LIMIT)
-        self._thread.start()
+        others = set(self.directory.iterdir()) - {self._calls.path, self._changes.path}
+        size = sum(path.stat().st_size for path in others) + 2 * len(self._calls.encoder.header)
+        with self._changed:
+            self.size += size
+            self._is_started, self._snapshot_bytes = True, 0
+            self._changed.notify()
+        if self._max_bytes and size + END_BYTES > self._max_bytes * CALLS_SHARE:
+            reason = (
+                f"the snapshot of {size} bytes leaves no room for requests within the size limit of "
+                f"{self._max_bytes} bytes. Raise the limit"
+            )
+            self._stop(self._calls, reason, is_failure=True)
 
     def close(self, reason: str, *, complete: bool = True) -> None:
         """Write the remaining records and sync the files. This method blocks on disk I/O, but raises no exception.
@@ -128,10 +142,10 @@ class RecordingWriter:
         with self._changed:
             self._is_closing = True
             self._changed.notify()
-        if self._thread.ident is None:
+        self._thread.join()
+        if not self._is_started:
             self._discard()
             return
-        self._thread.join()
         self._stop(self._calls, reason, is_failure=not complete)
         for file in (self._changes, self._calls):
             try:
@@ -160,42 +174,47 @@ class RecordingWriter:
             with suppress(OSError):
                 (self.directory / name).unlink()
 
-    def _submit(self, file: _File, data: bytes) -> None:
+    def _submit(self, file: _File, *parts: bytes) -> None:
         with self._changed:
             if file.is_stopped or self._is_closing:
                 return
             if self._queued_bytes > MAX_QUEUED_BYTES:
                 self._stop(file, f"the disk of {self.directory} is too slow for the traffic", is_failure=True)
                 return
-            self._queue.append((file, data))
-            self._queued_bytes += len(data)
+            self._queue.append((file, parts))
+            self._queued_bytes += sum(map(len, parts))
             self._changed.notify()
 
     def _run(self) -> None:
         while True:
             with self._changed:
-                self._changed.wait_for(lambda: self._queue or self._is_closing)
+                self._changed.wait_for(
+                    lambda: self._queued_bytes > (0 if self._is_started else URGENT_BYTES) or self._is_closing
+                )
                 if not self._queue:
                     return
-                file, data = self._queue.popleft()
-                self._queued_bytes -= len(data)
+                file, parts = self._queue.popleft()
+                is_urgent = self._queued_bytes > URGENT_BYTES
+                self._queued_bytes -= sum(map(len, parts))
             if not (file.is_full or file.is_torn):
-                self._write(file, data)
+                self._write(file, file.encoder.pack(*parts, is_urgent=is_urgent))
+            del parts
 
-    def _write(self, file: _File, data: bytes) -> None:
-        packed = file.encoder.pack(data)
+    def _write(self, file: _File, packed: bytes) -> None:
         if self._exceeds(CALLS_SHARE, len(packed)):
             self._stop(self._calls, SIZE_LIMIT)
             if file is self._calls or self._exceeds(1.0, len(packed)):
                 file.is_full = file.is_stopped = True
                 return
         try:
-            self.size += file.write(file.encoder.frame(packed))
+            written = file.write(file.encoder.frame(packed))
+            with self._changed:
+                self.size += written
         except OSError as problem:
             self._fail(file, problem)
 
     def _exceeds(self, share: float, added: int) -> bool:
-        return bool(self._max_bytes) and self.size + added + END_BYTES > self._max_bytes * share
+        return bool(self._max_bytes) and self.size + self._snapshot_bytes + added + END_BYTES > self._max_bytes * share
 
     def _fail(self, file: _File, problem: OSError) -> None:
         file.is_torn = True

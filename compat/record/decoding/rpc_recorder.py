@@ -17,7 +17,7 @@ from pyetcd.traffic_recording.records import NO_STATUS, Origin
 from ..console_output import Warnings
 
 AUTHENTICATE: Final = "/etcdserverpb.Auth/Authenticate"
-MAX_MESSAGE_BYTES: Final = 32 << 20
+MAX_MESSAGE_BYTES: Final = 256 << 20
 TOO_LARGE: Final = f"a message is larger than {MAX_MESSAGE_BYTES >> 20} MiB"
 MAX_TOKENS: Final = 50_000
 MAX_TEXT: Final = 256

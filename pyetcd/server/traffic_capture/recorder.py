@@ -31,7 +31,7 @@ from pyetcd.traffic_recording.writer import RecordingWriter
 TICK_SECONDS: Final = 0.25
 POLL_SECONDS: Final = 1.0
 CLOSE_SECONDS: Final = 5.0
-MAX_RESPONSE_BYTES: Final = 32 << 20
+MAX_RESPONSE_BYTES: Final = 256 << 20
 """The limit for all responses together that are collected while their clients are still reading them."""
 SNAPSHOT_CHUNK_BYTES: Final = 1 << 20
 NOT_RECORDING: Final = "cannot record client traffic; the server continues without recording"
@@ -46,6 +46,7 @@ class RecordingSink:
         self.message: Callable[..., None] = log.message
         self.close_stream: Callable[..., None] = log.close_stream
         self._undecoded: Callable[..., None] = log.undecoded
+        self._large_call: Callable[..., None] = log.large_call
         self._collecting = 0
 
     def detach(self) -> None:
@@ -53,7 +54,7 @@ class RecordingSink:
 
         After this method returns, another thread may safely use the recording's CallLog object.
         """
-        self.call = self.message = self.close_stream = self._undecoded = lambda *_: None
+        self.call = self.message = self.close_stream = self._large_call = self._undecoded = lambda *_: None
 
     def large_call(
         self, origin: Origin, began: float, request: bytes, size: int, pieces: Iterator[bytes]
@@ -80,8 +81,10 @@ class RecordingSink:
                 yield piece
         finally:
             self._collecting -= size
-            response, code = (b"", NO_STATUS) if missing else (b"".join(parts), 0)
-            self.call(origin, began, monotonic(), request, response, code, "")
+            if missing:
+                self.call(origin, began, monotonic(), request, b"", NO_STATUS, "")
+            else:
+                self._large_call(origin, began, monotonic(), request, parts)
         yield from parts[-1:] if missing <= 0 else ()
 
 
@@ -121,7 +124,8 @@ class Recorder:
             return
         self._disk = FreeSpaceCheck(config, config.record_dir)
         self._revision = parts.member.store.revision
-        self._snapshot = self._snapshot_chunks(BboltImage(Bucket, parts.space.rows()), parts.space.size_in_use())
+        self._snapshot_size = parts.space.size_in_use()
+        self._snapshot = self._snapshot_chunks(BboltImage(Bucket, parts.space.rows()), self._snapshot_size)
         self._changes = ChangeFeed(parts.member, self._writer.changes)
         self._sink = RecordingSink(self._writer.calls)
         self._interceptor = CaptureInterceptor(parts, Layer.RECORDING, self._sink)
@@ -175,7 +179,7 @@ class Recorder:
     def _write(self) -> None:
         writer, path = self._writer, self._parts.config.record_dir
         try:
-            writer.save_snapshot(self._snapshot)
+            writer.save_snapshot(self._snapshot, self._snapshot_size)
             writer.start(recorder="server", server_version=self._parts.config.release.version, revision=self._revision)
         except (OSError, DiskFailure, RecordingError) as error:
             self._failure = sentence(error)

@@ -209,11 +209,13 @@ def test_user_name_from_a_client_certificate_is_recorded(directory: Path) -> Non
     assert origin.user and origin.credential == "certificate"
 
 
-@pytest.mark.parametrize(("flag", "reason"), [("--record-duration=1ms", "time"), ("--record-max-size=1k", "size")])
+@pytest.mark.parametrize(("flag", "reason"), [("--record-duration=1ms", "time"), ("--record-max-size=500k", "size")])
 def test_recording_ends_at_its_time_or_size_limit_without_interrupting_open_streams(
     directory: Path, caplog: pytest.LogCaptureFixture, flag: str, reason: str
 ) -> None:
     with Etcd(flags=[f"--record-dir={directory}", flag]) as etcd, watching(etcd, b"a") as responses:
+        if reason == "size":
+            put(etcd, b"large", value=bytes(600_000))
         eventually(lambda: "the recording is complete" in caplog.text)
         put(etcd)
         assert rpc.WatchResponse.FromString(next(responses)).events
