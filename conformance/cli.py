@@ -15,6 +15,8 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.command_line.passwords import add_credential_flags
 from pyetcd.errors import sentence
 
+from .baseline import add_baseline_options
+
 SAME, DIFFERENT, CANNOT_TEST = 0, 1, 2
 EXIT_STATUS = "The exit status is 0 if the server passed, 1 if it failed, and 2 if it could not be tested."
 RUNNING_SERVER_WARNING = "Warning: If you test a running server, the tests can delete any of its keys."
@@ -114,6 +116,12 @@ def _add_run(group: CommandParser) -> None:
         help="Test the server at --endpoint even if it reports an etcd version other than 3.7. By default, such a "
         "server is rejected, because the expected responses come from etcd 3.7.1.",
     )
+    add(
+        "--own-release",
+        action="store_true",
+        help="If the server reports version 3.5 or 3.6, also accept the responses of that version of upstream etcd.",
+    )
+    add_baseline_options(parser)
     _add_connection_options(parser)
 
 
@@ -232,6 +240,7 @@ def _add_stress(group: CommandParser) -> None:
         {RUNNING_SERVER_WARNING}""",
         "pyetcd conformance stress --server pyetcd --seconds 60",
     )
+    parser.add_argument("--kubernetes", action="store_true", help="Send only the requests that Kubernetes uses.")
     where = parser.add_mutually_exclusive_group(required=True)
     where.add_argument(
         "--endpoint",

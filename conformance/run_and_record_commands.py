@@ -14,15 +14,19 @@ from pyetcd.grpc_client.credentials import BadCertificate
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
+from .baseline import Baseline, describe_fixed
 from .case_format.case import Case
 from .case_format.case_files import CASES, load_all, matches
 from .case_format.parse import CaseError
 from .differential.command import duel
+from .execution.accepted_differences import release_baseline, remove_accepted
+from .execution.kubernetes_requests_only import version_warning
 from .execution.record_expected import RELEASE
 from .execution.record_expected import record as record_case
 from .execution.runner import CaseResult, run_case
 from .fault_injection.command import hunt
 from .report import Report, write_html, write_json, write_junit
+from .report.causes import by_cause, describe_cause
 from .report.write_reports import check_reports_writable, write_reports
 from .stress.command import stress
 from .targets.target import (
@@ -50,19 +54,38 @@ def run(arguments: argparse.Namespace) -> int:
     CannotTest, which results in exit status 2.
     """
     cases = _cases(arguments)
-    check_reports_writable(arguments)
+    check_reports_writable(arguments, "write_baseline")
     target, version = _target(arguments)
     console = terminal()
     with restore_external_servers(target):
+        release = Baseline(release_baseline(version) if arguments.own_release else ())
         results = _run_all(arguments, cases, target, console)
     report = Report(arguments.title or target.name, version, results, arguments.kubernetes, _command(arguments))
+    report.unselected = len(list(Path(arguments.cases or CASES).rglob("*.txt"))) - len(cases)
+    _apply_baselines(arguments, report, release)
     write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
+    _print_differences(console, results)
+    if arguments.kubernetes and (warning := version_warning(version)):
+        console.print(warning)
+    elif version.startswith(("3.5.", "3.6.")) and not (report.same or arguments.own_release or arguments.kubernetes):
+        console.print(f"To accept the behavior of upstream etcd {version[:3]}, pass --own-release.")
     for case, effect, command in report.kubernetes_effects():
         console.print(f"{case}: {effect}\n  {command}")
-    console.print("\n".join([report.summary(), *report.skip_messages()]))
+    console.print("\n".join([*map(describe_fixed, report.fixed), report.summary(), *report.skip_messages()]))
     if not report.compared_steps:
         raise CannotTest("no case could run on this server: " + report.first_reason())
+    console.print(report.verdict())
     return 0 if report.same else 1
+
+
+def _apply_baselines(arguments: argparse.Namespace, report: Report, release: Baseline) -> None:
+    if release.entries:
+        remove_accepted(report.results, release)
+        report.reference = f"etcd {report.version[:3]}"
+    baseline = Baseline(arguments.baseline)
+    was_tested = remove_accepted(report.results, baseline).__contains__
+    report.accepted, report.fixed = baseline.accepted_count, baseline.fixed(was_tested)
+    write_reports(arguments, was_tested, write_baseline=baseline.updated_text)
 
 
 def _run_all(arguments: argparse.Namespace, cases: list[Case], target: Target, console: Console) -> list[CaseResult]:
@@ -71,7 +94,6 @@ def _run_all(arguments: argparse.Namespace, cases: list[Case], target: Target, c
     results: list[CaseResult] = []
     for result in _progress(console, cases, lambda case: run_case(case, target, kubernetes=arguments.kubernetes), jobs):
         results.append(result)
-        _print_result(console, result)
         if len(results) >= MAX_UNRESPONSIVE_CASES and all(
             one.error and not one.steps for one in results[-MAX_UNRESPONSIVE_CASES:]
         ):
@@ -100,7 +122,7 @@ def record(arguments: argparse.Namespace) -> int:
     passed = True
     for result in _progress(console, cases, lambda case: record_case(case, target), arguments.jobs):
         passed = passed and result.same and not result.skip_reason
-        _print_result(console, result)
+        _print_differences(console, [result])
     return 0 if passed else 1
 
 
@@ -125,10 +147,10 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
     version = remote.check(arguments.allow_dirty).version
     with connect(remote.address, remote.credentials) as channel:
         _detect_kubernetes_only(arguments, channel)
-    if not (version.startswith("3.7.") or arguments.any_release or arguments.kubernetes):
+    if not (version.startswith("3.7.") or arguments.any_release or arguments.own_release or arguments.kubernetes):
         raise CannotTest(
             f"{url} reports version {version}, but the test cases were recorded from etcd 3.7.1. Pass --any-release to "
-            "test this server anyway"
+            "test this server anyway, or --own-release for etcd 3.5 and 3.6"
         )
     return remote, version
 
@@ -143,6 +165,7 @@ def _command(arguments: argparse.Namespace) -> str:
     """Return the command line that repeats this run, without certificates and passwords."""
     where = ["--server", arguments.server] if arguments.server else ["--endpoint", arguments.endpoint]
     how = ["--kubernetes"] * arguments.kubernetes + ["--any-release"] * arguments.any_release
+    how += ["--own-release"] * arguments.own_release
     return shlex.join(
         ["pyetcd", "conformance", "run", *where, *how, *["--cases", arguments.cases] * bool(arguments.cases)]
     )
@@ -180,18 +203,9 @@ def _run_jobs(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) 
                 future.cancel()
 
 
-def _print_result(console: Console, result: CaseResult) -> None:
-    """Print up to three differences for each step of a test case. If the case could not run, print the error first."""
-    if result.error:
-        console.print(f"{result.case.name}: could not run: {result.error}")
-    for results in result.compared_steps:
-        assert results.comparison is not None
-        for difference in results.comparison.differences[:3]:
-            console.print(
-                f"{result.case.path.name}:{results.step.line}: {result.case.name} {results.method} {difference.path}: "
-                f"expected {_truncate(difference.recorded)}, got {_truncate(difference.actual)}"
-            )
-
-
-def _truncate(text: str) -> str:
-    return text if len(text) <= 160 else text[:150] + f"… ({len(text)} characters)"
+def _print_differences(console: Console, results: list[CaseResult]) -> None:
+    for result in results:
+        if result.error:
+            console.print(f"{result.case.name}: could not run: {result.error}")
+    for cause, failures in by_cause(results).items():
+        console.print(describe_cause(cause, failures))

@@ -1,5 +1,5 @@
 # Build other etcd versions and kine, and run the conformance tools against them.
-#   make releases           Build .peers/bin/etcd-3.6 and .peers/bin/etcd-3.5.
+#   make releases           Build etcd-3.7.5, etcd-3.6 and etcd-3.5 into .peers/bin.
 #   make release-reports    Write build/conformance-pyetcd.html, conformance-3.6.html and conformance-3.5.html.
 #+  Other servers:
 #+  make hunt                Reproduce known bugs in old etcd versions with fault injection.

@@ -8,8 +8,9 @@ import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 
+from pyetcd.conformance.baseline import Baseline
 from pyetcd.conformance.report.write_reports import write_reports
-from pyetcd.conformance.terminal import terminal
+from pyetcd.conformance.terminal import pluralize, terminal
 from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.traffic_recording.reader import Recording
@@ -20,8 +21,9 @@ from ..traffic_analysis.open_recording import open_recording
 from ..traffic_analysis.report_tables import console_for
 from .comparison import display_text
 from .plan.planner import Plan
+from .plan.recording_index import RecordingIndex
 from .plan_runner import PlanRunner
-from .replay_state import ReplayStopped
+from .replay_state import AUTH_UNKNOWN, ReplayStopped
 from .reports import ReplayReport, show, write_html, write_json, write_junit
 from .server_under_test.cleanup_process import workspace
 from .server_under_test.connection import Candidate
@@ -39,14 +41,19 @@ def run(arguments: argparse.Namespace) -> int:
     """
     command = parse_command(arguments.server)
     with _interruptible(), open_recording(arguments) as (recording, database):
-        report = replay(recording, database, command, arguments.show_values)
+        report = replay(recording, database, command, arguments.show_values, Baseline(arguments.baseline))
+    write_reports(arguments, report.results.was_tested, write_baseline=report.results.baseline.updated_text)
     write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
     show(report, console_for(arguments))
     return report.results.exit_status()
 
 
 def replay(
-    recording: Recording, database: sqlite3.Connection, command: Sequence[str], show_values: bool
+    recording: Recording,
+    database: sqlite3.Connection,
+    command: Sequence[str],
+    show_values: bool,
+    baseline: Baseline | None = None,
 ) -> ReplayReport:
     """Start a new server with ``command``, and replay the recording on it.
 
@@ -55,7 +62,8 @@ def replay(
         RecordingError: If a file of the recording is corrupt.
         OSError: If a file of the recording cannot be read, or a temporary file cannot be written.
     """
-    results = Results()
+    results = Results(baseline)
+    recorded_version = display_text(recording.manifest.server_version)
     with ExitStack() as stack:
         place = stack.enter_context(workspace())
         process = stack.enter_context(closing(CandidateProcess(command, place)))
@@ -67,9 +75,9 @@ def replay(
         steps = track(
             plan.steps(), "Replaying", plan.size, console=console, transient=True, disable=not console.is_terminal
         )
-        PlanRunner(plan, candidate, snapshot, results, show_values).run(steps)
-    recorded_version = display_text(recording.manifest.server_version)
+        PlanRunner(plan, candidate, snapshot, results, show_values, recorded_version).run(steps)
     _add_notes_and_problems(results, plan.index.failure, recorded_version, version)
+    _check_coverage(results, plan.index)
     return ReplayReport(process.name, version, recorded_version, results)
 
 
@@ -115,6 +123,25 @@ def _add_notes_and_problems(results: Results, failure: str, recorded_version: st
             "None of the recorded requests could be compared. The report lists the reasons under "
             "'Requests that were not compared'."
         )
+
+
+def _check_coverage(results: Results, index: RecordingIndex) -> None:
+    """Mark the replay as incomplete if a gap in the recording may have left an application unchecked."""
+    for reason, count in results.undecoded.items():
+        results.problems.append(f"The recorder could not decode traffic ({pluralize(count, 'time')}): {reason}.")
+    data_services = "KV.", "Watch.", "Lease.", "Lock.", "Election."
+    has_data_requests = any(name.startswith(data_services) for name in results.compared_rpcs())
+    if results.has_unchecked_puts and not has_data_requests:
+        results.problems.append(
+            "Clients wrote to the cluster, but no request for keys or leases was compared. Point the clients at the "
+            "recorder, turn off their endpoint discovery, and record again."
+        )
+    if index.has_unrecorded_auth_change and any(reason == AUTH_UNKNOWN.reason for _, _, reason in results.reasons):
+        results.problems.append(
+            "Some permissions were not checked, because a change to users or roles bypassed the recorder. Record again."
+        )
+    if index.final_hash is None:
+        results.notes.append("The recording has no final hash, so values that no request read were not compared.")
 
 
 @contextmanager

@@ -14,6 +14,7 @@ from pyetcd.conformance.case_format.case import Status
 from pyetcd.conformance.case_format.compare import Difference, field_differences, normalize_spaces
 from pyetcd.conformance.wire.client import to_status
 from pyetcd.grpc_client.response_parser import CODES, CallEnded
+from pyetcd.remote_cluster.versions import parse_version
 from pyetcd.traffic_recording.records import UnaryCall
 from pyetcd.traffic_recording.redaction import REDACTED
 
@@ -31,6 +32,7 @@ MEMBER_FIELDS = {
     ),
 }
 """The fields that describe a particular member or cluster, and are therefore not compared."""
+ADDED_IN_3_6 = {"Maintenance.Status": {"dbSizeQuota", "downgradeInfo"}, "Maintenance.HashKV": {"hash_revision"}}
 
 
 def extended_ttl(ttl: int) -> int:
@@ -38,10 +40,27 @@ def extended_ttl(ttl: int) -> int:
 
 
 def recorded_status(call: UnaryCall) -> Status:
-    return to_status(CallEnded(CODES.get(call.code, grpc.StatusCode.UNKNOWN), call.error)) if call.code else OK
+    return status_of(call.code, call.error)
+
+
+def status_of(code: int, text: str) -> Status:
+    return to_status(CallEnded(CODES.get(code, grpc.StatusCode.UNKNOWN), text)) if code else OK
+
+
+def clear_new_fields(name: str, recorded: Any, actual: Any, recorded_version: str) -> list[str]:
+    """Clear the fields of ``actual`` that the recorded version of etcd did not have, and return their names."""
+    if name not in ADDED_IN_3_6 or (parse_version(recorded_version) or (3, 6)) >= (3, 6):
+        return []
+    old, new = ({field.name for field, _ in each.ListFields()} for each in (recorded, actual))
+    fields = sorted(ADDED_IN_3_6[name] & new - old)
+    for field in fields:
+        actual.ClearField(field)
+    return [f"{name}.{field}" for field in fields]
 
 
 def status_differences(recorded: Status, actual: Status) -> list[Difference]:
+    if recorded is actual:
+        return []
     texts = [normalize_spaces(f"{each.code}: {each.text}" if each.text else each.code) for each in (recorded, actual)]
     return [] if texts[0] == texts[1] else [Difference("status", *map(display_text, texts))]
 
@@ -99,7 +118,7 @@ def message_differences(recorded: Any, actual: Any, show_values: bool, prefix: s
             resized += (f"{each.path}[",)
         if field not in found:
             texts = (text if show_values else _without_value(field, text) for text in (each.recorded, each.actual))
-            found[field] = Difference(field, *map(display_text, texts))
+            found[field] = Difference(field, *map(display_text, Difference(field, *texts).excerpts()))
     return list(found.values())
 
 

@@ -34,10 +34,17 @@ class PlanRunner:
     """Runs the steps of a replay on the server under test, and counts the result of each request in ``results``."""
 
     def __init__(
-        self, plan: Plan, candidate: Candidate, snapshot: Snapshot, results: Results, show_values: bool
+        self,
+        plan: Plan,
+        candidate: Candidate,
+        snapshot: Snapshot,
+        results: Results,
+        show_values: bool,
+        recorded_version: str,
     ) -> None:
         self._index, self._candidate, self._results = plan.index, candidate, results
         self._state = ReplayState(snapshot.revision, snapshot.compacted, plan.index.last_compaction, show_values)
+        self._state.recorded_version = recorded_version
         self._leases = Leases(candidate, plan.index, snapshot.leases)
         self._requests = RequestReplayer(candidate, self._leases, plan.index, self._state)
         self._watches = WatchReplayer(candidate, plan, self._state, results, self._requests.is_auth_certain)
@@ -56,6 +63,11 @@ class PlanRunner:
             problem = f"The replay stopped at revision {self._state.revision}, because {stopped}."
         finally:
             self._watches.close()
+        if self._state.new_fields:
+            self._results.notes.append(
+                f"The server under test sends fields that did not exist in etcd {self._state.recorded_version}: "
+                f"{', '.join(sorted(self._state.new_fields))}. Clients of that version ignore these fields."
+            )
         if problem:
             self._results.stop(problem)
         elif self._state.has_lost_values and not self._results.differences:
@@ -142,11 +154,13 @@ class PlanRunner:
     def _advance_to(self, revision: int) -> None:
         """Bring the server under test up to ``revision``, by recreating each missing revision from recorded events."""
         while self._state.revision < revision:
-            rebuild(self._index.events(self._state.revision + 1), self._candidate, self._leases, self._state)
+            events = self._index.events(self._state.revision + 1)
+            self._results.has_unchecked_puts |= any(event.type == event.PUT for event in events)
+            rebuild(events, self._candidate, self._leases, self._state)
             self._results.rebuilt += 1
+            self._on_revision_reached(self._state.revision + 1)
             if self._results.rebuilt % DRAIN_INTERVAL == 0:
                 self._watches.drain()
-            self._on_revision_reached(self._state.revision + 1)
 
     def _on_revision_reached(self, revision: int) -> None:
         self._state.revision = revision

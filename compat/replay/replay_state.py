@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pyetcd.conformance.case_format.compare import Difference
 
@@ -30,6 +30,8 @@ class ReplayState:
         show_values: Whether the report of a difference may show the values of keys.
         has_lost_values: Whether some keys have empty values instead of their recorded values. The replay writes empty
             values when the server under test rejects a write with the recorded values.
+        recorded_version: The etcd version of the recorded server.
+        new_fields: The fields that the server under test has sent, and that the recorded version did not have.
     """
 
     revision: int
@@ -37,6 +39,8 @@ class ReplayState:
     last_compaction: int = 0
     show_values: bool = False
     has_lost_values: bool = False
+    recorded_version: str = ""
+    new_fields: set[str] = field(default_factory=set)
 
     def filter_differences(self, differences: list[Difference]) -> list[Difference] | Undecided:
         """Return ``differences``, leaving out those that the replay itself has caused.

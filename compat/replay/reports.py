@@ -7,14 +7,15 @@ from collections import Counter, defaultdict
 from typing import NamedTuple
 from xml.etree import ElementTree
 
-from pyetcd.conformance.report.html import render_page
+from pyetcd.conformance.baseline import describe_fixed
 from pyetcd.conformance.report.junit import sanitize, to_xml
+from pyetcd.conformance.report.page import render_page
 from pyetcd.conformance.terminal import pluralize
 from rich.console import Console
 
 from ..traffic_analysis.client_identity import ClientIdentity
 from ..traffic_analysis.report_tables import Section, html_parts, print_sections
-from .verdict_counts import SAME, VERDICTS, DifferenceGroup, Results
+from .verdict_counts import SAME, SKIPPED, UNDECIDED, VERDICTS, DifferenceGroup, Results
 
 HEADLINES = ("No differences", "Differences found", "Incomplete replay")
 """The result for each exit status."""
@@ -29,7 +30,7 @@ class ReplayReport(NamedTuple):
     results: Results
 
     def groups(self) -> list[tuple[tuple[ClientIdentity, str, str], DifferenceGroup]]:
-        return sorted(self.results.differences.items(), key=lambda item: item[0])
+        return sorted(self.results.differences.items(), key=lambda item: (item[1].example.revision, item[0]))
 
     def summary(self) -> list[str]:
         results, totals = self.results, self.results.totals()
@@ -37,9 +38,24 @@ class ReplayReport(NamedTuple):
         return [
             *results.notes,
             *results.problems,
+            *map(describe_fixed, results.fixed()),
             f"Replayed {pluralize(sum(totals.values()), 'request')} on {self.name} ({self.version}): {counts}. "
             f"Compared {pluralize(results.events, 'watch event')}.",
         ]
+
+    def verdict(self) -> str:
+        """Return one line with the result and with everything that was not checked."""
+        results, totals = self.results, self.results.totals()
+        text = HEADLINES[results.exit_status()]
+        if accepted := results.baseline.accepted_count:
+            text += f", apart from {pluralize(accepted, 'accepted difference')}"
+        gaps = [pluralize(totals[each], f"{each} request") for each in (UNDECIDED, SKIPPED) if totals[each]]
+        if results.rebuilt:
+            gaps.append(
+                f"{pluralize(results.rebuilt, 'write')} without a replayed request (for example, writes that bypassed "
+                "the recorder and lease expirations)"
+            )
+        return f"{text}. Not checked: {', '.join(gaps)}." if gaps else f"{text}."
 
     def tables(self) -> list[Section]:
         rows: defaultdict[ClientIdentity, list[tuple[object, ...]]] = defaultdict(list)
@@ -72,7 +88,7 @@ def show(report: ReplayReport, console: Console) -> None:
         console.print(f"  {name}: " + "\n".join(_describe(field, group)) + "\n", soft_wrap=True)
     console.print(*report.summary(), sep="\n", soft_wrap=True)
     status = report.results.exit_status()
-    console.print(f"{HEADLINES[status]}.", style="bold red" if status else "bold green")
+    console.print(report.verdict(), soft_wrap=True, style="bold red" if status else "bold green")
 
 
 def write_json(report: ReplayReport) -> str:
@@ -88,6 +104,9 @@ def write_json(report: ReplayReport) -> str:
         **totals,
         "watch_events": results.events,
         "rebuilt_revisions": results.rebuilt,
+        "verdict": report.verdict(),
+        "accepted": results.baseline.accepted_count,
+        "fixed": [entry._asdict() for entry in results.fixed()],
         "differences": [
             {
                 "client": client._asdict(),
@@ -113,7 +132,7 @@ def write_json(report: ReplayReport) -> str:
 def write_html(report: ReplayReport) -> str:
     columns = "Client", "RPC", "Field", "Requests", "Example revision", "Example key", "Recorded", "Candidate"
     rows = [(str(client), name, field, each.count, *each.example) for (client, name, field), each in report.groups()]
-    parts = html_parts(report.summary(), [Section("Differences", columns, rows), *report.tables()])
+    parts = html_parts([*report.summary(), report.verdict()], [Section("Differences", columns, rows), *report.tables()])
     status = report.results.exit_status()
     return render_page("Replay on", report.name, HEADLINES[status], not status, parts)
 

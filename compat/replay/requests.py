@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+from pyetcd.conformance.case_format.compare import Difference
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.traffic_recording.records import UnaryCall
+from pyetcd.traffic_recording.redaction import REDACTED_LONG
 
 from ..traffic_analysis.decoded_call import DecodedCall
 from . import infer_cluster_state
-from .comparison import extended_ttl, message_differences, normalize, recorded_status, status_differences
+from .comparison import (
+    OK,
+    clear_new_fields,
+    extended_ttl,
+    message_differences,
+    normalize,
+    recorded_status,
+    status_differences,
+)
 from .leases import Leases
 from .plan.ordering import RACED_WITH_COMPACTION, RACED_WITH_WRITE, needed_compaction
 from .plan.recording_index import RecordingIndex
 from .plan.steps import Undecided
 from .replay_state import AUTH_UNKNOWN, ReplayState
-from .server_under_test.connection import Candidate, Outcome, user_of
+from .server_under_test.connection import ROOT, Candidate, Outcome, user_of
 from .verdict_counts import Verdict
 
 RACED_WITH_LEASE = Undecided("a lease was granted, was revoked or expired while the request was running")
@@ -28,6 +38,7 @@ class RequestReplayer:
     def __init__(self, candidate: Candidate, leases: Leases, index: RecordingIndex, state: ReplayState) -> None:
         self._candidate, self._leases, self._index, self._state = candidate, leases, index, state
         self._has_auth_diverged = False
+        self._grants: dict[tuple[int, bool], rpc.LeaseGrantResponse] = {}
 
     def is_auth_certain(self, call: UnaryCall) -> bool:
         """Return whether the server under test is known to have the same users and roles as when ``call`` was recorded.
@@ -92,22 +103,51 @@ class RequestReplayer:
         return an Undecided that gives the reason.
         """
         if undecided := self._reason_not_to_send(exchange):
+            if undecided is NO_SUCH_USER and self._proves_that_user_exists(exchange):
+                return [Difference("login", "the user is logged in", "the user cannot log in")]
             return undecided
+        grant_differences = self._compare_original_grant(exchange)
         outcome = self._candidate.send(exchange.rpc, self._adapt_request(exchange), user_of(exchange.call.origin))
         if outcome.response is not None:
             self._note_success(exchange)
         differences = status_differences(recorded_status(exchange.call), outcome.status)
         if not differences and outcome.response is not None:
             normalize(exchange.rpc, exchange.response, outcome.response, revision)
+            version = self._state.recorded_version
+            self._state.new_fields.update(clear_new_fields(exchange.rpc, exchange.response, outcome.response, version))
             differences = message_differences(exchange.response, outcome.response, self._state.show_values)
         if not differences:
-            return []
+            return grant_differences
         verdict = self._find_race(
             exchange, outcome, {each.path for each in differences}
         ) or self._state.filter_differences(differences)
         if infer_cluster_state.changes_auth(exchange.rpc) and (exchange.response is None) != (outcome.response is None):
             self._has_auth_diverged = True
         return verdict
+
+    def _proves_that_user_exists(self, exchange: DecodedCall) -> bool:
+        call = exchange.call
+        was_authorized = not call.code and exchange.rpc in ("KV.Range", "KV.Put", "KV.DeleteRange")
+        return was_authorized and self.is_auth_certain(call)
+
+    def _compare_original_grant(self, exchange: DecodedCall) -> list[Difference]:
+        """Compare the ID and the TTL of a lease grant, which ``_adapt_request`` replaces.
+
+        The unchanged request is sent once for each TTL, and its lease is revoked at once. That creates no revision.
+        """
+        if exchange.rpc != "Lease.LeaseGrant" or exchange.response is None:
+            return []
+        kind = exchange.request.TTL, bool(exchange.request.ID)
+        if kind not in self._grants:
+            outcome = self._candidate.send(exchange.rpc, exchange.call.request, ROOT)
+            if outcome.response is None:
+                return status_differences(OK, outcome.status)
+            self._grants[kind] = outcome.response
+            self._leases.revoke(outcome.response.ID)
+        granted, ttl = self._grants[kind], exchange.response.TTL
+        if not granted.ID:
+            return [Difference("ID", str(exchange.response.ID), "0")]
+        return [] if ttl == granted.TTL else [Difference("TTL", str(ttl), str(granted.TTL))]
 
     def _reason_not_to_send(self, exchange: DecodedCall) -> Undecided | None:
         """Return why the server under test cannot reproduce a recorded request's result.
@@ -134,7 +174,7 @@ class RequestReplayer:
         - A request that let the server choose a lease ID gets the ID that was chosen in the recording.
         - A lease grant gets a longer TTL, so that the lease does not expire during the replay.
         - Recordings contain no passwords, so a request that needs a password gets the replay's own password. That
-          password is the same for all users.
+          password exceeds bcrypt's length limit if the original password did.
         """
         name, response = exchange.rpc, exchange.response
         if name == "Lease.LeaseGrant" and response is not None:
@@ -145,10 +185,19 @@ class RequestReplayer:
         if name in infer_cluster_state.WAITING_RPCS:
             (request.lease,) = infer_cluster_state.leases_of(exchange)
         elif name == "Auth.Authenticate":
-            request.password = "wrong" if "authentication failed" in exchange.call.error else self._candidate.password
-        else:  # Users with a client certificate also need a password, because the candidate runs without TLS.
-            request = type(request)(name=request.name, password=self._candidate.password)
+            is_wrong = "authentication failed" in exchange.call.error
+            request.password = "wrong" if is_wrong else self._candidate.password_of(request.name)
+        else:
+            request.password, request.hashedPassword = self._new_password(exchange), ""
+            # Users with a client certificate also need a password, because the candidate runs without TLS.
+            if name == "Auth.UserAdd" and (request.name == ROOT or request.name in self._index.users):
+                request.ClearField("options")
         return bytes(request.SerializeToString())
+
+    def _new_password(self, exchange: DecodedCall) -> str:
+        is_long = exchange.request.password == REDACTED_LONG and not exchange.request.hashedPassword
+        is_hashed = exchange.rpc != "Auth.UserAdd" or not exchange.request.options.no_password
+        return self._candidate.password + (REDACTED_LONG if is_long and is_hashed else "")
 
     def _note_success(self, exchange: DecodedCall) -> None:
         name = exchange.rpc
@@ -160,6 +209,8 @@ class RequestReplayer:
             self._state.compacted = max(self._state.compacted, exchange.request.revision)
         elif infer_cluster_state.changes_auth(name):
             self._candidate.note_auth_change(name)
+            if name in WITH_PASSWORD:
+                self._candidate.changed_passwords[exchange.request.name] = self._new_password(exchange)
 
     def _find_race(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> Undecided | None:
         """Check whether a concurrent change during the recording can explain why two responses differ.

@@ -6,10 +6,12 @@ response is unknown) or "skipped" (the request was not replayed).
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from pyetcd.conformance.baseline import ANY, Baseline, Entry
 from pyetcd.conformance.case_format.compare import Difference
 from pyetcd.traffic_recording.records import Origin
 
@@ -57,11 +59,17 @@ class Results:
         events: The number of watch events that were compared.
         rebuilt: The number of revisions that the replay reconstructed from recorded watch events. The replay
             reconstructs a revision if no replayed request creates that revision.
+        has_unchecked_puts: Whether a reconstructed revision has a put, which a lease expiry cannot explain.
+        undecoded: The number of requests or connections that the recorder could not decode, by reason.
+        baseline: The accepted differences. They count as "different", but are not listed in ``differences``.
         problems: The reasons why the replay is incomplete.
         notes: Observations that are not differences.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, baseline: Baseline | None = None) -> None:
+        self.baseline = baseline or Baseline()
+        self.has_unchecked_puts = False
+        self.undecoded: Counter[str] = Counter()
         self.verdicts: defaultdict[tuple[ClientIdentity, str], Counter[str]] = defaultdict(Counter)
         self.differences: dict[tuple[ClientIdentity, str, str], DifferenceGroup] = {}
         self.reasons: Counter[tuple[str, str, str]] = Counter()
@@ -98,6 +106,10 @@ class Results:
         self, client: ClientIdentity, name: str, found: list[Difference], revision: int, key: bytes
     ) -> None:
         for each in found:
+            # Other fields depend on the recorded data, and can hold secrets.
+            actual = re.sub(r"\d+", "N", each.actual) if each.path in ("status", "canceled") else ANY
+            if self.baseline.accepts(Entry(name, each.path, actual)):
+                continue
             if (label := (client, name, each.path)) not in self.differences:
                 self.differences[label] = DifferenceGroup(
                     Example(revision, display_key(key), each.recorded, each.actual)
@@ -115,6 +127,15 @@ class Results:
     def totals(self) -> dict[str, int]:
         """Return the number of requests with each verdict."""
         return {verdict: sum(counts[verdict] for counts in self.verdicts.values()) for verdict in VERDICTS}
+
+    def compared_rpcs(self) -> set[str]:
+        return {name for (_, name), counts in self.verdicts.items() if counts[SAME] or counts[DIFFERENT]}
+
+    def was_tested(self, name: str) -> bool:
+        return not self.problems and name in self.compared_rpcs()
+
+    def fixed(self) -> list[Entry]:
+        return self.baseline.fixed(self.was_tested)
 
     def exit_status(self) -> int:
         return 1 if self.differences else 2 if self.problems else 0

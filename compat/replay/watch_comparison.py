@@ -5,7 +5,7 @@ The comparison ignores how the events are grouped into responses. This module do
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 
 from pyetcd.conformance.case_format.compare import Difference
 from pyetcd.pb import rpc_pb2 as rpc
@@ -21,6 +21,7 @@ OVERTAKEN = Undecided("a compaction ran while the watcher was catching up")
 PREV_KV_COMPACTED = Undecided(
     "a compaction removed a key's previous value (prev_kv) from either the recorded event or the replayed event"
 )
+PREV_KV_CANCELED = Undecided("the recorded server omitted prev_kv from an event that raced with a cancel request")
 ENDED_EARLY = Undecided("the recorded watcher was closed before receiving all of its events")
 
 
@@ -33,6 +34,7 @@ class WatchComparison:
         recorded: The events that the watcher received in the recording.
         state: The current state of the server under test.
         created_at: The revision that the recorded server reported when it created the watcher.
+        history: A function that returns all events of a revision in the recorded cluster.
 
     Attributes:
         compared: The number of events that both servers sent.
@@ -42,13 +44,21 @@ class WatchComparison:
     """
 
     def __init__(
-        self, request: rpc.WatchCreateRequest, recorded: Iterator[Event], state: ReplayState, created_at: int
+        self,
+        request: rpc.WatchCreateRequest,
+        recorded: Iterator[Event],
+        state: ReplayState,
+        created_at: int,
+        history: Callable[[int], Sequence[Event]] | None = None,
     ) -> None:
         self.request = request
         self.compared = self.compact_revision = 0
         self.undecided: Undecided | None = None
         self._state = state
         self._recorded = recorded
+        self._history = history
+        self._lacked_prev_kv = False
+        self._latest_keys: set[bytes] = set()  # the keys that were received for the revision ``_latest``
         self._next = next(recorded, None)
         self._differences: dict[str, Difference] = {}
         self._first_extra: Event | None = None  # the first event after the end of the recorded events
@@ -58,6 +68,7 @@ class WatchComparison:
         first = min(created_at + 1, self.next_revision or created_at + 1)
         if not request.start_revision and first <= state.revision:
             request.start_revision = first
+        self._latest = request.start_revision or state.revision + 1
         self._starts_compacted = self._awaits_cancel = 0 < request.start_revision < state.compacted
 
     @property
@@ -83,13 +94,32 @@ class WatchComparison:
 
     def receive(self, event: Event) -> None:
         self._mark_missing_through(event.kv.mod_revision - 1)
-        if self._next is None:
+        if self._next is None and self._may_have_been_in_flight(event):
             self._first_extra = self._first_extra or event
-        elif event.kv.mod_revision < self.next_revision:
+        elif self._next is None or event.kv.mod_revision < self.next_revision:
             self.add([_unexpected(event)])
         else:
             self._compare(self._next, event)
             self._next = next(self._recorded, None)
+        if event.kv.mod_revision > self._latest:
+            self._latest, self._latest_keys = event.kv.mod_revision, set()
+        self._latest_keys.add(event.kv.key)
+
+    def _may_have_been_in_flight(self, event: Event) -> bool:
+        """Return whether the recorded watcher could have received ``event`` if it had stayed open."""
+        request, key, revision = self.request, event.kv.key, event.kv.mod_revision
+        start, end = request.key or b"\0", request.range_end
+        is_watched = start <= key and (end == b"\0" or key < end) if end else key == start
+        is_filtered = (request.NODELETE if event.type == Event.DELETE else request.NOPUT) in request.filters
+        is_new = revision > self._latest or (revision == self._latest and key not in self._latest_keys)
+        if not is_watched or is_filtered or not is_new:
+            return False
+        # Only the first event of a revision is looked up, because a revision can be large. The history has no
+        # revisions from before the snapshot.
+        known = self._history(revision) if self._history and (revision > self._latest or not self._latest_keys) else ()
+        if not known:
+            return self._history is None or revision <= self._state.revision
+        return any((each.type, each.kv.key) == (event.type, key) for each in known)
 
     def give_up(self) -> None:
         """Stop waiting for this watcher's events, and report each overdue event as missing.
@@ -102,6 +132,10 @@ class WatchComparison:
             self._mark_missing_through(self._state.revision)
 
     def verdict(self, end: EndWatcher) -> Verdict:
+        if self._lacked_prev_kv and end.is_canceled:  # etcd forgets the option before it has sent the last events.
+            self.undecided = PREV_KV_CANCELED
+        elif self._lacked_prev_kv:
+            self.add([Difference("events.prev_kv", "absent", "present")])
         recorded, actual = end.compact_revision, self.compact_revision
         if recorded != actual:
             start, compacted = self.request.start_revision, self._state.compacted
@@ -133,6 +167,9 @@ class WatchComparison:
             if compacted >= actual.kv.mod_revision:
                 self.undecided = PREV_KV_COMPACTED
                 recorded.ClearField("prev_kv")
+                actual.ClearField("prev_kv")
+            elif actual.HasField("prev_kv") and recorded.kv.version != 1:
+                self._lacked_prev_kv = True
                 actual.ClearField("prev_kv")
         verdict = self._state.filter_differences(
             message_differences(recorded, actual, self._state.show_values, "events.")

@@ -8,18 +8,18 @@ from dataclasses import dataclass, field
 
 from pyetcd.conformance.case_format.case import Status
 from pyetcd.conformance.case_format.compare import Difference
-from pyetcd.conformance.wire.client import Call
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.traffic_recording.records import Origin, UnaryCall
 
 from ..traffic_analysis.decoded_call import decode
 from . import infer_cluster_state
-from .comparison import OK, message_differences, normalize, status_differences
+from .comparison import OK, display_text, message_differences, normalize, status_differences
 from .plan.planner import Plan
 from .plan.steps import CloseStream, CreateWatcher, EndWatcher, Progress, Undecided, WatchAction
 from .plan.watch_ordering import ALL_WATCHERS
 from .replay_state import AUTH_UNKNOWN, ReplayState
 from .server_under_test.connection import Candidate, user_of
+from .server_under_test.http2_client import Call
 from .verdict_counts import Results, Verdict
 from .watch_comparison import WatchComparison
 
@@ -38,6 +38,7 @@ class _Watcher:
     revision: int  # the revision at which the watcher was created
     created: rpc.WatchResponse | None = None
     is_canceled: bool = False
+    is_cancel_sent: bool = False
 
 
 @dataclass(slots=True)
@@ -63,10 +64,18 @@ class _Stream:
             for event in response.events:
                 watcher.comparison.receive(event)
             watcher.comparison.compact_revision = watcher.comparison.compact_revision or response.compact_revision
-            watcher.is_canceled |= response.canceled and not response.compact_revision
+            if response.canceled and not response.compact_revision:
+                watcher.is_canceled = True
+                if response.cancel_reason or not watcher.is_cancel_sent:
+                    actual = f"canceled by the server: {display_text(response.cancel_reason) or 'no reason'}"
+                    watcher.comparison.add([Difference("canceled", "not canceled by the server", actual)])
         elif response.watch_id == ALL_WATCHERS:
             self.progress = response.header.revision
         return bool(response.events)
+
+    def drain(self) -> None:
+        while self.call.messages:
+            self.receive(self.call.messages.popleft())
 
     def send(self, request: rpc.WatchRequest) -> None:
         self.call.send(request.SerializeToString())
@@ -109,9 +118,10 @@ class WatchReplayer:
 
     def drain(self) -> None:
         """Compare the queued watch events with the recording now, so that the queues do not keep growing."""
+        self._candidate.receive_pending()
         for stream in self._streams.values():
-            while (body := stream.call.next(0)) is not None:
-                stream.receive(body)
+            if stream.call.messages:
+                stream.drain()
 
     def catch_up(self) -> None:
         """Wait until every watcher has received all events up to the current revision.
@@ -149,7 +159,7 @@ class WatchReplayer:
         stream, recorded = self._streams[action.stream], rpc.WatchResponse.FromString(call.response)
         request = rpc.WatchRequest.FromString(call.request)
         create, events = request.create_request, self._plan.recorded_events(action.stream, action.watcher)
-        comparison = WatchComparison(create, events, self._state, recorded.header.revision)
+        comparison = WatchComparison(create, events, self._state, recorded.header.revision, self._plan.index.events)
         watcher = stream.watchers[action.watcher] = stream.creating = _Watcher(comparison, revision)
         stream.may_lag |= 0 < create.start_revision <= revision
         stream.send(request)
@@ -186,9 +196,14 @@ class WatchReplayer:
         is_running = watcher.created is not None and not watcher.created.canceled
         if is_running:
             self._catch_up(stream, watcher)
+            self._candidate.revision()  # This round trip lets a cancellation by the server arrive before ours is sent.
+            stream.drain()
+            # The confirmation follows any surplus events, so even a watcher that ended with its stream is canceled.
+            if not self._cancel(stream, watcher) and (status := stream.call.status):
+                watcher.comparison.add(status_differences(Status("the stream stays open"), status))
         if end.is_canceled:
             verdict: Verdict = (
-                NOT_CREATED if not is_running else [] if self._cancel(stream, watcher) else stream.missing_response()
+                NOT_CREATED if not is_running else [] if watcher.is_canceled else stream.missing_response()
             )
             self._results.resolve_pending(
                 stream.origin, WATCH, verdict, self._state.revision, watcher.comparison.request.key
@@ -203,6 +218,7 @@ class WatchReplayer:
     def _cancel(self, stream: _Stream, watcher: _Watcher) -> bool:
         """Cancel a watcher if it is running, and return whether the server under test confirmed the cancellation."""
         if watcher.created is not None and not watcher.created.canceled:
+            watcher.is_cancel_sent = True
             stream.send(rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=watcher.created.watch_id)))
             self._wait(stream, lambda: watcher.is_canceled)
             stream.by_id.pop(watcher.created.watch_id, None)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from html import escape
-from pathlib import Path
+
+from pyetcd.conformance.report.page import render_page, table
 
 from ..result_types import Cell, Row, Verdict
 from .side_by_side_diff import side_by_side
 from .totals import Report
 
-STYLE = Path(__file__).with_name("style.css")
 CLASS = {Verdict.SAME: "same", Verdict.DIFFERENT: "different", Verdict.NOT_RUN: "not-run"}
 NO_LINE = "<td class=absent>(no line)</td>"
 
@@ -17,12 +17,12 @@ NO_LINE = "<td class=absent>(no line)</td>"
 def write_html(report: Report) -> str:
     """Return the compatibility report as the text of an HTML page."""
     worst = {0: Verdict.SAME, 1: Verdict.DIFFERENT, 2: Verdict.NOT_RUN}[report.exit_code()]
-    return "\n".join(
+    return render_page(
+        "Third-party client compatibility",
+        "",
+        worst.value,
+        None if worst is Verdict.NOT_RUN else worst is Verdict.SAME,
         [
-            "<!doctype html><html lang=en><meta charset=utf-8><meta name=viewport content='width=device-width'>",
-            f"<title>Third-party client compatibility</title><style>{STYLE.read_text(encoding='utf-8')}</style>",
-            "<h1>Third-party client compatibility</h1>",
-            f"<p class='verdict {CLASS[worst]}'>{worst.value}</p>",
             f"<p>This report compares etcd {escape(report.upstream_version)} with pyetcd (version "
             f"{escape(report.tested_version)}). "
             f"{escape(report.summary())}. Each cell shows the number of lines that were compared, or the number of "
@@ -33,8 +33,7 @@ def write_html(report: Report) -> str:
             _measures(report),
             "<h2>All observations</h2>",
             *(_all_observations(row) for row in report.rows if row.ran),
-            "</html>\n",
-        ]
+        ],
     )
 
 
@@ -90,20 +89,16 @@ def _not_run(report: Report) -> str:
     found = dict.fromkeys((cell.client, cell.note) for cell in report.cells if cell.verdict is Verdict.NOT_RUN)
     if not found:
         return ""
-    rows = "".join(f"<tr><td>{escape(client)}</td><td>{escape(note)}</td></tr>" for client, note in found)
-    return f"<h2>Not run</h2><table class=plain><tr><th>Client</th><th>Reason</th></tr>{rows}</table>"
+    return "<h2>Not run</h2>" + table(("Client", "Reason"), found)
 
 
 def _measures(report: Report) -> str:
-    rows = "".join(
-        f"<tr><td>{escape(row.title)}</td><td>{escape(name)}</td><td>{official:g}</td><td>{ours:g}</td></tr>"
+    rows = [
+        (row.title, name, f"{official:g}", f"{ours:g}")
         for row in report.rows
         for name, (official, ours) in row.measures.items()
-    )
-    if not rows:
-        return ""
-    head = "<tr><th>Client</th><th>Measurement</th><th>etcd</th><th>pyetcd</th></tr>"
-    return f"<h2>Measurements</h2><table class=plain>{head}{rows}</table>"
+    ]
+    return "<h2>Measurements</h2>" + table(("Client", "Measurement", "etcd", "pyetcd"), rows) if rows else ""
 
 
 def _all_observations(row: Row) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 
 from pyetcd.command_line.parser import CommandParser
+from pyetcd.conformance.baseline import add_baseline_options
 
 FORMATS = {"json": "the results as JSON", "junit": "a JUnit XML report", "html": "a self-contained HTML report"}
 
@@ -62,6 +63,7 @@ def add_commands(parser: CommandParser) -> None:
         action="store_true",
         help="Show the values that differ. Values are hidden by default, because they can be secrets.",
     )
+    add_baseline_options(replay)
     _add_formats(replay, *FORMATS)
 
 
@@ -77,7 +79,7 @@ def _add_recording(parser: CommandParser) -> None:
 
 
 def _add_formats(parser: CommandParser, *names: str) -> None:
-    parser.set_defaults(**dict.fromkeys(FORMATS))
+    parser.set_defaults(write_baseline=None, **dict.fromkeys(FORMATS))
     for name in names:
         text = f"Write {FORMATS[name]} to FILE. Omit FILE or use - for standard output."
         parser.add_argument(f"--{name}", nargs="?", const="-", metavar="FILE", help=text)

@@ -51,7 +51,7 @@ def scratch_database() -> sqlite3.Connection:
 
 
 def _check_outputs(arguments: argparse.Namespace, directory: Path) -> None:
-    names = [name for flag in FORMATS if (name := getattr(arguments, flag))]
+    names = [name for flag in (*FORMATS, "write_baseline") if (name := getattr(arguments, flag))]
     if names.count("-") > 1:
         raise NotRun("only one report can be written to standard output. Pass a file name for the other reports")
     inputs = [*directory.glob("*.bin"), *directory.glob("*.db"), directory / "recording.json", arguments.key_file]
@@ -61,4 +61,4 @@ def _check_outputs(arguments: argparse.Namespace, directory: Path) -> None:
                 f"cannot write a report to {name}, because the report would overwrite part of the recording or the "
                 "encryption key file. Choose another name"
             )
-    check_reports_writable(arguments)
+    check_reports_writable(arguments, "write_baseline")

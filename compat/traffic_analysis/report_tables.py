@@ -9,7 +9,7 @@ from html import escape
 from typing import NamedTuple
 
 from pyetcd.backup.value_format import format_key
-from pyetcd.conformance.report.html import table
+from pyetcd.conformance.report.page import table
 from rich import box
 from rich.console import Console
 from rich.table import Table
@@ -39,7 +39,7 @@ def console_for(arguments: argparse.Namespace) -> Console:
 
     The console prints to standard output, or to standard error if a JSON, JUnit or HTML report uses standard output.
     """
-    file = sys.stderr if any(getattr(arguments, flag) == "-" for flag in FORMATS) else sys.stdout
+    file = sys.stderr if any(getattr(arguments, flag) == "-" for flag in (*FORMATS, "write_baseline")) else sys.stdout
     width = None if file.isatty() else UNLIMITED_WIDTH
     return Console(file=file, width=width, highlight=False, markup=False, emoji=False)
 

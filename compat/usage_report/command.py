@@ -10,7 +10,7 @@ from itertools import groupby
 from typing import Any
 
 from pyetcd.backup.value_format import escape_unprintable
-from pyetcd.conformance.report.html import render_page
+from pyetcd.conformance.report.page import render_page
 from pyetcd.conformance.report.write_reports import write_reports
 from pyetcd.conformance.terminal import pluralize
 
@@ -128,4 +128,4 @@ def _cell(field: str, value: Any) -> object:
 def write_html(document: Document) -> str:
     verdict = "Complete recording" if document["complete"] else "Incomplete recording"
     parts = html_parts(_summary(document), _sections(document))
-    return render_page("Report:", "etcd usage by client", verdict, document["complete"], parts)
+    return render_page("etcd usage by client", "", verdict, document["complete"], parts)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import tomllib
 from dataclasses import dataclass
 from functools import cache
@@ -12,6 +13,7 @@ from google.protobuf.message import Message
 from pyetcd.pb.field_descriptors import is_repeated
 
 SOURCE = Path(__file__).parent.with_name("declared.toml")
+PATCH_NUMBER = re.compile(r"\b(3\.\d+)\.\d+(?:[-+][\w.+-]+)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,10 +111,16 @@ def _copy_allowed_fields(
 def _allowed(entry: AllowedDifference, descriptor: Any, old: object, new: object, live: bool) -> bool:
     if entry.how == "ignore":
         return True
+    if entry.how == "patch":
+        return without_patch_number(str(old)) == without_patch_number(str(new))
     if isinstance(old, int) and isinstance(new, int):
         return entry.permits(old, new, live)
     assert entry.how == "order" and is_repeated(descriptor)
     return sorted(map(_key, old)) == sorted(map(_key, new))  # type: ignore[call-overload]
+
+
+def without_patch_number(text: str) -> str:
+    return PATCH_NUMBER.sub(r"\1.x", text)
 
 
 def _key(item: object) -> bytes:

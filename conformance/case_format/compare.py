@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError, Message
 from pyetcd.pb.field_descriptors import is_repeated
 
-from .allowed_differences import ComparisonContext, apply_allowed_differences
+from .allowed_differences import ComparisonContext, apply_allowed_differences, without_patch_number
 from .case import Outcome, ResponseMessage, Status
 from .id_mapping import IdMapping
+
+JSON_VERSION = re.compile(rb'"(?:etcdserver|version)": ?"3\.[^"]*"')
+CONTENT_LENGTH = re.compile(rb"(?<=\nContent-Length: )\d+")
 
 
 @dataclass(slots=True)
@@ -24,6 +28,16 @@ class Difference:
     path: str
     recorded: str
     actual: str
+
+    def excerpts(self, size: int = 160) -> tuple[str, str]:
+        """Return up to ``size`` characters of both values, starting shortly before the first difference."""
+        texts = self.recorded, self.actual
+        common = next((at for at, (a, b) in enumerate(zip(*texts, strict=False)) if a != b), min(map(len, texts)))
+        start = max(0, common - size // 4) if max(map(len, texts)) > size else 0
+        recorded, actual = (
+            "…" * (start > 0) + text[start : start + size] + "…" * (len(text) > start + size) for text in texts
+        )
+        return recorded, actual
 
 
 @dataclass(slots=True)
@@ -164,6 +178,11 @@ def _without_relayed_headers(body: bytes) -> tuple[list[str], list[str]]:
     return [line for line in head.split("\n") if not line.startswith(("Grpc-Metadata-", "Grpc-Trailer-"))], lines
 
 
+def _without_patch_version(body: bytes) -> bytes:
+    masked = JSON_VERSION.sub(lambda found: without_patch_number(found[0].decode("latin-1")).encode("latin-1"), body)
+    return CONTENT_LENGTH.sub(lambda found: b"%d" % (int(found[0]) + len(masked) - len(body)), masked, 1)
+
+
 def _compact(line: str) -> str:
     try:
         return normalize_spaces(json.dumps(json.loads(line), ensure_ascii=False))
@@ -200,7 +219,11 @@ def _compare_responses(
         if parse_http_response(left.body) == parse_http_response(right.body):
             found.allowed.append("JSON blanks")
             return
-        if context.tls and _without_relayed_headers(left.body) == _without_relayed_headers(right.body):
+        expected, actual = _without_patch_version(left.body), _without_patch_version(right.body)
+        if parse_http_response(expected) == parse_http_response(actual):
+            found.allowed.append("etcdserverpb.StatusResponse.version")
+            return
+        if context.tls and _without_relayed_headers(expected) == _without_relayed_headers(actual):
             found.allowed.append("gateway headers over TLS")
             return
         found.differences.append(

@@ -75,6 +75,8 @@ JSON_NAME = re.compile(r'("name": ?)"([^"]*)"')
 SINGLE_NODE_TO_FIRST_MEMBER = "//localhost:", "//m1:"
 """The URL prefix of a single node, and the prefix of the first member that replaces it in a cluster."""
 
+SMALL_IDS = range(1 << 16)
+"""A server-chosen ID in this range can equal a revision or a TTL, so it is translated only in fields that hold IDs."""
 HEX_DIGITS_MIN = 8
 """The minimum number of hexadecimal digits for a captured number to be searched for inside byte strings."""
 
@@ -199,6 +201,8 @@ class IdMapping:
         pairs = [pair for pair in pairs if pair[0] != "0"]  # the server does not report IDs
         pairs += [(str(id), str(recorded)) for id, recorded in self.members.items()]
         for variable in self.variables.values():
+            if isinstance(variable.actual, int) and variable.actual in SMALL_IDS:
+                continue
             pairs.append((str(variable.actual), str(variable.recorded)))
             if isinstance(variable.actual, int) and len(_hex(variable.actual)) >= HEX_DIGITS_MIN:
                 pairs.append((_hex(variable.actual), _hex(int(variable.recorded))))
@@ -223,7 +227,8 @@ class IdMapping:
             if isinstance(value, bool):
                 continue
             if isinstance(value, int):
-                new: object = numbers.get(value, value)
+                is_id = value not in SMALL_IDS or descriptor.name.lower().endswith(("id", "lease"))
+                new: object = numbers.get(value, value) if is_id else value
             elif isinstance(value, bytes):
                 changed = value
                 for actual, recorded in texts:

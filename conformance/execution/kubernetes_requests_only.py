@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
+from contextlib import suppress
 
-from pyetcd.pb.rpc_pb2 import TxnResponse
+from google.protobuf.message import DecodeError
+from pyetcd.pb.rpc_pb2 import RangeStreamResponse, TxnResponse, WatchResponse
 
-from ..case_format.compare import Difference
+from ..case_format.compare import Difference, field_differences
 from .step_runner import StepResult
 
 COMPACTOR_KEY = "compact_rev_key"
@@ -14,10 +17,56 @@ UNREAD = re.compile(r"(cluster_id|member_id|raft_term|watch_id|cancel_reason|ver
 UNREAD_BY_COMPACTOR = re.compile(r"(cluster_id|member_id|raft_term|_revision|response_range\.header\.revision)$")
 
 
-def ignore_unread_fields(result: StepResult) -> None:
-    """Remove each difference from ``result`` if the Kubernetes API server never reads the differing field."""
-    if (found := result.comparison) is not None:
-        found.differences = [each for each in found.differences if _is_read(each, result)]
+def compare_as_kubernetes(results: list[StepResult]) -> None:
+    """Change the differences in the steps of one case to those that the Kubernetes API server would notice."""
+    watch_ids: defaultdict[str, set[int]] = defaultdict(set)
+    for result in results:
+        if (found := result.comparison) is None:
+            continue
+        with suppress(DecodeError):  # A malformed response is already a difference.
+            if result.method == "KV.RangeStream":
+                found.differences = _range_stream_differences(result)
+            found.differences = [each for each in found.differences if _is_read(each, result)]
+            if result.method == "Watch.Watch":
+                found.differences += _misrouted_responses(result, watch_ids[result.step.name])
+
+
+def version_warning(version: str) -> str:
+    """Return a warning if Kubernetes turns off features for a server that reports ``version``, or else ""."""
+    found = re.match(r"v?(\d+)\.(\d+)\.(\d+)", version)
+    numbers = tuple(map(int, found.groups())) if found else ()
+    if numbers >= (3, 5, 13) or (3, 4, 31) <= numbers < (3, 5):
+        return ""
+    return (
+        f"Warning: The server reports version {version!r}, so Kubernetes does not serve consistent lists from its "
+        "watch cache. Report 3.5.13 or later in Maintenance.Status."
+    )
+
+
+def _range_stream_differences(result: StepResult) -> list[Difference]:
+    """Compare the joined chunks. Kubernetes falls back to Range only if the RPC is unimplemented."""
+    assert result.comparison and result.comparison.normalized and result.step.outcome
+    if result.actual.status and result.actual.status.code == "Unimplemented":
+        return []
+    expected, actual = (
+        RangeStreamResponse.FromString(b"".join(each.body or b"" for each in outcome.responses))
+        for outcome in (result.step.outcome, result.comparison.normalized)
+    )
+    status = [each for each in result.comparison.differences if each.path == "status"]
+    return status or field_differences(expected, actual)
+
+
+def _misrouted_responses(result: StepResult, created: set[int]) -> list[Difference]:
+    """A server may choose any watch ID, but the client routes responses by the ID in the create response."""
+    found = []
+    for message in result.actual.responses:
+        response = WatchResponse.FromString(message.body or b"")
+        is_broadcast = response.watch_id == -1 and not (response.events or response.canceled)
+        if response.created:
+            created.add(response.watch_id)
+        elif response.watch_id not in created and not is_broadcast:
+            found.append(Difference("watch_id", "the ID in the create response", str(response.watch_id)))
+    return found
 
 
 def _is_read(difference: Difference, result: StepResult) -> bool:

@@ -18,7 +18,7 @@ from ..targets.target import ManagedTarget, RemoteTarget, Session, Target
 from ..terminal import pluralize
 from ..wire.client import to_status
 from ..wire.probe_endpoint import ServerInUse
-from .kubernetes_requests_only import ignore_unread_fields
+from .kubernetes_requests_only import compare_as_kubernetes
 from .stall_detection import StallDetector
 from .step_runner import StepResult, StepRunner
 
@@ -41,6 +41,7 @@ class CaseResult:
     skip_reason: str = ""
     skip_counts: Counter[str] = field(default_factory=Counter)
     seconds: float = 0.0
+    has_accepted_error: bool = False  # The case ended early with an error that the baseline accepts.
 
     @property
     def compared_steps(self) -> list[StepResult]:
@@ -68,8 +69,8 @@ def run_case(case: Case, target: Target, recording: bool = False, *, kubernetes:
     for _ in range(MAX_ATTEMPTS):
         with StallDetector() as detector:
             result = _run_once(case, target, recording)
-        for step in result.steps if kubernetes else ():
-            ignore_unread_fields(step)
+        if kubernetes:
+            compare_as_kubernetes(result.steps)
         if result.same or recording or detector.max_delay < STALL_SECONDS:
             break
     return result

@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 from pyetcd.pb import rpc_pb2
 
 from ..case_format.case import RECORDED_KINDS, Outcome, ResponseMessage, Step, StepKind
-from ..case_format.compare import Comparison, compare, digest, normalize, sort_key
+from ..case_format.compare import Comparison, Difference, compare, digest, normalize, sort_key
 from ..case_format.id_mapping import IdMapping, Variable
 from ..case_format.schema import Rpc, rpc_for
 from ..case_format.text_format import parse
@@ -90,6 +90,9 @@ class StepRunner:
             result.comparison = compare(
                 step.outcome, outcome, self.response_type(step), self.mapping, step.sorts_responses, tls=self.tls
             )
+            for name, path in step.captures.items():  # The server may choose any value, but it must choose one.
+                if step.captured.get(name) and not (value := self.mapping.variable_values()[name]):
+                    result.comparison.differences.append(Difference(path, "a value chosen by the server", repr(value)))
         return result
 
     @property

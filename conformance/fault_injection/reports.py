@@ -7,8 +7,8 @@ from dataclasses import asdict
 from html import escape
 from xml.etree.ElementTree import Element, SubElement
 
-from ..report.html import render_page, table
 from ..report.junit import sanitize, to_xml
+from ..report.page import render_page, table
 from .guarantees import DESCRIPTIONS
 from .verdict import HuntResult, Violation
 

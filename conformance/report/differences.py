@@ -1,12 +1,11 @@
 """Render the failed steps of a conformance run as HTML, with their expected and actual bytes.
 
-The steps are grouped by the response fields that differ.
+The steps are grouped by cause.
 """
 
 from __future__ import annotations
 
-import re
-from collections import Counter, defaultdict
+from collections import Counter
 from difflib import SequenceMatcher
 from html import escape
 
@@ -16,39 +15,27 @@ from ..case_format.write import describe
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
 from ..terminal import pluralize
+from .causes import INDEX, by_cause
 from .totals import Report
 
 SHOWN_BYTES_MAX = 2048
 SHOWN_VALUES = 12  # for each group
-INDEX = re.compile(r"^\[\d+\]\.|\[\d+\]")
 
 
 def differences(report: Report) -> str:
-    """Render all differences, beginning with the fields that differ most often."""
-    groups = by_field(report)
+    """Render all differences, beginning with the most frequent cause."""
+    groups = by_cause(report.results)
     if not groups:
         return "<h2>Differences</h2><p>None.</p>"
-    ordered = sorted(groups.items(), key=lambda group: -len(group[1]))
     count = sum(map(len, groups.values()))
     return f"<h2>Differences ({pluralize(count, 'step')})</h2>" + "".join(
-        _group(fields, found) for fields, found in ordered
+        _group(fields, found) for fields, found in groups.items()
     )
-
-
-def by_field(report: Report) -> dict[str, list[tuple[CaseResult, StepResult]]]:
-    """Group the failed steps by the names of the fields that differ."""
-    groups = defaultdict(list)
-    for result in report.results:
-        for step in result.compared_steps:
-            if step.comparison is not None and not step.comparison.same:
-                fields = dict.fromkeys(INDEX.sub("", item.path) for item in step.comparison.differences)
-                groups[", ".join(fields)].append((result, step))
-    return groups
 
 
 def _group(fields: str, found: list[tuple[CaseResult, StepResult]]) -> str:
     values = Counter(
-        (INDEX.sub("", item.path), truncate(item.recorded), truncate(item.actual))
+        (INDEX.sub("", item.path), *item.excerpts())
         for _, step in found
         if step.comparison is not None
         for item in step.comparison.differences
@@ -71,8 +58,8 @@ def _group(fields: str, found: list[tuple[CaseResult, StepResult]]) -> str:
 def _difference(result: CaseResult, step_result: StepResult) -> str:
     assert step_result.comparison is not None and step_result.step.outcome is not None
     where = "".join(
-        f"<tr><td>{escape(item.path)}</td><td><code>{escape(truncate(item.recorded))}</code></td>"
-        f"<td><code>{escape(truncate(item.actual))}</code></td></tr>"
+        f"<tr><td>{escape(item.path)}</td><td><code>{escape(item.excerpts()[0])}</code></td>"
+        f"<td><code>{escape(item.excerpts()[1])}</code></td></tr>"
         for item in step_result.comparison.differences[:20]
     )
     recorded, actual = step_result.step.outcome, step_result.comparison.normalized or step_result.actual

@@ -1,19 +1,17 @@
-"""Render a run as a self-contained HTML page with the results by RPC and topic, by field, and by test case."""
+"""Render a run as a self-contained HTML page with the results by RPC and topic, by cause, and by test case."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from html import escape
-from pathlib import Path
 
+from ..baseline import describe_fixed
 from ..case_format.allowed_differences import load_allowed_differences
 from ..execution.runner import CaseResult
 from ..skip_reasons import NOT_USED_BY_KUBERNETES
 from .coverage_matrix import Cell, matrix
 from .differences import differences
+from .page import render_page, table
 from .totals import Report
-
-STYLE = Path(__file__).with_name("style.css")
 
 
 def write_html(report: Report) -> str:
@@ -22,9 +20,10 @@ def write_html(report: Report) -> str:
     how = "in the fields that Kubernetes reads" if report.kubernetes else "byte by byte"
     parts = [
         f"<p>{escape(report.summary())}. The responses were compared with recordings of etcd 3.7.1, {how}.</p>",
+        *(f"<p>{escape(text)}</p>" for text in (report.verdict(), *map(describe_fixed, report.fixed))),
         _effects(report),
-        _matrix(report),
         differences(report),
+        _matrix(report),
         _case_list("Cases that could not run to completion", [(r, r.error) for r in report.errored]),
         _case_list(
             "Skipped cases", [(r, r.skip_reason) for r in report.skipped if r.skip_reason != NOT_USED_BY_KUBERNETES]
@@ -34,27 +33,6 @@ def write_html(report: Report) -> str:
         _cases(report),
     ]
     return render_page("Conformance of", report.name, verdict, report.same, parts)
-
-
-def render_page(title_prefix: str, name: str, verdict: str, passed: bool, parts: list[str]) -> str:
-    """Return an HTML report with the heading ``name``, the summary ``verdict`` and the HTML sections ``parts``.
-
-    The page title is ``title_prefix`` followed by ``name``, such as "Conformance of pyetcd". ``passed`` selects whether
-    the summary is styled as a success or as a failure.
-    """
-    head = [
-        "<!doctype html><html lang=en><meta charset=utf-8><meta name=viewport content='width=device-width'>",
-        f"<title>{title_prefix} {escape(name)}</title><style>{STYLE.read_text(encoding='utf-8')}</style>",
-        f"<h1>{escape(name)}</h1>",
-        f"<p class='verdict {'same' if passed else 'different'}'>{escape(verdict)}</p>",
-    ]
-    return "\n".join([*head, *parts, "</html>\n"])
-
-
-def table(columns: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
-    head = "".join(f"<th>{column}</th>" for column in columns)
-    lines = ("".join(f"<td>{escape(str(cell))}</td>" for cell in row) for row in rows)
-    return f"<table class=where><tr>{head}</tr>{''.join(f'<tr>{line}</tr>' for line in lines)}</table>"
 
 
 def _effects(report: Report) -> str:

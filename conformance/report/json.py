@@ -22,6 +22,9 @@ def write_json(report: Report) -> str:
         "steps": len(steps),
         "equal": sum(1 for step in steps if step.comparison and step.comparison.same),
         "declared": dict(report.allowed_counts()),
+        "verdict": report.verdict(),
+        "accepted": report.accepted,
+        "fixed": [entry._asdict() for entry in report.fixed],
         "cases": [_case(result) for result in report.results],
     }
     return json.dumps(document, indent=1, ensure_ascii=False) + "\n"

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from ..baseline import Entry
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
 from ..terminal import pluralize
+from .causes import by_cause
 
 
 @dataclass
@@ -19,6 +21,10 @@ class Report:
     results: list[CaseResult]
     kubernetes: bool = False  # only the fields that the Kubernetes API server reads were compared
     command: str = ""  # the command that repeats the run
+    reference: str = "etcd 3.7"
+    unselected: int = 0  # the number of cases that --only and --skip excluded
+    accepted: int = 0  # the number of differences that a baseline accepted
+    fixed: list[Entry] = field(default_factory=list)
 
     def kubernetes_effects(self) -> list[tuple[str, str, str]]:
         """Return ``(name, effect on Kubernetes, command to rerun the case)`` for each failed case."""
@@ -61,6 +67,27 @@ class Report:
         if self.errored:
             text += f", {pluralize(len(self.errored), 'case')} could not run to completion"
         return text
+
+    def verdict(self) -> str:
+        """Return one line that says whether the server passed, and what was not tested."""
+        text = f"PASS: The server matches {self.reference}"
+        if not self.same:
+            causes = pluralize(len(by_cause(self.results)) + bool(self.errored), "way")
+            text = f"FAIL: The server differs from {self.reference} in {causes}"
+        if self.accepted:
+            text += f", apart from {pluralize(self.accepted, 'accepted difference')}"
+        groups = ", ".join(sorted({result.case.group for result in self.skipped}))
+        steps = sum(result.skip_counts.total() for result in self.ran)
+        unfinished = sum(bool(result.error) or result.has_accepted_error for result in self.results)
+        gaps = {
+            "requests and fields that Kubernetes does not use": self.kubernetes,
+            f"{pluralize(len(self.skipped), 'skipped case')} ({groups})": len(self.skipped),
+            pluralize(steps, "skipped step"): steps,
+            f"the rest of {pluralize(unfinished, 'unfinished case')}": unfinished,
+            pluralize(self.unselected, "unselected case"): self.unselected,
+            "concurrent clients (use stress), fault injection (use hunt)": True,
+        }
+        return f"{text}. Not tested: {', '.join(gap for gap, applies in gaps.items() if applies)}."
 
     def skip_messages(self) -> list[str]:
         """Return one line for each reason why cases or steps were skipped."""

@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import closing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pyetcd.pb import rpc_pb2
@@ -17,9 +17,10 @@ from ..case_format.case import Case
 from ..case_format.parse import parse_step
 from ..targets.target import ManagedTarget, Target, remote_targets, restore_external_servers
 from ..terminal import terminal
-from ..wire.client import Credentials
-from ..wire.probe_endpoint import CannotTest
+from ..wire.client import Credentials, connect
+from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, serves_only_kubernetes
 from .history import Operation, WatchHistory
+from .kubernetes_workload import KubernetesClient, kubernetes_watchers
 from .linearizability import find_violation
 from .watch_checker import GUARANTEES, RevisionLog, check_watch, find_log_inconsistency
 from .workload import CALL_SECONDS, Client, FailoverClient, Watcher, WorkloadConfig, read_log
@@ -54,11 +55,22 @@ def stress(arguments: argparse.Namespace) -> int:
     ):
         for call in PUTS:
             session.before_step(parse_step(call), "")
+        with connect(session.address, session.credentials) as channel:
+            load = replace(load, kubernetes=arguments.kubernetes or serves_only_kubernetes(channel))
+        if load.kubernetes and not arguments.kubernetes:
+            terminal().print(ONLY_KUBERNETES)
         where = addresses or [session.address]
         run = run_workload(where, session.credentials, load, lambda: time.sleep(arguments.seconds))
     if not any(operation.result for operation in run.history):
         raise CannotTest("no request succeeded, so no guarantee could be checked. Check that the server is healthy")
-    return 0 if print_results(terminal(), run, find_violations(run)) else 1
+    violations = find_violations(run)
+    if not violations and (failed := _operations_that_never_succeeded(run)):
+        raise CannotTest(f"every {' and '.join(failed)} request failed. Run 'pyetcd conformance run' to see the errors")
+    return 0 if print_results(terminal(), run, violations) else 1
+
+
+def _operations_that_never_succeeded(run: Run) -> list[str]:
+    return sorted({each.kind for each in run.history} - {each.kind for each in run.history if each.result})
 
 
 def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
@@ -94,10 +106,11 @@ def run_workload(
     def members(first: int = 0) -> FailoverClient:
         return FailoverClient(addresses, credentials, first)
 
-    run = Run(current_revision(members(), load))
+    run = Run(current_revision(members(), load), kubernetes=load.kubernetes)
+    kind = KubernetesClient if load.kubernetes else Client
     stop, end, last = threading.Event(), threading.Event(), [0]
-    callers = [Client(number, members(number), load) for number in range(load.clients)]
-    run.watches = default_watchers(load, run.start + 1)
+    callers = [kind(number, members(number), load) for number in range(load.clients)]
+    run.watches = (kubernetes_watchers if load.kubernetes else default_watchers)(load, run.start + 1)
     watchers = [Watcher(one, members(at), load.seed + at, reconnects=at % 2 == 1) for at, one in enumerate(run.watches)]
     watching = [threading.Thread(target=watcher.run, args=(end, last), daemon=True) for watcher in watchers]
     calling = [threading.Thread(target=caller.run, args=(stop,), daemon=True) for caller in callers]
@@ -194,5 +207,8 @@ def print_results(console: Console, run: Run, violations: dict[str, list[str]]) 
         messages = violations.get(name, [])
         if name != "log" or messages:
             lines.append(f"{name}: {'NO: ' + '; '.join(messages[:5]) if messages else 'yes'}")
+    verdict = f"FAIL: Violated guarantees: {', '.join(violations)}" if violations else "PASS: All guarantees held"
+    profile = "requests that Kubernetes does not use, " if run.kubernetes else ""
+    lines.append(f"{verdict}. Not tested: {profile}leases, compaction, authentication, fault injection.")
     console.print("\n".join(lines))
     return not violations

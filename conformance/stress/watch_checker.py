@@ -93,8 +93,9 @@ def _check_content(
             violations.setdefault("reliable", f"{event} does not match the store's history")
             continue
         forgotten = event.prev_kv is None and event.revision <= compacted
-        if event.prev_kv != (expected.prev_kv if watch.prev_kv else None) and not forgotten:
-            violations.setdefault("prev_kv", f"{event} has prev_kv {event.prev_kv} instead of {expected.prev_kv}")
+        previous = expected.prev_kv if watch.prev_kv else None
+        if event.prev_kv != previous and not forgotten:
+            violations.setdefault("prev_kv", f"{event} has prev_kv {event.prev_kv} instead of {previous}")
         if event.pair is not None and (event.pair.create == event.pair.mod) != (expected.prev_kv is None):
             violations.setdefault(
                 "is_create", f"{event} has a create revision that marks a new key as updated, or an updated key as new"

@@ -253,7 +253,8 @@ class Watcher:
         )
         request = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()).SerializeToString()
         next_sleep = time.monotonic() + self._random.uniform(0.2, 2.0) if self._slow else NEVER
-        announced, finished = False, threading.Event()
+        watch_id: int | None = None
+        finished = threading.Event()
         threading.Thread(
             target=_request_progress, args=(requests, request, finished), name="progress", daemon=True
         ).start()
@@ -266,8 +267,11 @@ class Watcher:
                 if time.monotonic() > next_sleep and not stop.is_set():
                     time.sleep(self._random.uniform(1.0, 4.0))
                     next_sleep = time.monotonic() + self._random.uniform(0.2, 2.0)
-                announced = announced or response.created
-                if not announced and not response.events:
+                if response.created:
+                    watch_id = response.watch_id
+                if watch_id is not None and response.events and response.watch_id != watch_id:
+                    continue  # A real client drops these events, so they count as lost.
+                if watch_id is None and not response.events:
                     continue  # the stream has no watcher yet, so earlier events may still arrive
                 if (
                     self._record_response(response)

@@ -1,17 +1,32 @@
-"""A gRPC proxy that forwards every request to a real member and modifies selected responses."""
+"""A gRPC proxy that forwards every request to a real member and modifies selected requests and responses."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple
 
 import grpc
 from pyetcd.conformance.case_format.schema import RPCS
 
 Change = Callable[[bytes], bytes]
 PATHS = {rpc.path: rpc for rpc in RPCS.values()}
+
+
+class Bug(NamedTuple):
+    """A change to the messages of one RPC.
+
+    ``request(request)`` and ``response(response, state)`` modify a decoded message. ``response`` can also return a list
+    of responses to send instead, in which a status code fails the call. ``state`` lasts for one call, and has the
+    client's latest request. ``denied`` is the response to send instead of a permission error.
+    """
+
+    rpc: str
+    request: Callable | None = None
+    response: Callable | None = None
+    denied: bytes | None = None
 
 
 class TamperingHandler(grpc.GenericRpcHandler):  # type: ignore[misc]
@@ -21,61 +36,64 @@ class TamperingHandler(grpc.GenericRpcHandler):  # type: ignore[misc]
     messages to their replacements.
     """
 
-    def __init__(self, address: str, changes: dict[str, Change], texts: dict[str, str]) -> None:
+    def __init__(
+        self, address: str, changes: dict[str, Change], texts: dict[str, str], bugs: Sequence[Bug] = ()
+    ) -> None:
         self._channel = grpc.insecure_channel(address)
         self._changes = changes
         self._texts = texts
+        self._bugs = bugs
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:
         rpc = PATHS.get(details.method)
-        if rpc is None:
-            return None
-        change = self._changes.get(rpc.name, lambda body: body)
-        if rpc.unary:
-            return grpc.unary_unary_rpc_method_handler(self._unary(rpc.path, change))
+        return rpc and grpc.stream_stream_rpc_method_handler(partial(self._relay, rpc))
+
+    def _relay(self, rpc: Any, requests: Iterator[bytes], context: grpc.ServicerContext) -> Iterator[bytes]:
+        bugs, state = [bug for bug in self._bugs if bug.rpc == rpc.name], {}
+
+        def forward(body: bytes) -> bytes:
+            if not bugs:
+                return body
+            state["request"], request = rpc.request.FromString(body), rpc.request.FromString(body)
+            for change in filter(None, (bug.request for bug in bugs)):
+                change(request)
+            return request.SerializeToString()
+
+        metadata = [pair for pair in context.invocation_metadata() if pair[0] in ("token", "hasleader")]
         if rpc.client_streams:
-            return grpc.stream_stream_rpc_method_handler(self._both(rpc.path, change))
-        return grpc.unary_stream_rpc_method_handler(self._down(rpc.path, change))
-
-    def _unary(self, path: str, change: Change) -> Callable[[bytes, Any], bytes]:
-        def handle(request: bytes, context: grpc.ServicerContext) -> bytes:
-            try:
-                return change(self._channel.unary_unary(path)(request, timeout=20))
-            except grpc.RpcError as error:
-                details = error.details() or ""
+            call = self._channel.stream_stream(rpc.path)(map(forward, requests), metadata=metadata)
+        else:
+            call = self._channel.unary_stream(rpc.path)(forward(next(requests)), metadata=metadata)
+        context.add_callback(call.cancel)
+        try:
+            for body in map(self._changes.get(rpc.name, bytes), call):
+                yield from _responses(rpc.response.FromString(body), bugs, state, context) if bugs else [body]
+        except grpc.RpcError as error:
+            details, substitutes = error.details() or "", [bug.denied for bug in bugs if bug.denied is not None]
+            if not (substitutes and "permission denied" in details):
                 context.abort(error.code(), self._texts.get(details, details))
-                raise
+            yield substitutes[0]
 
-        return handle
 
-    def _down(self, path: str, change: Change) -> Callable[[bytes, Any], Iterator[bytes]]:
-        def handle(request: bytes, context: grpc.ServicerContext) -> Iterator[bytes]:
-            try:
-                yield from map(change, self._channel.unary_stream(path)(request))
-            except grpc.RpcError as error:
-                context.abort(error.code(), error.details() or "")
-
-        return handle
-
-    def _both(self, path: str, change: Change) -> Callable[[Iterator[bytes], Any], Iterator[bytes]]:
-        def handle(requests: Iterator[bytes], context: grpc.ServicerContext) -> Iterator[bytes]:
-            call = self._channel.stream_stream(path)(requests)
-            context.add_callback(call.cancel)
-            try:
-                yield from map(change, call)
-            except grpc.RpcError as error:
-                context.abort(error.code(), error.details() or "")
-
-        return handle
+def _responses(response: Any, bugs: list[Bug], state: dict, context: grpc.ServicerContext) -> Iterator[bytes]:
+    results = [bug.response(response, state) for bug in bugs if bug.response]
+    for each in next((result for result in results if result is not None), [response]):
+        if isinstance(each, grpc.StatusCode):
+            context.abort(each, "a planted failure")
+        yield each.SerializeToString()
 
 
 @contextmanager
 def tampering_proxy(
-    address: str, changes: dict[str, Change] | None = None, texts: dict[str, str] | None = None
+    address: str,
+    changes: dict[str, Change] | None = None,
+    texts: dict[str, str] | None = None,
+    bugs: Sequence[Bug] = (),
 ) -> Iterator[str]:
     """Run a tampering proxy in front of ``address``, and yield its URL."""
-    server = grpc.server(ThreadPoolExecutor(16), options=[("grpc.max_receive_message_length", -1)])
-    server.add_generic_rpc_handlers((TamperingHandler(address, changes or {}, texts or {}),))
+    options = [("grpc.max_receive_message_length", -1), ("grpc.http2.max_ping_strikes", 0)]
+    server = grpc.server(ThreadPoolExecutor(400), options=options)  # kube-apiserver has one watch for each resource.
+    server.add_generic_rpc_handlers((TamperingHandler(address, changes or {}, texts or {}, bugs),))
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
     try:

@@ -116,7 +116,7 @@ def test_html_and_junit_reports_show_a_failure_if_a_response_differs_from_etcd(
         assert main(["run", "--endpoint", url, "--only", "traps/0*", "--html", str(page), "--junit", str(xml)]) == 1
     text = page.read_text()
     assert "<mark>" in text and "traps/02_count_and_more" in text and "src=" not in text
-    assert "<h3>count <small>" in text, "differences must be grouped by field"
+    assert "<h3>KV.Range count <small>" in text, "differences must be grouped by cause"
     suite = ElementTree.parse(xml).getroot()
     assert int(suite.attrib["failures"]) >= 1
     assert suite.find("testcase/failure") is not None

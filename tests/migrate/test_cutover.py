@@ -21,7 +21,11 @@ def source(source: Server) -> Server:
     return source
 
 
-@pytest.mark.parametrize("source", ["etcd", pytest.param("etcd-3.6", marks=pytest.mark.all)], indirect=True)
+@pytest.mark.parametrize(
+    "source",
+    ["etcd", *(pytest.param(each, marks=pytest.mark.all) for each in ("etcd-3.6", "etcd-3.7.5"))],
+    indirect=True,
+)
 def test_cutover_and_rollback_under_load_lose_no_writes(source: Server, mirror: Mirror) -> None:
     """Writers use whichever cluster accepts writes. The hashes are equal at the cutover and at the rollback."""
     start = Client(source.endpoint).revision() + 1

@@ -8,18 +8,21 @@ import sqlite3
 from collections.abc import Iterable, Iterator
 from typing import Protocol
 
+from pyetcd.conformance.case_format.compare import Difference
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
 from pyetcd.traffic_recording.records import CallRecord, ChangeRecord, Origin, Poll, StreamMessage, UnaryCall, Undecoded
 
 from ...traffic_analysis.decoded_call import DecodedCall
 from ...traffic_analysis.stream_assembly import WatchRecord, assemble
+from ..comparison import display_text
 from ..verdict_counts import Results
 from .ordering import position_request
 from .recording_index import RecordingIndex
 from .steps import Compaction, Delivery, ReplayPosition, Skipped, Step, read_position
 from .watch_ordering import WatchOrdering
 
+V2_API = Difference("API version", "v2", "v3 only (pyetcd and etcd 3.6 or later have no v2 API)")
 SCHEMA = """
 CREATE TABLE steps (revision INTEGER, phase INTEGER, time REAL, action BLOB);
 CREATE TABLE deliveries (stream INTEGER, watcher INTEGER, body BLOB);
@@ -70,6 +73,7 @@ class Plan:
                 self._add_watch(record)
             elif isinstance(record, Undecoded):
                 skipped = Skipped("the recorder could not decode a request or a connection's traffic")
+                results.undecoded[display_text(record.reason)] += 1
                 results.count(Origin("", record.client), "(unknown)", skipped)
         database.executescript(INDEXES)
 
@@ -102,6 +106,11 @@ class Plan:
 
     def _add_call(self, call: UnaryCall) -> None:
         exchange = DecodedCall(call)
+        # A server without the v2 API responds with 404, which clients use to detect the API version.
+        if exchange.rpc.startswith("HTTP /v2/") and call.error != "HTTP status 404":
+            revision = self.index.revision_seen_by(call.time)
+            self._results.count(call.origin, exchange.rpc, [V2_API], revision, call.origin.path.encode())
+            return
         position = position_request(exchange, self.index)
         if isinstance(position, ReplayPosition):
             self._add(Step(position, call))

@@ -9,6 +9,7 @@ from typing import Any
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
+from pyetcd.remote_cluster.auth import BUSY_POLL_SECONDS
 from pyetcd.traffic_recording.records import ChangeRecord, End, FinalHash, Poll, Revision, StreamMessage, UnaryCall
 
 from ...traffic_analysis.decoded_call import DecodedCall, decode
@@ -53,6 +54,7 @@ class RecordingIndex:
     Attributes:
         last_compaction: The highest known compact revision.
         final_hash: The hash of the cluster's data at the end of the recording, or None if no hash was recorded.
+        users: The users who sent a recorded request.
         failure: The reason why the recording is incomplete, or "" if the recording is complete.
     """
 
@@ -64,6 +66,9 @@ class RecordingIndex:
         self._database = database
         self._last_report = (-math.inf, first)
         self._previous_poll: Poll | None = None
+        self._first_auth_revision = 0
+        self._auth_read_at = -math.inf  # the start of the last poll whose auth revision cannot have been cached
+        self.users: set[str] = set()
         self._auth_unknown_since = math.inf
         database.executescript(SCHEMA)
 
@@ -71,6 +76,8 @@ class RecordingIndex:
         for change in changes:
             self._read_change(change)
         for record in calls:
+            if isinstance(record, UnaryCall | WatchRecord):
+                self.users.add(record.origin.user)
             if isinstance(record, UnaryCall):
                 self._read_exchange(DecodedCall(record))
             elif isinstance(record, WatchRecord):
@@ -131,16 +138,30 @@ class RecordingIndex:
         The list has a LeasesEnded step if leases have ended, and a Compaction step if there was a new compaction.
         ``order_compactions`` may later move the Compaction step.
         """
-        previous, self._previous_poll = self._previous_poll, poll
-        if previous and 0 < previous.auth_revision < poll.auth_revision:
-            query = "SELECT count(*) FROM auth_changes WHERE ended > ? AND began < ?"
-            if poll.auth_revision - previous.auth_revision > self._value(query, previous.began, poll.time):
-                self._auth_unknown_since = min(self._auth_unknown_since, previous.began)
+        self._check_auth_revision(poll)
         position = read_position(self.revision_seen_by(poll.time), poll.time)
         steps = [Step(position, LeasesEnded(poll.ended))] if poll.ended else []
         if self._add_compaction(poll.compacted, position):
             steps.append(Step(position, Compaction(poll.compacted)))
         return steps
+
+    def _check_auth_revision(self, poll: Poll) -> None:
+        """Detect unrecorded changes to users or roles. The counts are cumulative, because a poll can be outdated."""
+        if not poll.auth_revision:
+            return
+        previous, self._previous_poll = self._previous_poll, poll
+        if previous is None:
+            self._first_auth_revision, self._auth_read_at = poll.auth_revision, poll.began
+        elif poll.auth_revision > previous.auth_revision:
+            recorded = self._value("SELECT count(*) FROM auth_changes WHERE began < ?", poll.time)
+            if poll.auth_revision - self._first_auth_revision > recorded:
+                since = max(self._auth_read_at, previous.began - BUSY_POLL_SECONDS)
+                self._auth_unknown_since = min(self._auth_unknown_since, since)
+            self._auth_read_at = poll.began
+
+    @property
+    def has_unrecorded_auth_change(self) -> bool:
+        return self._auth_unknown_since < math.inf
 
     def order_compactions(self) -> None:
         rows = self._database.execute("SELECT * FROM compactions ORDER BY target DESC")

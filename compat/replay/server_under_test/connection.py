@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 
 from pyetcd.conformance.case_format.case import Status
 from pyetcd.conformance.case_format.schema import RPCS
-from pyetcd.conformance.wire.client import Call, call_unary, close_channel, connect
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.traffic_recording.records import Origin
 
@@ -16,11 +15,11 @@ from ...traffic_analysis.decoded_call import decode_response
 from ..comparison import OK, display_text
 from ..infer_cluster_state import STALE_TOKEN
 from ..replay_state import ReplayStopped
+from .http2_client import Call, Connection
 from .process import CandidateProcess
 
 RESPONSE_SECONDS = 60.0
 ROOT = "root"
-Metadata = list[tuple[str, str | bytes]]
 
 
 class Outcome(NamedTuple):
@@ -46,11 +45,22 @@ class Candidate:
         self.has_auth = has_auth
         self.password = process.password
         self._process = process
-        self._channel = connect(process.endpoint)
+        self.changed_passwords: dict[str, str] = {}
+        self._connections: list[Connection] = []
         self._tokens: dict[str, str] = {}
 
     def close(self) -> None:
-        close_channel(self._channel)
+        for connection in self._connections:
+            connection.close()
+
+    def receive_pending(self) -> None:
+        """Pass the responses that have already arrived to their calls."""
+        for connection in self._connections:
+            while connection.receive(0):
+                pass
+
+    def password_of(self, user: str) -> str:
+        return self.changed_passwords.get(user, self.password)
 
     def uses_replay_data_dir(self) -> bool:
         """Return whether the connected server uses the data directory created for this traffic replay.
@@ -65,10 +75,10 @@ class Candidate:
 
         If ``user`` is empty or cannot log in, the request is sent without an auth token.
         """
-        outcome = self._send(name, request, self._metadata(user))
+        outcome = self._send(name, request, self._token(user))
         if outcome.response is None and any(text in (outcome.status.text or "") for text in STALE_TOKEN):
             self._tokens.clear()
-            outcome = self._send(name, request, self._metadata(user))
+            outcome = self._send(name, request, self._token(user))
         return outcome
 
     def send_as_root(self, name: str, request: Any) -> Any:
@@ -87,10 +97,10 @@ class Candidate:
         return int(outcome.response.header.revision)
 
     def open_watch(self, user: str) -> Call:
-        return Call(self._channel, RPCS["Watch.Watch"], None, self._metadata(user), None, False)
+        return self._open("Watch.Watch", self._token(user))
 
     def can_act_as(self, user: str) -> bool:
-        return not (self.has_auth and user) or bool(self._metadata(user))
+        return not (self.has_auth and user) or bool(self._token(user))
 
     def note_auth_change(self, name: str) -> None:
         """Discard the cached auth tokens, and update ``has_auth`` if authentication was enabled or disabled.
@@ -106,22 +116,31 @@ class Candidate:
         with suppress(subprocess.TimeoutExpired):
             raise ReplayStopped(f"the server under test exited with status {self._process.process.wait(seconds)}")
 
-    def _metadata(self, user: str) -> Metadata:
+    def _token(self, user: str) -> str:
         if not (self.has_auth and user):
-            return []
+            return ""
         if user not in self._tokens:
-            login = rpc.AuthenticateRequest(name=user, password=self.password).SerializeToString()
-            response = self._send("Auth.Authenticate", login, []).response
+            login = rpc.AuthenticateRequest(name=user, password=self.password_of(user)).SerializeToString()
+            response = self._send("Auth.Authenticate", login, "").response
             self._tokens[user] = "" if response is None else response.token
-        return [("token", self._tokens[user])] if self._tokens[user] else []
+        return self._tokens[user]
 
-    def _send(self, name: str, request: bytes, metadata: Metadata) -> Outcome:
-        if name == "KV.RangeStream":
-            call = Call(self._channel, RPCS[name], request, metadata, RESPONSE_SECONDS, False)
-            bodies = list(iter(lambda: call.next(2 * RESPONSE_SECONDS), None))
-            status = call.status or Status("DeadlineExceeded")
-        else:  # On the wire, a LeaseKeepAlive stream with one request is the same as a unary call.
-            bodies, status = call_unary(self._channel, RPCS[name], request, metadata, RESPONSE_SECONDS)
+    def _open(self, name: str, token: str) -> Call:
+        for connection in self._connections:
+            if connection.accepts_calls:
+                return connection.open(RPCS[name].path, token)
+        try:  # A server can limit the number of streams on one connection.
+            self._connections.append(Connection(self._process.endpoint))
+        except OSError as error:
+            self.check_running(1.0)
+            raise ReplayStopped(f"the server under test did not accept a connection: {error}") from None
+        return self._connections[-1].open(RPCS[name].path, token)
+
+    def _send(self, name: str, request: bytes, token: str) -> Outcome:
+        call = self._open(name, token)
+        call.send(request, is_last=True)
+        bodies = list(iter(lambda: call.next(RESPONSE_SECONDS), None))
+        status = call.status or Status("DeadlineExceeded")
         if status.code in ("Unavailable", "DeadlineExceeded") or status.text is None:
             self.check_running(1.0)
             raise ReplayStopped(

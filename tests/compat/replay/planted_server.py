@@ -15,15 +15,9 @@ import grpc
 from pyetcd.conformance.case_format.schema import RPCS
 
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.conformance.planted.bugs import BUGS
 from tests.conformance.tampering_proxy import TamperingHandler
 from tests.servers import UPSTREAM_ETCD, Server
-
-
-def wrong_version(body: bytes) -> bytes:
-    response = rpc.RangeResponse.FromString(body)
-    for kv in response.kvs:
-        kv.version += 1
-    return response.SerializeToString()
 
 
 def without_event(key: bytes) -> Callable[[bytes], bytes]:
@@ -38,7 +32,6 @@ def without_event(key: bytes) -> Callable[[bytes], bytes]:
 
 
 CHANGES = {
-    "wrong-field": {"KV.Range": wrong_version},
     "lost-event": {"Watch.Watch": without_event(b"/shop/large")},
     "lost-last-event": {"Watch.Watch": without_event(b"/shop/last")},
     "crash": {"KV.DeleteRange": lambda _: os._exit(3)},
@@ -49,7 +42,7 @@ class Handler(TamperingHandler):
     """Also lacks the RPC that is named by a fault of the form ``without:RPC``."""
 
     def __init__(self, address: str, fault: str) -> None:
-        super().__init__(address, CHANGES.get(fault, {}), {})
+        super().__init__(address, CHANGES.get(fault, {}), {}, [BUGS[fault].bug] if fault in BUGS else [])
         self._missing = RPCS[fault.removeprefix("without:")].path if fault.startswith("without:") else ""
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler | None:

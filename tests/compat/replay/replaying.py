@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import shlex
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +16,7 @@ from pyetcd.conformance.wire.client import Call
 
 from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.upstream_tools import ROOT
 
 
 def replay(directory: Path, *flags: str) -> tuple[int, dict[str, Any]]:
@@ -21,6 +24,11 @@ def replay(directory: Path, *flags: str) -> tuple[int, dict[str, Any]]:
     done = subprocess.run([*PYETCD, "compat", "replay", directory, "--json", *flags], capture_output=True, text=True)
     assert done.stdout, done.stderr
     return done.returncode, json.loads(done.stdout)
+
+
+def planted(fault: str) -> str:
+    command = ["env", f"PYTHONPATH={ROOT}", sys.executable, "-m", "tests.compat.replay.planted_server", fault]
+    return f"--server={shlex.join(command)} {{data}} {{port}}"
 
 
 def differing_fields(report: dict[str, Any]) -> set[str]:

@@ -6,7 +6,13 @@ import pytest
 from pyetcd.compat.replay.comparison import EXTRA_TTL, HIDDEN, extended_ttl, message_differences, normalize
 from pyetcd.compat.replay.plan.steps import EndWatcher
 from pyetcd.compat.replay.replay_state import VALUES_LOST, ReplayState
-from pyetcd.compat.replay.watch_comparison import ENDED_EARLY, OVERTAKEN, PREV_KV_COMPACTED, WatchComparison
+from pyetcd.compat.replay.watch_comparison import (
+    ENDED_EARLY,
+    OVERTAKEN,
+    PREV_KV_CANCELED,
+    PREV_KV_COMPACTED,
+    WatchComparison,
+)
 from pyetcd.compat.replay.writes_from_watch_events import operations_for
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -22,6 +28,7 @@ def differences(name: str, recorded, actual, show_values: bool = False) -> list[
 
 
 def watcher(recorded, actual, state: ReplayState | None = None, **request) -> WatchComparison:
+    request = {"key": b"a", "range_end": b"z", **request}
     comparison = WatchComparison(rpc.WatchCreateRequest(**request), iter(recorded), state or ReplayState(10), 10)
     for event in actual:
         comparison.receive(event)
@@ -76,6 +83,8 @@ def test_missing_list_item_is_reported_as_one_difference_although_later_items_sh
         ([A, B, C], [A, C], ["events (missing)"]),
         ([A, C], [A, B, C], ["events (unexpected)"]),
         ([A, B], [A, A, B], ["events (unexpected)"]),
+        ([A], [A, A], ["events (unexpected)"]),
+        ([A], [A, put(b"zz", 12)], ["events (unexpected)"]),
         ([A], [put(b"a", 11, b"changed")], ["events.kv.value"]),
     ],
 )
@@ -117,6 +126,11 @@ def test_missing_prev_kv_is_a_difference_unless_a_compaction_may_have_removed_th
         return watcher([put(b"a", 11)], [put(b"a", 11, prev_kv={"key": b"a"})], state, prev_kv=True).verdict(END)
 
     assert (verdict(11), fields(verdict(10))) == (PREV_KV_COMPACTED, ["events.prev_kv"])
+
+
+def test_recorded_event_without_prev_kv_is_undecided_if_the_client_canceled_the_watcher() -> None:
+    comparison = watcher([A], [put(b"a", 11, prev_kv={"key": b"a"})], prev_kv=True)
+    assert comparison.verdict(END._replace(is_canceled=True)) == PREV_KV_CANCELED
 
 
 def test_replay_sets_a_start_revision_if_a_watch_would_miss_its_first_recorded_event() -> None:

@@ -8,7 +8,6 @@ import shlex
 import shutil
 import signal
 import subprocess
-import sys
 from contextlib import closing
 from pathlib import Path
 from xml.etree import ElementTree
@@ -22,10 +21,10 @@ from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.launch.ports import free_port
 from tests.backup.programs import source_program
 from tests.compat.record.recording_proxy import RecordingProxy
-from tests.compat.replay.replaying import RawClient, differing_fields, replay
+from tests.compat.replay.replaying import RawClient, differing_fields, planted, replay
 from tests.compat.replay.scenarios import racing
 from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, Server, etcdctl
-from tests.upstream_tools import ROOT, require_tool
+from tests.upstream_tools import require_tool
 
 SHOP = {"key": b"/shop/", "range_end": b"/shop0"}
 SECRET = b"very-private-value"
@@ -74,11 +73,6 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return proxy.directory
 
 
-def planted(fault: str) -> str:
-    command = ["env", f"PYTHONPATH={ROOT}", sys.executable, "-m", "tests.compat.replay.planted_server", fault]
-    return f"--server={shlex.join(command)} {{data}} {{port}}"
-
-
 def run(*arguments: object, **options) -> subprocess.CompletedProcess[str]:
     return subprocess.run([*PYETCD, "compat", *map(str, arguments)], capture_output=True, text=True, **options)
 
@@ -104,7 +98,7 @@ def test_replay_on_an_older_etcd_differs_only_because_the_rangestream_rpc_is_uns
 @pytest.mark.parametrize(
     ("fault", "expected"),
     [
-        ("wrong-field", "KV.Range kvs.version"),
+        ("wrong-version", "KV.Range kvs.version"),
         ("lost-event", "Watch.Watch events (missing)"),
         ("lost-last-event", "Watch.Watch events (missing)"),
         ("without:KV.DeleteRange", "KV.DeleteRange status"),

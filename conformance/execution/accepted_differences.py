@@ -1,0 +1,73 @@
+"""Apply a baseline to the results of test cases."""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections import Counter
+from pathlib import Path
+
+from ..baseline import ANY, Baseline, Entry, read_baseline
+from ..case_format.allowed_differences import without_patch_number
+from ..case_format.compare import Difference, normalize_spaces
+from ..wire.probe_endpoint import CannotTest
+from .runner import CaseResult
+
+RELEASES = Path(__file__).parent.with_name("releases")
+GENERATED_NUMBER = re.compile(r"\b[0-9a-f]{12,}\b|\d{5,}")
+VARYING_FIELDS = ("bytes", "encoding", "raftAppliedIndex")
+MAX_TEXT_LENGTH = 100
+
+
+def release_baseline(version: str) -> list[Entry]:
+    """Return the recorded differences between upstream etcd ``version`` and 3.7. Raises CannotTest if unknown."""
+    for path in RELEASES.glob("*.jsonl"):
+        if version.startswith(f"{path.stem}."):
+            return read_baseline(path)
+    if version.startswith("3.7."):
+        return []
+    raise CannotTest(
+        f"--own-release supports etcd 3.5 to 3.7, but the server reports version {version}. Use --any-release instead"
+    )
+
+
+def remove_accepted(results: list[CaseResult], baseline: Baseline) -> set[str]:
+    """Remove the differences that ``baseline`` accepts, and return the names of the steps that were compared."""
+    tested = set()
+    for result in results:
+        names = _step_names(result)
+        for step in result.compared_steps:
+            assert step.comparison is not None
+            tested.add(where := names[step.step.line])
+            step.comparison.differences = [
+                each for each in step.comparison.differences if not baseline.accepts(_entry(where, each))
+            ]
+        if result.steps or (result.error and result.case.flags):  # A server must at least start without extra flags.
+            tested.add(name := result.case.name)
+            entry = Entry(name, "error", _stable(result.error)) if result.steps else Entry(name, "server flags")
+            if result.error and baseline.accepts(entry):
+                result.error, result.has_accepted_error = "", True
+    return tested
+
+
+def _step_names(result: CaseResult) -> dict[int, str]:
+    """Name each step by its request, so that a baseline stays valid when lines move in the case file."""
+    names, counts = {}, Counter[str]()
+    for step in result.case.steps:
+        request = step.source[0][:MAX_TEXT_LENGTH]
+        counts[request] += 1
+        names[step.line] = f"{result.case.name}: {request} #{counts[request]}"
+    return names
+
+
+def _entry(where: str, difference: Difference) -> Entry:
+    path = difference.path
+    return Entry(where, path, ANY if path.endswith(VARYING_FIELDS) else _stable(difference.actual))
+
+
+def _stable(text: str) -> str:
+    """Shorten a value, and mask the parts that vary between runs or builds, such as generated IDs and ports."""
+    text = normalize_spaces(text).replace("\\xa0", " ").replace(", ", ",")
+    text = GENERATED_NUMBER.sub("N", without_patch_number(text))
+    checksum = zlib.crc32(text.encode(errors="replace"))
+    return text if len(text) <= MAX_TEXT_LENGTH else f"{text[:MAX_TEXT_LENGTH]}... (CRC {checksum:08x})"
