@@ -175,6 +175,19 @@ class Faults:
         return found
 
 
+async def end_all_faults(embedded: EmbeddedMember) -> None:
+    """End the active faults of a single-node server, and discard its scheduled faults."""
+    member = embedded.parts.member
+    embedded.interceptor.scheduled.clear()
+    await _set_random_faults(None, 0.0, embedded)
+    await _set_delay(0.0, embedded)
+    await _hold_progress(False, embedded)
+    if not member.is_leader:
+        await leadership.restore_leader(embedded)
+    if member.alarms.get(NOSPACE):
+        await _set_alarm(False, embedded)
+
+
 async def _rpc_names(embedded: EmbeddedMember) -> list[str]:
     return sorted({path.rpartition(b"/")[2].decode() for path in embedded.parts.services.router.methods})
 

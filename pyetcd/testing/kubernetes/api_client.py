@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import threading
 import time
 from collections.abc import Callable
 from difflib import get_close_matches
@@ -12,7 +13,9 @@ from typing import Any, NamedTuple
 from pyetcd.launch.kube_apiserver import KubeAPIServer
 
 WAIT_SECONDS = 60.0
+POLICY_SECONDS = 1.2  # The API server reloads admission policies once a second.
 CRDS = b"/registry/apiextensions.k8s.io/customresourcedefinitions/"
+EVENTS = b"/registry/events/"
 _DISCOVERY = ",".join(
     f"application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList" for version in ("v2", "v2beta1")
 )
@@ -59,6 +62,8 @@ class APIClient:
     def __init__(self, server: KubeAPIServer, has_key: Callable[[bytes], bool]) -> None:
         self._token = server.token
         self._has_key = has_key
+        self._has_caches = "--watch-cache=false" not in server.flags
+        self._lock = threading.Lock()  # An operator's handlers may inject faults from their own threads.
         self._connection = server._connect(WAIT_SECONDS)
         self.close = self._connection.close
 
@@ -67,18 +72,19 @@ class APIClient:
         headers = {"Authorization": f"Bearer {self._token}", "Accept": accept}
         if applied is not None:
             headers["Content-Type"] = "application/apply-patch+yaml"
-        body = None if applied is None else json.dumps(applied, ensure_ascii=False).encode()
+        body = None if applied is None else json.dumps(applied, ensure_ascii=False, default=bytes.decode).encode()
 
         def attempt() -> tuple[int, bytes]:
             self._connection.request("GET" if body is None else "PATCH", path, body, headers)
             response = self._connection.getresponse()
             return response.status, response.read()
 
-        try:
-            return attempt()
-        except (OSError, HTTPException):  # The server closes idle connections. Both requests are safe to repeat.
-            self.close()
-            return attempt()
+        with self._lock:
+            try:
+                return attempt()
+            except (OSError, HTTPException):  # The server closes idle connections. Both requests are safe to repeat.
+                self.close()
+                return attempt()
 
     def resources(self) -> list[Resource]:
         """Return the stored resources, with the preferred group and version first."""
@@ -113,10 +119,21 @@ class APIClient:
         hint = f"Did you mean {similar[0]!r}?" if similar else "Use a name from 'kubectl api-resources'"
         raise ValueError(f"the API server stores no resource named {name!r}. {hint}")
 
+    def has_cache(self, resource: Resource) -> bool:
+        return self._has_caches and resource.prefix != EVENTS
+
     def wait_for_cache(self, resource: Resource, revision: int = 1) -> None:
-        """Wait until the API server's watch cache of ``resource`` is running and has reached ``revision``."""
+        """Wait until the API server's watch cache of ``resource`` is running and has reached ``revision``.
+
+        A cache that cannot start without its conversion webhook serves nothing, so the wait also ends in that case.
+        """
         query = f"resourceVersion={revision}&resourceVersionMatch=NotOlderThan&labelSelector=pyetcd-matches-nothing"
-        wait_until(lambda: self.send(f"{resource.path()}?{query}")[0] == 200, f"the watch cache of {resource.plural}")
+
+        def is_current() -> bool:
+            status, body = self.send(f"{resource.path()}?{query}")
+            return status == 200 or b"conversion webhook" in body
+
+        wait_until(is_current, f"the watch cache of {resource.plural}")
 
     def count_conflicts(self, resource: Resource) -> float:
         """Return how many updates of ``resource`` the API server has answered with status 409."""

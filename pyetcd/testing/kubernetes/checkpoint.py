@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import json
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.mvcc.key_value_codec import create_of, key_of, lease_of, value_of
 from pyetcd.state.mvcc.range_types import Query
 from pyetcd.testing.embedded_member import EmbeddedMember
 from pyetcd.testing.in_process_requests import propose
-from pyetcd.testing.kubernetes.api_client import CRDS
+from pyetcd.testing.kubernetes.api_client import CRDS, Resource
 
 NAMESPACES = b"/registry/namespaces/"
 HEARTBEATS = (b"/registry/leases/kube-system/apiserver-", b"/registry/masterleases/", b"/registry/peerserverleases/")
@@ -35,6 +36,18 @@ def created_since(old: Objects, new: Objects) -> list[bytes]:
     return [
         key for key, kv in new.items() if key not in old or (kv != old[key] and create_of(kv) != create_of(old[key]))
     ]
+
+
+def has_conversion_webhook(objects: Objects, resource: Resource) -> bool:
+    definition = objects.get(CRDS + f"{resource.plural}.{resource.group}".encode())
+    value = value_of(definition) if definition else b""
+    return value.startswith(b"{") and json.loads(value)["spec"].get("conversion", {}).get("strategy") == "Webhook"
+
+
+async def advance_revision(embedded: EmbeddedMember) -> None:
+    """Move the store past the revision at which any watch would resume, without changing an object."""
+    await propose(embedded.parts, "put", rpc.PutRequest(key=b"/pyetcd/tick"))
+    await propose(embedded.parts, "delete_range", rpc.DeleteRangeRequest(key=b"/pyetcd/tick"))
 
 
 async def restore(saved: Objects, current: Objects, embedded: EmbeddedMember) -> dict[bytes, int]:

@@ -9,19 +9,29 @@ import warnings
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
 from functools import partial
+from itertools import pairwise
 from os import PathLike
 from pathlib import Path
 from typing import Self
 
 from pyetcd.launch.kube_apiserver import KubeAPIServer
 from pyetcd.launch.kube_controller_manager import KubeControllerManager
-from pyetcd.launch.program import NotReady
+from pyetcd.launch.program import NotReady, Program
 from pyetcd.state.mvcc.key_value_codec import value_of
 from pyetcd.testing.embedded_member import EmbeddedMember
+from pyetcd.testing.faults.injection_api import end_all_faults
 from pyetcd.testing.in_process_server import Etcd
-from pyetcd.testing.kubernetes.api_client import CRDS, APIClient, Resource, wait_until
-from pyetcd.testing.kubernetes.checkpoint import Objects, created_since, differences, read_objects, restore
-from pyetcd.testing.kubernetes.late_writes import EVENTS, RemovedObjects
+from pyetcd.testing.kubernetes.api_client import CRDS, EVENTS, POLICY_SECONDS, APIClient, Resource, wait_until
+from pyetcd.testing.kubernetes.checkpoint import (
+    Objects,
+    advance_revision,
+    created_since,
+    differences,
+    has_conversion_webhook,
+    read_objects,
+    restore,
+)
+from pyetcd.testing.kubernetes.late_writes import RemovedObjects
 from pyetcd.testing.kubernetes.manifests import apply_manifests, read_manifests
 from pyetcd.testing.kubernetes.resource_faults import ResourceFaults
 
@@ -37,7 +47,6 @@ _MANAGED_OBJECTS = tuple(
     path for name in _NAMESPACES for path in (f"serviceaccounts/{name}/default", f"configmaps/{name}/kube-root-ca.crt")
 )
 _POLICIES = (b"/registry/validatingadmissionpolic", b"/registry/mutatingadmissionpolic")
-_POLICY_SECONDS = 1.2  # The API server reloads admission policies once a second.
 _QUIET_SECONDS = 0.02  # without a write, after which a reset is complete; it doubles after each late write
 _SETTLED_SECONDS = 0.5  # without a write, after which controllers count as idle
 
@@ -77,7 +86,7 @@ class ControlPlane:
     Raises:
         NotReady: If a Kubernetes program is not installed.
         OSError: If a manifest cannot be read.
-        ValueError: If a manifest is invalid.
+        ValueError: If a manifest is invalid, or ``flags`` changes ``--etcd-prefix``.
     """
 
     faults: ResourceFaults
@@ -92,6 +101,7 @@ class ControlPlane:
         controller_manager_flags: Sequence[str] = (),
         etcd: Etcd | None = None,
     ) -> None:
+        _check_prefix(flags)
         command = _find_program("kube-apiserver")
         manager = _find_program("kube-controller-manager") if controller_manager else None
         self._manifests = read_manifests(map(Path, [manifests] if isinstance(manifests, str | PathLike) else manifests))
@@ -189,8 +199,8 @@ class ControlPlane:
         self._check_running()
         if not self.etcd.is_running:
             self.etcd.start()
-        self.etcd._on_member(_clear_request_faults)
-        if self.api_server.process is None or self.api_server.process.poll() is not None:
+        self.etcd._on_member(end_all_faults)
+        if not _is_running(self.api_server):
             self.api_server.start()
         unused = self.faults._end_all()
         undone: set[bytes] = set()
@@ -202,10 +212,10 @@ class ControlPlane:
                 self._undo(current)
                 undone.update(changed)
                 deadline = deadline or time.monotonic() + timeout
-                time.sleep(_POLICY_SECONDS if any(key.startswith(_POLICIES) for key in changed) else quiet)
+                time.sleep(POLICY_SECONDS if any(key.startswith(_POLICIES) for key in changed) else quiet)
                 quiet = min(2 * quiet, _SETTLED_SECONDS)
         finally:
-            if self._manager is not None and self._manager.process is None:
+            if self._manager is not None and not _is_running(self._manager):
                 self._manager.launch()
         for message in unused:
             warnings.warn(message, ControlPlaneWarning, stacklevel=2)
@@ -217,9 +227,17 @@ class ControlPlane:
         if self._removed is not None:
             self._removed.add(value_of(current[key]) for key in created_since(self._saved, current))
         revisions = self.etcd._on_member(partial(restore, self._saved, current))
-        for resource in self._resources:
-            if revision := max((at for key, at in revisions.items() if key.startswith(resource.prefix)), default=0):
-                self._api.wait_for_cache(resource, revision)
+        changed = {
+            resource: revision
+            for resource in self._resources
+            if (revision := max((at for key, at in revisions.items() if key.startswith(resource.prefix)), default=0))
+        }
+        if any(has_conversion_webhook(self._saved, resource) for resource in changed):
+            # If the webhook has stopped, a cache keeps retrying an event. A compaction makes that cache list again.
+            self.etcd._on_member(advance_revision)
+            self.etcd.faults.compact()
+        for resource, revision in changed.items():
+            self._api.wait_for_cache(resource, revision)
         if any(key.startswith(CRDS) for key in revisions):
             wait_until(lambda: set(self._api.resources()) == set(self._resources), "discovery to match the checkpoint")
 
@@ -256,8 +274,15 @@ class ControlPlane:
             raise RuntimeError("the control plane is not running in this process; start it first")
 
 
-async def _clear_request_faults(embedded: EmbeddedMember) -> None:
-    embedded.interceptor.scheduled.clear()
+def _is_running(program: Program) -> bool:
+    return program.process is not None and program.process.poll() is None
+
+
+def _check_prefix(flags: Sequence[str]) -> None:
+    words = [word for flag in flags for word in flag.split("=", 1)]
+    for name, value in pairwise(words):
+        if name == "--etcd-prefix" and value.strip("/") != "registry":
+            raise ValueError(f"a control plane can only reset objects under /registry. Remove --etcd-prefix={value}")
 
 
 def _find_program(name: str) -> str:

@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 from pyetcd.pb.nesting_limit import submessages
 from pyetcd.state.mvcc.store import Store
+from pyetcd.testing.kubernetes.api_client import EVENTS
 from pyetcd.testing.kubernetes.checkpoint import NAMESPACES
 
-EVENTS = b"/registry/events/"
 _PROTOBUF = b"k8s\0"
 _UID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 

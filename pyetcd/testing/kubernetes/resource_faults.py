@@ -18,8 +18,8 @@ from pyetcd.testing.faults.injection_api import ActiveFault
 from pyetcd.testing.in_process_requests import propose
 from pyetcd.testing.in_process_server import Etcd
 from pyetcd.testing.kubernetes.api_client import APIClient, Resource, wait_until
-from pyetcd.testing.kubernetes.checkpoint import HEARTBEATS
-from pyetcd.testing.kubernetes.late_writes import EVENTS, RemovedObjects
+from pyetcd.testing.kubernetes.checkpoint import HEARTBEATS, advance_revision
+from pyetcd.testing.kubernetes.late_writes import RemovedObjects
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Start
 
@@ -121,7 +121,7 @@ class ResourceFaults:
         """
         found = self._api.find(resource)
         self._wait_for_watcher(found)
-        self._etcd._on_member(partial(_expire, found.prefix))
+        self._etcd._on_member(partial(_expire, found.prefix, self._api.has_cache(found)))
         self._wait_for_watcher(found)
 
     def _plan(self, effect: _Effect, resource: str, namespace: str | None, name: str | None, nth: int) -> None:
@@ -143,7 +143,7 @@ class ResourceFaults:
         async def is_watched(embedded: EmbeddedMember) -> bool:
             return any(each.state is not WatcherState.UNSYNCED for each in _watchers(embedded, resource.prefix))
 
-        if resource.prefix != EVENTS:  # Events have no watch cache.
+        if self._api.has_cache(resource):
             self._api.wait_for_cache(resource)
             wait_until(partial(self._etcd._on_member, is_watched), f"the API server to watch {resource.plural}")
             self._api.wait_for_cache(resource)
@@ -237,13 +237,12 @@ async def _resume(prefix: bytes, embedded: EmbeddedMember) -> None:
             hub.catch_up.add(watcher, urgent=True)
 
 
-async def _expire(prefix: bytes, embedded: EmbeddedMember) -> None:
+async def _expire(prefix: bytes, has_cache: bool, embedded: EmbeddedMember) -> None:
     hub = embedded.parts.member.hub
-    # The rebuilt watch cache, or the compaction of Events, must be newer than every client's resourceVersion.
+    # The rebuilt watch cache, or else the compaction, must be newer than every client's resourceVersion.
     _pause(embedded, prefix)
-    await propose(embedded.parts, "put", rpc.PutRequest(key=b"/pyetcd/tick"))
-    await propose(embedded.parts, "delete_range", rpc.DeleteRangeRequest(key=b"/pyetcd/tick"))
-    if prefix == EVENTS:
+    await advance_revision(embedded)
+    if not has_cache:
         await propose(embedded.parts, "compaction", rpc.CompactionRequest(revision=hub.store.revision))
     for watcher in _watchers(embedded, prefix):
         hub.detach(watcher)

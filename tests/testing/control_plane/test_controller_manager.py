@@ -52,3 +52,11 @@ def test_deleted_deployment_of_the_checkpoint_returns_with_its_pods(plane, api):
         eventually(lambda: not pods())
         plane.reset()
         assert pods() == saved
+
+
+def test_reset_restarts_a_controller_manager_that_crashed(plane, api):
+    plane._manager.process.kill()
+    plane._manager.process.wait()
+    plane.reset()
+    create(api, manifest("Deployment", "apps/v1", spec=WORKLOAD))
+    assert eventually(lambda: names(api("Pod")))

@@ -1,13 +1,15 @@
 """After a reset, the API server serves the state of the checkpoint."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
+import yaml
 
 from pyetcd.launch.ports import free_port
-from pyetcd.testing import ResetFailed
+from pyetcd.testing import ControlPlane, ResetFailed
 from tests.clusters.cluster import eventually
-from tests.testing.control_plane.planes import CRD_FILE, create, manifest, names, twenty_objects
+from tests.testing.control_plane.planes import CRD_FILE, create, manifest, names, new_plane, twenty_objects
 
 ADMISSION = "admissionregistration.k8s.io/v1"
 RULES = [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}]
@@ -103,6 +105,56 @@ def test_event_can_be_created_after_the_clock_has_expired_an_earlier_event(plane
         create(api, manifest("Event", involvedObject={"namespace": "default"}))
         plane.etcd.advance(7200)
         assert names(api("Event")) == []
+
+
+def load_objects(plane, folder, *objects):
+    (folder / "objects.yaml").write_text(yaml.safe_dump_all(objects))
+    plane.load(folder)
+
+
+def test_directory_with_kustomize_files_and_a_binary_scalar_loads(plane, api, tmp_path):
+    (tmp_path / "kustomization.yaml").write_text("resources: [objects.yaml]")
+    (tmp_path / "kustomizeconfig.yaml").write_text("nameReference: []")
+    load_objects(plane, tmp_path, manifest("ConfigMap", data={"a": b"text"}))
+    assert api("ConfigMap").get("a", "default").data.a == "text"
+
+
+def test_crd_whose_kind_is_taken_is_reported_with_the_reason(plane, tmp_path):
+    with pytest.raises(ValueError, match=r"objects\.yaml.*already in use"):
+        load_objects(plane, tmp_path, yaml.safe_load(CRD_FILE.read_text().replace("greetings", "others")))
+
+
+@pytest.mark.all
+def test_loading_an_admission_policy_waits_for_the_next_policy_reload(plane, tmp_path, monkeypatch):
+    pauses = []
+    monkeypatch.setattr("pyetcd.testing.kubernetes.manifests.time", SimpleNamespace(sleep=pauses.append))
+    binding = {"policyName": "a", "validationActions": ["Deny"]}
+    load_objects(plane, tmp_path, manifest("ValidatingAdmissionPolicyBinding", ADMISSION, spec=binding))
+    assert sum(pauses) > 1
+
+
+@pytest.mark.all
+def test_reset_removes_custom_objects_while_their_conversion_webhook_is_down(tmp_path):
+    definition = yaml.safe_load(CRD_FILE.read_text().replace("example.org", "example.net"))
+    spec = definition["spec"]
+    spec["versions"].append(spec["versions"][0] | {"name": "v2", "storage": False})
+    hook = {"conversionReviewVersions": ["v1"], "clientConfig": {"url": f"https://127.0.0.1:{free_port()}"}}
+    spec["conversion"] = {"strategy": "Webhook", "webhook": hook}
+    with new_plane() as plane:
+        load_objects(plane, tmp_path, definition)
+        for kept in ([], ["kept"]):
+            load_objects(plane, tmp_path, *(manifest("Greeting", "example.net/v1", name) for name in kept))
+            plane.checkpoint()
+            load_objects(plane, tmp_path, manifest("Greeting", "example.net/v1"))
+            plane.reset()
+            cached = json.loads(plane.api_server.get("/apis/example.net/v1/greetings?resourceVersion=0")[1])
+            assert [each["metadata"]["name"] for each in cached["items"]] == kept
+
+
+@pytest.mark.parametrize("flags", [["--etcd-prefix=/other"], ["--etcd-prefix", "/other"]])
+def test_other_etcd_prefix_is_rejected(flags):
+    with pytest.raises(ValueError, match="Remove --etcd-prefix=/other"):
+        ControlPlane(flags=flags)
 
 
 @pytest.mark.all

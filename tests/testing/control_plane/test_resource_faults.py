@@ -1,12 +1,14 @@
 """Each fault has its documented effect on the official Kubernetes client."""
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 
 from pyetcd.errors import Timeout
 from pyetcd.testing import ControlPlaneWarning
-from tests.testing.control_plane.planes import create, manifest, names
+from tests.clusters.cluster import eventually
+from tests.testing.control_plane.planes import connect, create, manifest, names, new_plane
 
 pytestmark = [pytest.mark.all, pytest.mark.filterwarnings("error::pyetcd.testing.ControlPlaneWarning")]
 SAMPLES = {
@@ -126,3 +128,26 @@ def test_faults_of_the_store_fail_writes_or_go_unnoticed(plane, api):
     plane.etcd.faults.refuse(Timeout(), "Put")
     plane.etcd.faults.compact()
     assert status(create, api, manifest("ConfigMap")) == 200
+
+
+@pytest.mark.parametrize(
+    ("fault", "arguments"), [("full_disk", ()), ("no_leader", ()), ("slow_disk", (8,)), ("at_random", (1, 1.0))]
+)
+def test_reset_ends_an_active_fault_of_the_store(plane, api, fault, arguments):
+    create(api, manifest("ConfigMap"))
+    with getattr(plane.etcd.faults, fault)(*arguments):
+        plane.reset()
+        assert eventually(lambda: status(create, api, manifest("ConfigMap")) == 200)
+
+
+def test_faults_that_several_threads_inject_all_fire(plane, api):
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(plane.faults.fail_write, ["configmaps"] * 4))
+    assert [status(create, api, manifest("ConfigMap")) for _ in range(5)] == [500] * 4 + [200]
+
+
+def test_watch_expires_if_the_watch_cache_is_disabled():
+    with new_plane(flags=["--watch-cache=false"]) as plane, connect(plane) as api:
+        version = create(api, manifest("ConfigMap")).metadata.resourceVersion
+        plane.faults.expire_watches("configmaps")
+        assert status(list, api("ConfigMap").watch("default", resource_version=version, timeout=60)) == 410
