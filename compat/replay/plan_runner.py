@@ -26,7 +26,7 @@ from .verdict_counts import Results
 from .watches import WatchReplayer
 from .writes_from_watch_events import rebuild
 
-DRAIN_INTERVAL = 16
+DRAIN_INTERVAL = 64
 """The number of steps or rebuilt revisions after which the watch events that have arrived are compared."""
 
 

@@ -56,6 +56,8 @@ class RequestReplayer:
         Return whether the server can now give the recorded response. The result is False if a lease has different keys
         than in the recording, or if a lock has a different holder.
         """
+        if exchange.rpc == "KV.Range" or (exchange.rpc == "KV.Put" and not exchange.request.lease):
+            return True
         leases, is_success = infer_cluster_state.leases_of(exchange), exchange.response is not None
         if infer_cluster_state.reports_missing_lease(exchange) or (exchange.rpc == "Lease.LeaseGrant" and is_success):
             return self._leases.revoke_if_empty(leases)

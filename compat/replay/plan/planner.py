@@ -23,6 +23,7 @@ from .steps import Compaction, Delivery, ReplayPosition, Skipped, Step, read_pos
 from .watch_ordering import WatchOrdering
 
 V2_API = Difference("API version", "v2", "v3 only (pyetcd and etcd 3.6 or later have no v2 API)")
+BATCH_BYTES = 1 << 16
 SCHEMA = """
 CREATE TABLE steps (revision INTEGER, phase INTEGER, time REAL, action BLOB);
 CREATE TABLE deliveries (stream INTEGER, watcher INTEGER, body BLOB);
@@ -78,8 +79,13 @@ class Plan:
         database.executescript(INDEXES)
 
     def steps(self) -> Iterator[Step]:
+        batch, size = [], 0  # Decoding in batches is cheaper, because waiting for the server evicts the CPU caches.
         for *position, action in self._database.execute("SELECT * FROM steps ORDER BY revision, phase, time"):
-            yield Step(ReplayPosition(*position), pickle.loads(action))
+            batch.append(Step(ReplayPosition(*position), pickle.loads(action)))
+            if (size := size + len(action)) >= BATCH_BYTES:
+                yield from batch
+                batch, size = [], 0
+        yield from batch
 
     def recorded_events(self, stream: int, watcher: int) -> Iterator[Event]:
         """Yield the events that a watcher received, regardless of how they were batched."""
