@@ -69,7 +69,8 @@ async def measure(cluster, leases, streams):
             await clients
     return (
         f"{leases - remaining} of {leases} leases expired; {len(latencies)} renewals, the slowest in "
-        f"{max(latencies, default=float('inf')):.1f} s; follower: {usage}, {sum(follower.cpu_times()[:2]):.1f} s of CPU time"
+        f"{max(latencies, default=float('inf')):.1f} s; "
+        f"follower: {usage}, {sum(follower.cpu_times()[:2]):.1f} s of CPU time"
     )
 
 
