@@ -32,6 +32,8 @@ MEMBER_FIELDS = {
     ),
 }
 """The fields that describe a particular member or cluster, and are therefore not compared."""
+REQUIRED_FIELDS = frozenset({"cluster_id", "member_id", "members", "leader", "version"})
+"""The member fields that clients rely on. They may have any value, but must not be empty."""
 ADDED_IN_3_6 = {"Maintenance.Status": {"dbSizeQuota", "downgradeInfo"}, "Maintenance.HashKV": {"hash_revision"}}
 
 
@@ -75,25 +77,35 @@ def normalize(name: str, recorded: Any, actual: Any, revision: int) -> None:
         revision: The revision that the header of ``actual`` is expected to have. It replaces a nonzero revision in the
             header of ``recorded``.
     """
-    for response in (recorded, actual):
-        if hasattr(response, "header"):
-            response.header.cluster_id = response.header.member_id = response.header.raft_term = 0
-        for field in MEMBER_FIELDS.get(name, ()):
-            response.ClearField(field)
-    if hasattr(recorded, "header") and recorded.header.revision:  # An inexact header can have a neighboring revision.
-        recorded.header.revision = revision
+    if hasattr(recorded, "header"):
+        old, new = recorded.header, actual.header
+        old.raft_term = new.raft_term = 0
+        _clear_member_fields(old, new, ("cluster_id", "member_id"))
+        if old.revision:  # An inexact header can have a neighboring revision.
+            old.revision = revision
+    _clear_member_fields(recorded, actual, MEMBER_FIELDS.get(name, ()))
     if name.startswith("Lease."):
         _normalize_lease(name, recorded, actual)
     elif name == "Auth.Authenticate" and actual.token:
         actual.token = REDACTED
 
 
+def _clear_member_fields(recorded: Any, actual: Any, fields: tuple[str, ...]) -> None:
+    for field in fields:
+        if getattr(actual, field) or field not in REQUIRED_FIELDS:
+            recorded.ClearField(field)
+            actual.ClearField(field)
+
+
 def _normalize_lease(name: str, recorded: Any, actual: Any) -> None:
+    # The remaining time depends on the clock, and a new leader extends it beyond the granted TTL.
+    is_plausible = name == "Lease.LeaseTimeToLive" and 0 < actual.TTL <= 2 * actual.grantedTTL
     for field in ("TTL", "grantedTTL"):
         if getattr(recorded, field, 0) < EXTRA_TTL <= getattr(actual, field, 0):
             setattr(actual, field, getattr(actual, field) - EXTRA_TTL)
     if name == "Lease.LeaseTimeToLive" and recorded.grantedTTL:
-        actual.TTL = recorded.TTL  # The remaining time depends on the clock.
+        if is_plausible or not actual.grantedTTL:
+            actual.TTL = recorded.TTL
         for response in (recorded, actual):
             response.keys.sort()
     elif name == "Lease.LeaseLeases":

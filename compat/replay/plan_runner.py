@@ -186,7 +186,9 @@ class PlanRunner:
                 "The hashes of the final data could not be compared, because the server under test returned no hash, "
                 "reported a different compact revision, or rejected a write."
             )
-        elif actual.hash != recorded.hash:
+            return
+        self._results.has_compared_hash = True
+        if actual.hash != recorded.hash:
             found = [Difference("hash", str(recorded.hash), str(actual.hash))]
             self._results.add_differences(
                 ClientIdentity("(final data)"), "Maintenance.HashKV", found, recorded.revision, b""

@@ -238,8 +238,9 @@ class RequestReplayer:
             return None if getattr(actual, min(fields)) else UNHEALTHY
         if name == "Lease.LeaseLeases" and fields <= {"leases", "leases.ID"}:
             return RACED_WITH_LEASE if {lease.ID for lease in actual.leases} == self._leases.ttls.keys() else None
-        if name in ("Lease.LeaseKeepAlive", "Lease.LeaseTimeToLive") and fields <= {"TTL", "grantedTTL"}:
-            ttl = getattr(actual, "grantedTTL", actual.TTL)  # A client can reuse the ID of a lease with another TTL.
+        granted = {"Lease.LeaseKeepAlive": "TTL", "Lease.LeaseTimeToLive": "grantedTTL"}.get(name, "")
+        if granted in fields and fields <= {"TTL", "grantedTTL"}:
+            ttl = getattr(actual, granted)  # A client can reuse the ID of a lease with another TTL.
             return RACED_WITH_LEASE if ttl == self._leases.ttls.get(exchange.request.ID) else None
         if name == "Lease.LeaseTimeToLive" and fields == {"keys"} and self._overlaps_write(call):
             return RACED_WITH_WRITE

@@ -60,6 +60,7 @@ class Results:
         rebuilt: The number of revisions that the replay reconstructed from recorded watch events. The replay
             reconstructs a revision if no replayed request creates that revision.
         has_unchecked_puts: Whether a reconstructed revision has a put, which a lease expiry cannot explain.
+        has_compared_hash: Whether the hash of the final data was compared.
         undecoded: The number of requests or connections that the recorder could not decode, by reason.
         baseline: The accepted differences. They count as "different", but are not listed in ``differences``.
         problems: The reasons why the replay is incomplete.
@@ -68,7 +69,7 @@ class Results:
 
     def __init__(self, baseline: Baseline | None = None) -> None:
         self.baseline = baseline or Baseline()
-        self.has_unchecked_puts = False
+        self.has_unchecked_puts = self.has_compared_hash = False
         self.undecoded: Counter[str] = Counter()
         self.verdicts: defaultdict[tuple[ClientIdentity, str], Counter[str]] = defaultdict(Counter)
         self.differences: dict[tuple[ClientIdentity, str, str], DifferenceGroup] = {}
@@ -132,7 +133,8 @@ class Results:
         return {name for (_, name), counts in self.verdicts.items() if counts[SAME] or counts[DIFFERENT]}
 
     def was_tested(self, name: str) -> bool:
-        return not self.problems and name in self.compared_rpcs()
+        is_final_hash = name == "Maintenance.HashKV" and self.has_compared_hash
+        return not self.problems and (is_final_hash or name in self.compared_rpcs())
 
     def fixed(self) -> list[Entry]:
         return self.baseline.fixed(self.was_tested)

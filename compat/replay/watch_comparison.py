@@ -1,6 +1,7 @@
 """Compares a watcher's recorded events with the events from the server under test.
 
-The comparison ignores how the events are grouped into responses. This module does no I/O.
+The comparison ignores how the events are grouped into responses, as long as each revision stays together. This module
+does no I/O.
 """
 
 from __future__ import annotations
@@ -69,6 +70,8 @@ class WatchComparison:
         if not request.start_revision and first <= state.revision:
             request.start_revision = first
         self._latest = request.start_revision or state.revision + 1
+        self._reads_history = self._latest <= state.revision
+        self._complete_through = 0  # The server under test has declared that it sent all events up to this revision.
         self._starts_compacted = self._awaits_cancel = 0 < request.start_revision < state.compacted
 
     @property
@@ -91,6 +94,25 @@ class WatchComparison:
     def add(self, differences: list[Difference]) -> None:
         for each in differences:
             self._differences.setdefault(each.path, each)
+
+    def receive_response(self, response: rpc.WatchResponse) -> None:
+        """Compare the events of a response, and check the guarantees that let a client resume a watch."""
+        self.compact_revision = self.compact_revision or response.compact_revision
+        events, revision = response.events, response.header.revision
+        if not events:
+            if not (response.canceled or response.compact_revision):
+                self._complete_through = revision
+            return
+        last = events[-1].kv.mod_revision
+        if revision < last:
+            self.add([Difference("header.revision", f"at least {last}", str(revision))])
+        if events[0].kv.mod_revision <= self._complete_through:
+            expected = "no event after the response or progress notification that completed its revision"
+            self.add([Difference("events (late)", expected, _describe(events[0]))])
+        if not (response.fragment and self.request.fragment):
+            self._complete_through = last
+        for event in events:
+            self.receive(event)
 
     def receive(self, event: Event) -> None:
         self._mark_missing_through(event.kv.mod_revision - 1)
@@ -140,7 +162,8 @@ class WatchComparison:
         if recorded != actual:
             start, compacted = self.request.start_revision, self._state.compacted
             # Either a compaction of the replay canceled the watcher, or only the recorded watcher was overtaken.
-            if (0 < start < actual <= compacted) if actual else not self._starts_compacted:
+            may_lag = recorded or self._first_extra is not None or (self._reads_history and not self.compared)
+            if (may_lag and 0 < start < actual <= compacted) if actual else not self._starts_compacted:
                 self.undecided = OVERTAKEN
             else:
                 self.add([Difference("compact_revision", str(recorded), str(actual))])

@@ -28,6 +28,7 @@ TIMEOUT_SECONDS = 10.0
 SHORT_TIMEOUT_SECONDS = 1.0  # after the candidate has failed to send something once
 RETRY_SECONDS = 0.03
 SYNC_SECONDS = 0.25  # etcd sends history every 100 ms.
+CROWDED_STREAM = 16  # This many watchers can fill etcd's buffer for a stream, and then they fall behind.
 NO_PROGRESS = Undecided("a watcher was created or canceled at about the same time as the progress request")
 NOT_CREATED = Undecided("the server under test did not create the watcher")
 
@@ -44,6 +45,7 @@ class _Watcher:
 @dataclass(slots=True)
 class _Stream:
     call: Call
+    token: str
     origin: Origin
     has_identity: bool  # whether the stream was opened as its recorded user
     watchers: dict[int, _Watcher] = field(default_factory=dict)  # by the number in the plan
@@ -60,18 +62,25 @@ class _Stream:
             if not response.canceled:
                 self.by_id[response.watch_id] = self.creating
             self.creating.created, self.creating = response, None
+        elif response.created:
+            self._report(Difference("created", "one response for each create request", "an additional response"))
         elif watcher := self.by_id.get(response.watch_id):
-            for event in response.events:
-                watcher.comparison.receive(event)
-            watcher.comparison.compact_revision = watcher.comparison.compact_revision or response.compact_revision
+            watcher.comparison.receive_response(response)
             if response.canceled and not response.compact_revision:
                 watcher.is_canceled = True
                 if response.cancel_reason or not watcher.is_cancel_sent:
                     actual = f"canceled by the server: {display_text(response.cancel_reason) or 'no reason'}"
                     watcher.comparison.add([Difference("canceled", "not canceled by the server", actual)])
+        elif response.events:
+            self._report(Difference("watch_id", "the ID of a running watcher", str(response.watch_id)))
         elif response.watch_id == ALL_WATCHERS:
             self.progress = response.header.revision
         return bool(response.events)
+
+    def _report(self, difference: Difference) -> None:
+        """Attribute a response that belongs to no watcher to the stream's oldest watcher."""
+        if watcher := next(iter(self.watchers.values()), None):
+            watcher.comparison.add([difference])
 
     def drain(self) -> None:
         while self.call.messages:
@@ -132,6 +141,7 @@ class WatchReplayer:
         for stream in self._streams.values():
             for watcher in stream.by_id.values():
                 self._catch_up(stream, watcher)
+            stream.may_lag |= len(stream.by_id) >= CROWDED_STREAM
             if stream.may_lag and stream.by_id and self._can_report_progress(stream):
                 self._request_progress(stream)
             elif stream.may_lag and stream.by_id and not has_waited:
@@ -155,7 +165,7 @@ class WatchReplayer:
         if action.stream not in self._streams:
             user = user_of(call.origin)
             has_identity = not user or (self._candidate.has_auth and self._candidate.can_act_as(user))
-            self._streams[action.stream] = _Stream(self._candidate.open_watch(user), call.origin, has_identity)
+            self._streams[action.stream] = _Stream(*self._candidate.open_watch(user), call.origin, has_identity)
         stream, recorded = self._streams[action.stream], rpc.WatchResponse.FromString(call.response)
         request = rpc.WatchRequest.FromString(call.request)
         create, events = request.create_request, self._plan.recorded_events(action.stream, action.watcher)
@@ -184,6 +194,7 @@ class WatchReplayer:
             return
         # The stream keeps its first token, whereas a client certificate is checked again for each watcher.
         is_stale = any(text in actual.cancel_reason for text in infer_cluster_state.STALE_TOKEN)
+        is_stale = is_stale and not self._candidate.is_token_current(user_of(stream.origin), stream.token)
         is_denied = infer_cluster_state.is_auth_error(recorded.cancel_reason + actual.cancel_reason)
         if is_stale or (is_denied and not (self._is_auth_certain(call) and stream.has_identity)):
             watcher.comparison.undecided = AUTH_UNKNOWN
@@ -192,6 +203,7 @@ class WatchReplayer:
 
     def _end(self, end: EndWatcher) -> None:
         stream = self._streams[end.stream]
+        stream.may_lag |= len(stream.by_id) >= CROWDED_STREAM
         watcher = stream.watchers[end.watcher]
         is_running = watcher.created is not None and not watcher.created.canceled
         if is_running:

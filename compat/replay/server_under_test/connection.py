@@ -96,8 +96,15 @@ class Candidate:
             )
         return int(outcome.response.header.revision)
 
-    def open_watch(self, user: str) -> Call:
-        return self._open("Watch.Watch", self._token(user))
+    def open_watch(self, user: str) -> tuple[Call, str]:
+        """Open a watch stream as ``user``, and return the stream with its auth token."""
+        token = self._token(user)
+        return self._open("Watch.Watch", token), token
+
+    def is_token_current(self, user: str, token: str) -> bool:
+        """Return whether ``token`` has not expired, and no change to users or roles has followed its login."""
+        self.send("KV.Range", rpc.RangeRequest(key=b"\0", count_only=True).SerializeToString(), user)
+        return token == self._token(user)
 
     def can_act_as(self, user: str) -> bool:
         return not (self.has_auth and user) or bool(self._token(user))

@@ -163,3 +163,42 @@ def test_replay_does_not_merge_deletions_that_are_out_of_key_order_or_separated_
     """Replay rebuilds a transaction from the recorded watch events and must produce the same events."""
     events = [delete(b"a", 11), delete(b"c", 11), put(b"b", 11), delete(b"e", 11), delete(b"d", 11)]
     assert rebuilt(events, [b"a", b"c", b"d", b"e"]) == [(b"a", b""), (b"c", b""), (b"b",), (b"e", b""), (b"d", b"")]
+
+
+@pytest.mark.parametrize(
+    ("name", "recorded", "field"),
+    [
+        ("KV.Put", rpc.PutResponse(header={"cluster_id": 1}), "header.cluster_id"),
+        ("Cluster.MemberList", rpc.MemberListResponse(members=[{"ID": 1}]), "members"),
+        ("Maintenance.Status", rpc.StatusResponse(leader=1), "leader"),
+    ],
+)
+def test_member_field_differs_if_the_server_under_test_leaves_it_empty(name, recorded, field) -> None:
+    assert [each[0] for each in differences(name, recorded, type(recorded)())] == [field]
+
+
+SAME_REVISION = [A, put(b"b", 11)]
+
+
+@pytest.mark.parametrize(
+    ("responses", "expected"),
+    [
+        ([{"events": SAME_REVISION}, {}], []),
+        ([{"events": [A], "fragment": True}, {"events": SAME_REVISION[1:]}], []),
+        ([{"events": [A]}, {"events": SAME_REVISION[1:]}], ["events (late)"]),
+        ([{}, {"events": SAME_REVISION}], ["events (late)"]),
+        ([{"events": SAME_REVISION, "header": {"revision": 10}}], ["header.revision"]),
+    ],
+)
+def test_watch_response_differs_if_a_client_would_resume_at_the_wrong_revision(responses, expected) -> None:
+    comparison = watcher(SAME_REVISION, [], fragment=True)
+    for response in responses:
+        comparison.receive_response(rpc.WatchResponse(**{"header": {"revision": 11}, **response}))
+    assert fields(comparison.verdict(END)) == expected
+
+
+def test_compaction_that_cancels_an_up_to_date_watcher_is_a_difference() -> None:
+    state = ReplayState(10)
+    comparison = watcher([A], [A], state, start_revision=11)
+    state.revision = state.compacted = comparison.compact_revision = 12
+    assert fields(comparison.verdict(END)) == ["compact_revision"]

@@ -82,6 +82,9 @@ def recording(tmp_path_factory):
         ("canceled-watchers", "Watch.Watch canceled"),
         ("failed-watch-streams", "Watch.Watch status"),
         ("long-minimum-ttl", "Lease.LeaseGrant TTL"),
+        ("no-remaining-ttl", "Lease.LeaseTimeToLive TTL"),
+        ("stray-events", "Watch.Watch watch_id"),
+        ("rejected-watch-token", "Watch.Watch cancel_reason"),
     ],
 )
 def test_replay_reports_a_planted_bug(recording, bug, expected):
@@ -94,8 +97,26 @@ def test_replay_with_a_baseline_fails_only_for_a_new_difference_and_reports_a_fi
     path = tmp_path / "baseline"
     assert replay(recording, planted("no-lease-id"), f"--write-baseline={path}")[0] == 1
     assert replay(recording, planted("no-lease-id"), f"--baseline={path}")[0] == 0
+    path.write_text(path.read_text() + '{"where": "Maintenance.HashKV", "field": "hash"}\n')
     status, report = replay(recording, planted("no-watch-filters"), f"--baseline={path}")
-    assert (status, [each["field"] for each in report["fixed"]]) == (1, ["ID"])
+    assert (status, [each["field"] for each in report["fixed"]]) == (1, ["ID", "hash"])
+
+
+@pytest.mark.all
+def test_compaction_after_an_event_for_many_watchers_of_one_stream_is_not_a_difference(tmp_path):
+    with (
+        Server(UPSTREAM_ETCD, tmp_path / "source") as source,
+        RecordingProxy(tmp_path, [source.endpoint]) as proxy,
+        closing(RawClient(proxy.endpoint)) as client,
+    ):
+        stream = client.watch()
+        watchers = [stream.create(key=b"k") for _ in range(1000)]
+        client("KV.Put", key=b"k")
+        assert all(stream.receive().events for _ in watchers)
+        revisions = [client("KV.Put", key=b"other").header.revision for _ in range(3)]
+        client("KV.Compact", revision=revisions[-1])
+        assert proxy.stop() == 0
+    assert differing_fields(replay(proxy.directory, f"--server={UPSTREAM_ETCD[0]}")[1]) == set()
 
 
 @pytest.mark.all

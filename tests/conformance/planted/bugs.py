@@ -81,6 +81,16 @@ def fail_stream(response, _):
     return [response, grpc.StatusCode.INTERNAL]
 
 
+def stray_events(response, _):
+    stray = rpc.WatchResponse(header=response.header, watch_id=1000, events=response.events)
+    return [stray, response] if response.events else None
+
+
+def reject_token(response, _):
+    if response.created:
+        response.canceled, response.cancel_reason = True, "etcdserver: invalid auth token"
+
+
 def as_text(value):
     return value.decode(errors="replace").encode()
 
@@ -112,6 +122,9 @@ BUGS = {
     "repeated-events": Planted(Bug(WATCH, response=repeat_events), "watch/events", "watch", True),
     "canceled-watchers": Planted(Bug(WATCH, response=cancel_watcher), "watch/events", "watch", True),
     "failed-watch-streams": Planted(Bug(WATCH, response=fail_stream), "watch/events", "watch", True),
+    "stray-events": Planted(Bug(WATCH, response=stray_events), "watch/events", "watch", True),
+    "rejected-watch-token": Planted(Bug(WATCH, response=reject_token), "watch/events", "watch", True),
+    "no-remaining-ttl": Planted(returns("Lease.LeaseTimeToLive", "TTL"), "lease/time_to_live"),
     "no-lease-id": Planted(Bug(GRANT, response=echo_lease_id), "lease/grant", "lease_id"),
     "long-minimum-ttl": Planted(Bug(GRANT, request=edit("TTL", lambda ttl: max(ttl, 900))), "lease/grant", "expiry"),
     "no-renewed-ttl": Planted(returns("Lease.LeaseKeepAlive", "TTL"), "lease/keep_alive"),

@@ -73,6 +73,7 @@ def _use_auth(client):
     client("Auth.AuthEnable")
     client.log_in("reader", "secret")
     client("KV.Range", **ITEMS)
+    client.watch().create(**ITEMS)
     client.error("KV.Range", key=b"/other")
     client.error("KV.Put", key=b"/items/a")
     client.log_in("root", "secret")
