@@ -23,7 +23,7 @@ from .history import Operation, WatchHistory
 from .kubernetes_workload import KubernetesClient, kubernetes_watchers
 from .linearizability import find_violation
 from .watch_checker import GUARANTEES, RevisionLog, check_watch, find_log_inconsistency
-from .workload import CALL_SECONDS, Client, FailoverClient, Watcher, WorkloadConfig, read_log
+from .workload import CALL_SECONDS, FailoverClient, TransactionClient, Watcher, WorkloadConfig, read_log
 
 PUTS = ('fill 0..9 KV.Put key: "stress/{i}"', 'KV.Put key: "stress-over"')
 """The writes of the workload as steps, so that the cleanup of an external server knows which keys to delete."""
@@ -107,7 +107,7 @@ def run_workload(
         return FailoverClient(addresses, credentials, first)
 
     run = Run(current_revision(members(), load), kubernetes=load.kubernetes)
-    kind = KubernetesClient if load.kubernetes else Client
+    kind = KubernetesClient if load.kubernetes else TransactionClient
     stop, end, last = threading.Event(), threading.Event(), [0]
     callers = [kind(number, members(number), load) for number in range(load.clients)]
     run.watches = (kubernetes_watchers if load.kubernetes else default_watchers)(load, run.start + 1)
@@ -130,6 +130,9 @@ def run_workload(
     end.set()
     for thread in watching:
         thread.join(30)
+    if run.start + 1 in run.log:  # The whole history still exists, so no compaction excuses a gap.
+        for watch in run.watches:
+            watch.compacted_ranges.clear()
     run.history = sorted((one for caller in callers for one in caller.history), key=lambda one: one.start)
     return run
 

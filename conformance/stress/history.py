@@ -7,6 +7,10 @@ from dataclasses import dataclass, field
 NEVER = float("inf")
 
 
+def transaction_keys(key: bytes) -> tuple[bytes, bytes]:
+    return key, key + b"+"
+
+
 def format_bytes(data: bytes) -> str:
     """Format a key or a value for display, without the trailing dots that the workload adds to enlarge values."""
     return repr(data.rstrip(b".").decode("utf-8", "backslashreplace"))
@@ -27,11 +31,13 @@ class Pair:
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One recorded client request and its result. ``kind`` is put, get, delete, cas (compare-and-swap) or list.
+    """One recorded client request and its result. ``kind`` is put, get, delete, cas, txn or list.
+
+    A cas is a compare-and-swap. A txn writes ``value`` to two keys in one revision.
 
     ``result`` is None if the outcome is unknown. Otherwise it depends on the kind:
 
-    - put: (revision,)
+    - put, txn: (revision,)
     - delete: (revision, deleted)
     - get: (revision, Pair or None)
     - cas: (revision, succeeded)
@@ -47,10 +53,14 @@ class Operation:
     expected: int = 0
     result: tuple[object, ...] | None = None
 
+    @property
+    def keys(self) -> tuple[bytes, ...]:
+        return transaction_keys(self.key) if self.kind == "txn" else (self.key,)
+
     def __str__(self) -> str:
         what = "all keys" if self.kind == "list" else format_bytes(self.key)
         response = f"response at revision {self.result[0]}" if self.result else "no response"
-        result = f" with {self.result[1]}" if self.result and self.kind != "put" else ""
+        result = f" with {self.result[1]}" if self.result and len(self.result) > 1 else ""
         return f"client {self.client}'s {self.kind} of {what} ({response}{result})"
 
 
@@ -102,6 +112,7 @@ class WatchHistory:
     compacted_ranges: list[range] = field(default_factory=list)
     resumed: int = 0  # how often the watch was canceled and resumed at the next revision
     complete: bool = False  # a progress response confirmed all events up to the last revision
+    misrouted: int = 0  # the number of events that arrived with another watch ID
 
     def matches(self, event: ObservedEvent) -> bool:
         inside = (

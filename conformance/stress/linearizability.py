@@ -27,7 +27,7 @@ def find_violation(history: list[Operation], log: RevisionLog) -> str:
     for revision in sorted({*by_revision, *log}):
         at_revision = by_revision.get(revision, [])
         for event in log.get(revision, ()):
-            if not any(_created_revision(op) and op.key == event.key for op in at_revision):
+            if not any(_created_revision(op) and event.key in op.keys for op in at_revision):
                 writer = unknown_writes.pop_match(event)
                 if writer is None:
                     return f"{event} matches no client request"
@@ -58,7 +58,7 @@ class _UnknownWrites:
 
     def __init__(self, history: list[Operation]) -> None:
         unknown = [op for op in history if op.result is None]
-        self._writes = {op.value: op for op in unknown if op.kind in ("put", "cas")}
+        self._writes = {(key, op.value): op for op in unknown if op.kind in ("put", "cas", "txn") for key in op.keys}
         self._deletes: dict[bytes, list[Operation]] = defaultdict(list)
         for op in sorted(unknown, key=lambda op: -op.start):
             if op.kind == "delete":
@@ -67,18 +67,20 @@ class _UnknownWrites:
     def pop_match(self, event: ObservedEvent) -> Operation | None:
         """Find the write that caused ``event`` among the writes whose outcome is unknown.
 
-        Return that write, or None if no write matches. Each write is returned at most once. If several deletes could
-        have caused the event, return the earliest delete.
+        Return that write, or None if no write matches. Each write is returned at most once for each key. If several
+        deletes could have caused the event, return the earliest delete.
         """
         if event.pair is not None:
-            return self._writes.pop(event.pair.value, None)
+            return self._writes.pop((event.key, event.pair.value), None)
         deletes = self._deletes[event.key]
         return deletes.pop() if deletes else None
 
 
 def _created_revision(op: Operation) -> bool:
     """Return whether the operation ``op`` is known to have changed the store, and thus to have created a revision."""
-    return op.result is not None and (op.kind == "put" or (op.kind in ("delete", "cas") and bool(op.result[1])))
+    return op.result is not None and (
+        op.kind in ("put", "txn") or (op.kind in ("delete", "cas") and bool(op.result[1]))
+    )
 
 
 def _apply_events(state: dict[bytes, Pair], events: tuple[ObservedEvent, ...]) -> dict[bytes, Pair]:
@@ -105,6 +107,8 @@ def _describe_mismatch(op: Operation, before: dict[bytes, Pair], after: dict[byt
         return "" if op.result[1] == found else f"the key's value was {found}"
     if changed and (found.value if found else b"") != (b"" if op.kind == "delete" else op.value):
         return f"the acknowledged write was lost; at that revision, the key's value was {found}"
+    if op.kind == "txn" and any(key not in after or after[key].value != op.value for key in op.keys):
+        return "only one of the transaction's two writes was applied"
     old = (before if changed else after).get(op.key)
     if op.kind == "delete" and bool(old) != changed:
         return f"the result contradicts the key's previous value {old}"

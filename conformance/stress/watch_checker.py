@@ -33,6 +33,8 @@ def check_watch(watch: WatchHistory, log: RevisionLog, last: int, compacted: int
     """
     violations: dict[str, str] = {}
     events = [event for response in watch.responses for event in response.events]
+    if watch.misrouted:
+        violations["filtered"] = f"{watch.misrouted} of the events had the ID of a watcher that was not requested"
     _check_order(watch, violations)
     _check_duplicates(watch, violations)
     # a failed write may apply late
@@ -57,6 +59,8 @@ def _check_order(watch: WatchHistory, violations: dict[str, str]) -> None:
         revisions = [event.revision for event in response.events]
         if first < newest or revisions != sorted(revisions):
             violations.setdefault("ordered", f"revision {first} arrived out of order; the latest revision was {newest}")
+        if response.revision < last:
+            violations.setdefault("ordered", f"revision {last} arrived with header revision {response.revision}")
         if first == newest:
             violations.setdefault("unique", f"revision {first} arrived twice")
         if first <= promised:

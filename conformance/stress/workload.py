@@ -14,7 +14,7 @@ import grpc
 from pyetcd.pb import kv_pb2, rpc_pb2
 
 from ..wire.client import Credentials, close_channel, connect
-from .history import NEVER, ObservedEvent, ObservedResponse, Operation, Pair, WatchHistory
+from .history import NEVER, ObservedEvent, ObservedResponse, Operation, Pair, WatchHistory, transaction_keys
 
 PREFIX = b"stress/"
 CALL_SECONDS = 10.0
@@ -172,6 +172,19 @@ class Client:
         return response.header.revision, response.succeeded
 
 
+class TransactionClient(Client):
+    """A client that also changes two keys in one revision, which tests the atomicity of transactions and watches."""
+
+    KINDS: ClassVar[dict[str, int]] = Client.KINDS | {"txn": 10}
+
+    def _txn(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
+        request = rpc_pb2.TxnRequest()
+        for each in transaction_keys(key):
+            request.success.add(request_put=rpc_pb2.PutRequest(key=each, value=value))
+        self._mods[key] = self._send("KV/Txn", request, rpc_pb2.TxnResponse).header.revision
+        return (self._mods[key],)
+
+
 class Watcher:
     """A watcher with its own stream. The watcher may close the stream and resume from where it stopped.
 
@@ -270,6 +283,7 @@ class Watcher:
                 if response.created:
                     watch_id = response.watch_id
                 if watch_id is not None and response.events and response.watch_id != watch_id:
+                    self.watch.misrouted += len(response.events)
                     continue  # A real client drops these events, so they count as lost.
                 if watch_id is None and not response.events:
                     continue  # the stream has no watcher yet, so earlier events may still arrive

@@ -84,6 +84,47 @@ def test_kubernetes_profile_passes_a_server_without_range_stream():
     assert conformance([missing], "run", "--kubernetes", "--only=kubernetes/list_stream") == 0
 
 
+def split_revision(response, _):
+    common = {"header": response.header, "watch_id": response.watch_id}
+    return [rpc.WatchResponse(**common, events=[each]) for each in response.events] or None
+
+
+def false_compaction(response, _):
+    if response.events and response.watch_id == 7:
+        return [rpc.WatchResponse(canceled=True, compact_revision=response.events[-1].kv.mod_revision + 1)]
+    return None
+
+
+def mark_filtered_watcher(request):
+    if request.create_request.filters:
+        request.create_request.watch_id = 7
+
+
+def old_event_header(response, _):
+    if response.events:
+        response.header.revision = 1
+
+
+def drop_second_write(request):
+    del request.success[1:]
+
+
+@pytest.mark.all
+@pytest.mark.parametrize(
+    ("bug", "guarantee"),
+    [
+        (Bug("KV.Txn", drop_second_write), "linearizable"),
+        (Bug("Watch.Watch", response=split_revision), "unique"),
+        (Bug("Watch.Watch", response=old_event_header), "ordered"),
+        (Bug("Watch.Watch", mark_filtered_watcher, false_compaction), "resumable"),
+        (BUGS["stray-events"].bug, "filtered"),
+    ],
+)
+def test_stress_names_the_guarantee_that_a_planted_bug_violates(bug, guarantee, capsys):
+    assert conformance([bug], "stress", "--seconds=1") == 1
+    assert f"{guarantee}: NO" in capsys.readouterr().err
+
+
 @pytest.mark.all
 def test_stress_sends_only_kubernetes_requests_to_kine(capsys):
     flags = "--listen-address 127.0.0.1:{port} --metrics-bind-address 0 --endpoint sqlite://{data}/db"
