@@ -132,6 +132,7 @@ def _run(arguments: argparse.Namespace) -> int:
             open(path, "a").close()  # Fail before the run if the report cannot be written.
     official, ours = arguments.official or _upstream_command(), arguments.ours or _pyetcd_command()
     versions = read_version(official), read_version(ours)
+    official, ours = _with_absolute_program(official), _with_absolute_program(ours)
     console = Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
     tools = Path(shutil.which(split_command(official)[0]) or official).resolve().parent
     rows = []
@@ -164,6 +165,14 @@ def _replay(arguments: argparse.Namespace) -> int:
     from .replay.command import run
 
     return run(arguments)
+
+
+def _with_absolute_program(command: str) -> str:
+    """Resolve a relative program path, because some clients start the servers from another directory."""
+    words = split_command(command)
+    if words and os.sep in words[0] and not os.path.isabs(words[0]):
+        return shlex.join([str(Path(words[0]).absolute()), *words[1:]])
+    return command
 
 
 def _upstream_command() -> str:
