@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import Final
 
 from rocksdict import BlockBasedOptions, Cache, DBCompressionType, Options
@@ -14,7 +15,7 @@ def options() -> Options:
 
     Compression is disabled because the values are nearly incompressible. etcd does not compress them either.
     """
-    chosen = Options(raw_mode=True)
+    chosen, _ = Options.load_latest(os.path.join(os.path.dirname(__file__), "rocksdb_base_options"))
     chosen.create_if_missing(True)
     chosen.set_write_buffer_size(_MEMTABLE)
     chosen.set_max_write_buffer_number(3)
@@ -22,7 +23,9 @@ def options() -> Options:
     chosen.set_max_background_jobs(2)
     chosen.set_max_open_files(256)
     chosen.set_target_file_size_base(2 * _MEMTABLE)
-    chosen.set_bytes_per_sync(1 << 20)
+    # A WAL write waits for any sync on the same disk, so table files are synced in small parts. rocksdict is built
+    # without sync_file_range, so this setting has an effect only with strict_bytes_per_sync from the base options.
+    chosen.set_bytes_per_sync(4 << 20)
     # Otherwise, the last read from a flushed memtable would free its 32 MB and block the event loop for 20 ms.
     chosen.set_avoid_unnecessary_blocking_io(True)
     chosen.set_keep_log_file_num(2)
