@@ -21,6 +21,7 @@ from pyetcd.operations.logs.library_logs import log_uncaught_exceptions, redirec
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.bootstrap import StartError
 from pyetcd.server.ports.listeners import AutoTLSError, ListenError, ServingError
+from pyetcd.server.process.memory_limit import cgroup_memory_limit, warn_if_quota_exceeds_memory
 from pyetcd.server.process.os_setup import lock_memory, notify_ready, raise_file_limit
 from pyetcd.server.process.signals import exit_after, exit_on_stop_signals, go_name, on_stop_signals
 from pyetcd.server.server import Server, build
@@ -170,6 +171,7 @@ def serve(
     exit_on_stop_signals()
     if not raise_file_limit(log):
         return 1
+    warn_if_quota_exceeds_memory(log, config.quota_bytes, cgroup_memory_limit())
     sys.setswitchinterval(SWITCH_INTERVAL)
     reactor: Reactor = LoopReactor()
     log_uncaught_exceptions(reactor, log)
