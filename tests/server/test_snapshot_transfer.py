@@ -16,7 +16,7 @@ from pyetcd.log_interface import NO_LOG
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.pb import raft_pb2
 from pyetcd.server.disk_storage import DiskStorage
-from pyetcd.server.peers.snapshot_files import ReceivedSnapshotFiles
+from pyetcd.server.peers.snapshot_files import DiskSnapshotStorage, ReceivedSnapshotFiles
 from pyetcd.server.peers.snapshot_installer import load_bbolt_snapshot, load_table_snapshot
 from pyetcd.server.peers.snapshot_logging import CorruptSnapshot
 from pyetcd.server.peers.snapshot_sender import PIECE_BYTES, database_chunks
@@ -296,6 +296,30 @@ def test_corrupt_snapshot_does_not_replace_an_accepted_snapshot_with_the_same_in
     assert isinstance(receiver.receive(9, lambda block: block.replace(b"marker\x10", b"marker\x17")), CorruptSnapshot)
     (name,) = receiver.names_after_cleanup()
     verify_snapshot(9, str(receiver.snap / name))
+
+
+@pytest.mark.parametrize("transfers", [1, 2])
+def test_installation_uses_the_keys_of_the_last_transfer_for_an_index(receiver, transfers, tmp_path):
+    receiver.member.commit_index = 9
+    for number in range(transfers):
+        receiver.sent.put(b"key %d" % number, VALUE)
+        receiver.sent.backend.commit()
+        assert receiver.receive(9) is None
+    preloaded = receiver.files._preloaded
+    assert bool(preloaded) == (receiver.form == "tables" and transfers == 1)
+    (new := tmp_path / "new").mkdir()
+    directory = SimpleNamespace(snap=str(receiver.snap), new_database_dir=lambda: str(new), check_in_place=bool)
+    storage = SimpleNamespace(directory=directory, files=FileOps(), log_corruption=print)
+    index, _ = DiskSnapshotStorage(storage, preloaded, SimpleNamespace(index=9)).read()
+    index.backend.abandon()
+    assert list(index.live.items()) == list(receiver.sent.live.items())
+    assert not preloaded
+
+
+def test_preloaded_keys_are_released_if_raft_ignores_the_snapshot(receiver):
+    assert receiver.receive(9) is None
+    receiver.names_after_cleanup()
+    assert not receiver.files._preloaded
 
 
 def test_sender_is_not_blamed_if_the_receiver_cannot_read_the_snapshot(receiver, monkeypatch):

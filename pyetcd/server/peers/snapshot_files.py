@@ -18,7 +18,7 @@ from pyetcd.server.peers.snapshot_installer import (
     load_table_snapshot,
 )
 from pyetcd.server.peers.snapshot_logging import SnapshotReceiver
-from pyetcd.server.peers.snapshot_verification import verify_snapshot
+from pyetcd.server.peers.snapshot_verification import PreloadedTables, verify_snapshot
 from pyetcd.state.mvcc.index import Index
 from pyetcd.storage.free_memory import release_free_memory
 from pyetcd.storage.received_snapshot import database_name
@@ -39,6 +39,7 @@ class ReceivedSnapshotFiles:
         self._parts = parts
         self._transfers: set[object] = set()  # in progress
         self._stored: set[int] = set()  # indexes of the snapshots that may have files
+        self._preloaded: dict[int, PreloadedTables] = {}  # by snapshot index; only the background thread uses this
 
     @property
     def _storage(self) -> DiskStorage:
@@ -57,6 +58,7 @@ class ReceivedSnapshotFiles:
         """
         storage, transfer = self._storage, object()
         index = raft_pb2.Message.FromString(message).snapshot.metadata.index
+        preload = not self._stored  # Next to another snapshot, a preloaded index could be a third copy of the data.
         self._transfers.add(transfer)
         self._stored.add(index)
         return SnapshotReceiver(
@@ -65,9 +67,14 @@ class ReceivedSnapshotFiles:
             storage.directory.snap,
             storage.files,
             storage.background,
-            verify=partial(verify_snapshot, index),
+            verify=partial(self._verify, index, preload),
             ended=partial(self._transfers.discard, transfer),
         )
+
+    def _verify(self, index: int, preload: bool, path: str) -> None:
+        self._preloaded.clear()
+        if tables := verify_snapshot(index, path, preload):
+            self._preloaded[index] = tables
 
     def install(self, snapshot: bytes, done: DoneCallback) -> None:
         """Install a raftpb.Snapshot whose files have arrived."""
@@ -86,7 +93,7 @@ class ReceivedSnapshotFiles:
             storage.checkpoints,
             storage.background,
             parts.log,
-            partial(DiskSnapshotStorage, storage),
+            partial(DiskSnapshotStorage, storage, self._preloaded),
         ).install(snapshot, installed)
 
     def remove_unused(self) -> None:
@@ -101,12 +108,15 @@ class ReceivedSnapshotFiles:
         # installed. A snapshot between those two indexes is therefore still needed.
         for index in [index for index in self._stored if not member.applied_index < index <= member.commit_index]:
             self._stored.remove(index)
-            self._storage.background.submit(partial(_remove, self._storage, index), _ignore)
+            self._storage.background.submit(partial(self._remove, index), _ignore)
 
-
-def _remove(storage: DiskStorage, index: int) -> None:
-    storage.files.remove(os.path.join(storage.directory.snap, database_name(index)))
-    shutil.rmtree(incoming_tables(storage.directory.snap, index), ignore_errors=True)
+    def _remove(self, index: int) -> None:
+        if index in self._preloaded:
+            del self._preloaded[index]
+            release_free_memory()
+        storage = self._storage
+        storage.files.remove(os.path.join(storage.directory.snap, database_name(index)))
+        shutil.rmtree(incoming_tables(storage.directory.snap, index), ignore_errors=True)
 
 
 class DiskSnapshotStorage:
@@ -114,7 +124,8 @@ class DiskSnapshotStorage:
 
     _backend: RocksBackend
 
-    def __init__(self, storage: DiskStorage, record: SnapshotRecord) -> None:
+    def __init__(self, storage: DiskStorage, preloaded: dict[int, PreloadedTables], record: SnapshotRecord) -> None:
+        self._preloaded = preloaded
         self._storage = storage
         self._record = record
         self._snap = storage.directory.snap
@@ -125,10 +136,17 @@ class DiskSnapshotStorage:
         path = storage.directory.new_database_dir()
         tables = incoming_tables(self._snap, self._record.index)
         has_tables = os.path.isdir(tables)
+        preloaded = self._preloaded.pop(self._record.index, None)
+        # Two senders can have different files for one log index, because each compacts its history at its own pace.
+        if preloaded and not (has_tables and os.path.samestat(preloaded.directory, os.stat(tables))):
+            preloaded = None
         if has_tables:
             move_tables(tables, path, storage.files)
         self._backend = RocksBackend(path, storage.log_corruption, check_in_place=storage.directory.check_in_place)
         index = Index(self._backend)
+        if preloaded:
+            index.replace_contents(preloaded.keys)
+            return index, preloaded.unfinished
         return index, load_table_snapshot(index) if has_tables else load_bbolt_snapshot(self._database, index)
 
     def save(self) -> None:

@@ -1,20 +1,22 @@
 """Verifies a received snapshot before Raft accepts it.
 
 Raft discards the member's log when it accepts a snapshot, so a failed installation stops the member. The verification
-therefore reads everything that the installation reads. It holds only one batch of revisions in memory at a time.
+therefore reads everything that the installation reads. For RocksDB tables, it can keep the key index that the
+installation needs. Otherwise, it holds only one batch of revisions in memory at a time.
 """
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
+from typing import NamedTuple
 
 from pyetcd.cluster_version import parse_stored
 from pyetcd.errors import DiskFailure
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.pb import kv_pb2
 from pyetcd.server.datadir.etcd_directory import check_revisions, checked_rows
-from pyetcd.server.peers.snapshot_installer import check_index
+from pyetcd.server.peers.snapshot_installer import check_index, load_table_snapshot
 from pyetcd.server.peers.snapshot_logging import CorruptSnapshot
 from pyetcd.state.auth.records import AuthRecords
 from pyetcd.state.cluster.alarms import Alarms
@@ -32,8 +34,18 @@ from pyetcd.storage.directory_handle import resolve_fd_paths
 from pyetcd.storage.rocksdb_backend import RocksBackend
 
 
-def verify_snapshot(index: int, path: str) -> None:
+class PreloadedTables(NamedTuple):
+    """The key index of verified RocksDB tables. Its backend is closed."""
+
+    directory: os.stat_result  # identifies the directory after it is renamed
+    keys: Index
+    unfinished: int | None  # revision of an unfinished compaction
+
+
+def verify_snapshot(index: int, path: str, preload: bool = False) -> PreloadedTables | None:
     """Check that the bbolt file or the directory of RocksDB tables at ``path`` can be installed. This call blocks.
+
+    With ``preload``, return the key index of RocksDB tables, which saves the installation a second scan.
 
     Raises:
         CorruptSnapshot: If the data is corrupt.
@@ -41,12 +53,13 @@ def verify_snapshot(index: int, path: str) -> None:
         OSError, DiskFailure: If this member cannot read the files.
     """
     try:
-        applied = _verify_tables(path) if os.path.isdir(path) else _verify_bbolt(path)
+        applied, tables = _verify_tables(path, preload) if os.path.isdir(path) else (_verify_bbolt(path), None)
     except Exception as error:  # corrupt records make the decoders raise many kinds of exception
         if _is_local(error):
             raise
         raise CorruptSnapshot(resolve_fd_paths(error).replace(resolve_fd_paths(path), "snapshot")) from error
     check_index(applied, index)
+    return tables
 
 
 def _is_local(error: BaseException | None) -> bool:
@@ -56,13 +69,17 @@ def _is_local(error: BaseException | None) -> bool:
     return isinstance(error, OSError | MemoryError)
 
 
-def _verify_tables(path: str) -> int:
+def _verify_tables(path: str, preload: bool) -> tuple[int, PreloadedTables | None]:
     backend = RocksBackend(path, read_only=True)
     try:
+        applied = _verify_metadata(lambda bucket: backend.scan(bucket, b"", None))
+        if preload:
+            index = Index(backend)
+            return applied, PreloadedTables(os.stat(path), index, load_table_snapshot(index))
         prefix_size, batches = backend.columns(Bucket.KEY, BATCH)
         for keys, values in batches:  # RocksDB verifies the checksum of each block that it reads
             check_revisions(path, keys, values, prefix_size)
-        return _verify_metadata(lambda bucket: backend.scan(bucket, b"", None))
+        return applied, None
     finally:
         backend.abandon()
 
