@@ -122,6 +122,7 @@ nav:
       - concepts/how-migration-works.md
       - concepts/how-replay-works.md
       - concepts/benchmarks.md
+      - concepts/tool-benchmarks.md
       - concepts/verification.md
       - concepts/security.md
       - concepts/other-servers.md

@@ -2,7 +2,11 @@
 
 The run has ten equal parts (tenths) with the same compactions, leader changes and member replacements. Member a is
 never restarted, so that member shows any leak. The exit status is 1 if a guarantee was broken, or if a measurement in
-the last tenth is not within 10% of the second tenth. A run of at least ten million writes updates the documentation.
+the last tenth exceeds the second tenth by over 10%. A run of at least ten million writes updates the documentation.
+
+400 clients saturate the cluster. 90% of their writes are compare-and-swap transactions on 20,000 objects, and the rest
+create keys with leases. load/aging_worker.go has the frequencies of large values, lists and watches. The run fails if
+an acknowledged write is lost, if a watch on all keys misses a revision, or if the members' hashes differ at the end.
 
 PYETCD_UNDER_TEST selects the server. The samples are saved after every step, in build/aging-WRITES.json.
 

@@ -19,6 +19,7 @@ from tests.bench.aging_verdict import (
     Run,
     broken_guarantees,
     compare,
+    failures,
     tenths,
 )
 from tests.bench.table import figure, grid
@@ -59,7 +60,16 @@ def summary(run: Run) -> str:
         f"{counts['transfer_leadership']} leadership transfers, {counts['crash']} leader crashes and "
         f"{counts['replace']} member replacements. Clients repeated {counts['retries']:,} failed requests.\n"
         f"{outcome}\n\n"
-    ) + grid(("Measurement", "Second tenth", "Last tenth", "Change", f"Within {TOLERANCE:.0%}"), rows)
+    ) + grid(("Measurement", "Second tenth", "Last tenth", "Change", f"Grew by at most {TOLERANCE:.0%}"), rows)
+
+
+def verdict(run: Run) -> str:
+    """Return the outcome of a completed run for the documentation."""
+    if problems := failures(run):
+        outcome = f"**The run failed:** {'; '.join(problems[:5])}."
+    else:
+        outcome = f"No acknowledged write was lost, and no measurement grew by more than {TOLERANCE:.0%}."
+    return f"{outcome}\nServer: {run['server']}. Machine: {run['machine']}."
 
 
 def plot(run: Run) -> str:
@@ -119,5 +129,5 @@ def publish(run: Run, image: Path, docs: Path) -> str:
     if run["writes"] >= FULL_RUN:
         (docs / IMAGE).write_text(picture)
         caption = "Memory, disk usage, file descriptors, CPU time and latency during the aging test"
-        rewrite(docs / PAGE, "make soak-cluster", f"{text}\n![{caption}](../{IMAGE})")
+        rewrite(docs / PAGE, "make soak-cluster", f"{verdict(run)}\n\n![{caption}](../{IMAGE})")
     return f"\n{text}\nThe plots are in {image}."

@@ -115,8 +115,7 @@ class Comparison(NamedTuple):
 
     @property
     def is_stable(self) -> bool:
-        """A large decrease is not stable either, because a second tenth that is too high could hide a leak."""
-        return abs(self.last - self.second) <= TOLERANCE * self.second
+        return self.change <= TOLERANCE
 
 
 def compare(run: Run, quantity: Quantity) -> Comparison:

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 
 from tests.bench import table
 from tests.bench.loads import HUNDRED, PUT
-from tests.bench.measure import Meter, machine, rss_bytes
+from tests.bench.measure import Meter, anonymous_bytes, machine
 from tests.bench.tools import LOAD_CPU, benchmark, load
 from tests.clusters.cluster import Cluster, eventually
 from tests.doc_pages import rewrite
@@ -84,7 +84,7 @@ def measure(cluster: Cluster, row: Row, total: int) -> Sample:
         "p50": found.p50,
         "p99": found.p99,
         "cpu_us": span.server_cpu / found.ops * 1e6,
-        "rss": sum(map(rss_bytes, members)),
+        "memory": sum(map(anonymous_bytes, members)),
         "others": span.others,
     }
 
@@ -194,7 +194,7 @@ def run_once(results: Results, side: str, folder: Path, scale: int) -> None:
             note(results, name, side, measure_gap(cluster, event, 6))
 
 
-def report(results: Results, runs: int, keys: int) -> str:
+def report(results: Results, runs: int) -> str:
     rows: dict[str, Any] = {
         name: {
             "work": row.work, "unit": "call", "samples": results[name],
@@ -202,37 +202,29 @@ def report(results: Results, runs: int, keys: int) -> str:
         }
         for name, row in ROWS.items()
     }  # fmt: skip
-    gaps = [
-        (
-            name,
-            table.pair(results[name], "gap"),
-            table.judged(table.ratio(results[name], "gap"), 1.0),
-            table.pair(results[name], "refused"),
-        )
-        for name in EVENTS
-    ]
-    joined = results[LEARNER]
-    learner = [
-        (title, table.pair(joined, field), table.judged(table.ratio(joined, field), goal))
-        for title, field, goal in (
-            ("Time to catch up (s)", "seconds", 1.5),
-            ("p99 latency of requests to the leader (ms)", "p99", 1.0),
-        )
-    ]
-    return "\n".join(
-        (
-            f"Machine: {machine()}.\n",
-            METHOD.format(runs=runs),
-            table.work_table(rows),
-            table.grid(("Event while ten clients write", "Longest write outage (ms)", "Ratio", "Failed puts"), gaps),
-            table.grid((f"{LEARNER} a cluster with {keys:,} keys of 256 B", "Result", "Ratio"), learner),
-        )
-    )
+    return "\n".join((f"Machine: {machine()}.\n", METHOD.format(runs=runs), table.work_table(rows)))
+
+
+def page_tables(results: Results, keys: int) -> str:
+    tables = {
+        "CPU time per request (µs)": [table.Line(row.work, results[name], "cpu_us") for name, row in ROWS.items()],
+        "Puts from 100 clients": [
+            table.Line("Requests per second", results["put-100"], "rate"),
+            table.Line("p99 latency (ms)", results["put-100"], "p99"),
+            table.Line("Memory (MiB)", results["put-100"], "memory", 1 / table.MIB),
+        ],
+        "Longest write outage (ms)": [table.Line(name, results[name], "gap") for name in EVENTS],
+        f"{LEARNER} a cluster with {keys:,} keys": [
+            table.Line("Time to catch up (s)", results[LEARNER], "seconds"),
+            table.Line("p99 latency of requests to the leader (ms)", results[LEARNER], "p99"),
+        ],
+    }
+    return "\n".join(table.comparison(heading, lines) for heading, lines in tables.items())
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--runs", type=int, default=5)
+    parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--keys", type=int, default=1_000_000, help="Number of keys in the learner test.")
     parser.add_argument("--quick", action="store_true", help="Do one short run, and do not update the docs.")
     parser.add_argument("--write", type=Path, default=ROOT / "docs" / "concepts/benchmarks.md")
@@ -247,10 +239,10 @@ def main() -> int:
     for side in sides:
         with tempfile.TemporaryDirectory(dir=ROOT / "build") as directory:
             run_learner(results, side, Path(directory), options.keys // scale)
-    text = report(results, runs, options.keys // scale)
-    print(text)
+    text = page_tables(results, options.keys // scale)
+    print(report(results, runs), text, sep="\n")
     if not options.quick:
-        rewrite(options.write, "make bench-cluster", table.without_goals(text))
+        rewrite(options.write, "make bench-cluster", text)
     return 0
 
 

@@ -63,6 +63,16 @@ def rss_bytes(pid: int) -> int:
     return total
 
 
+def anonymous_bytes(pid: int) -> int:
+    """Return the resident memory without file pages, which the kernel can reclaim. etcd maps its whole database."""
+    total = 0
+    for member in tree(pid):
+        with suppress(OSError):
+            _, resident, shared, *_ = map(int, Path(f"/proc/{member}/statm").read_text().split())
+            total += (resident - shared) * PAGE
+    return total
+
+
 def machine_cpu_seconds() -> float:
     """Return the total busy time of all CPUs since boot."""
     fields = Path("/proc/stat").read_text().splitlines()[0].split()[1:]
@@ -142,5 +152,5 @@ def machine() -> str:
         platform.machine(),
     )
     memory = int(Path("/proc/meminfo").read_text().split()[1]) / 2**20
-    system = f"Linux {platform.release()}, Python {platform.python_version()}"
+    system = f"Linux, Python {platform.python_version()}"
     return f"{os.cpu_count()} CPUs ({cpu}), {memory:.0f} GiB, {system}"

@@ -31,7 +31,7 @@ class Size:
     """The results for one server: memory usage in bytes, and durations in seconds."""
 
     fill_seconds: float
-    rss_filled: int
+    memory: int
     rss_restarted: int
     restart_seconds: float
 
@@ -41,13 +41,13 @@ def measure_size(server: Server, keys: int) -> Size:
     fill("million/", keys)(server)
     elapsed = time.monotonic() - started_at
     measure.settle(server.pid)
-    filled = measure.rss_bytes(server.pid)
     restarts = []
     for _ in range(RESTARTS):
         server.stop()
         restarts.append(server.start(timeout=120))
     measure.settle(server.pid)
-    return Size(elapsed, filled, measure.rss_bytes(server.pid), sorted(restarts)[RESTARTS // 2])
+    memory = measure.anonymous_bytes(server.pid)
+    return Size(elapsed, memory, measure.rss_bytes(server.pid), sorted(restarts)[RESTARTS // 2])
 
 
 def measure_latency(server: Server, seconds: float, flags: str = "") -> Load:

@@ -15,6 +15,7 @@ from __future__ import annotations
 import argparse
 import json
 import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -23,11 +24,10 @@ from importlib import metadata
 from pathlib import Path
 from typing import Any
 
-from tests.bench import million_keys, table
+from tests.bench import everyday, large_database, million_keys, page, table
 from tests.bench.loads import MILLION_ROWS, SETTINGS, Row, Setting
-from tests.bench.measure import Meter, machine, rss_bytes, wait_for_idle_machine
+from tests.bench.measure import Meter, anonymous_bytes, machine, wait_for_idle_machine
 from tests.bench.tools import Load, LoadFailed, h2load_program
-from tests.doc_pages import rewrite
 from tests.servers import UPSTREAM_ETCD, NotReady, Server, command_under_test
 from tests.upstream_tools import ROOT, TOOLS_DIRECTORY
 from tools import build_mypyc
@@ -54,7 +54,7 @@ def sample(server: Server, row: Row, total: int) -> dict[str, float | None]:
         "p99": found.p99,
         "cpu_us": span.server_cpu / found.ops * 1e6,
         "load_cpu_us": span.load_cpu / found.ops * 1e6,
-        "rss": rss_bytes(server.pid),
+        "memory": anonymous_bytes(server.pid),
         "others": span.others,
     }
 
@@ -73,9 +73,9 @@ class Suite:
         self.failures = 0
         # The results of --quick are kept separate from real measurements.
         self.file = RESULTS_DIRECTORY / ("quick.json" if quick else "results.json")
-        self.results: dict[str, Any] = {"rows": {}, "sizes": {}, "stalls": {}}
+        self.results: dict[str, Any] = {"rows": {}, "sizes": {}, "stalls": {}, "everyday": {}, "large": {}}
         if self.file.exists():
-            self.results = json.loads(self.file.read_text())
+            self.results |= json.loads(self.file.read_text())
 
     def server(self, side: str, setting: str, flags: tuple[str, ...]) -> Server:
         directory = Path(tempfile.mkdtemp(prefix=f"{setting}-{side}-", dir=self.scratch))
@@ -149,6 +149,33 @@ class Suite:
                 server.stop()
         self.save()
 
+    def run_everyday(self) -> None:
+        self.results["everyday"] |= {side: [] for side in self.commands}
+        for turn in range(self.runs):
+            for side in sorted(self.commands, reverse=bool(turn % 2)):
+                wait_for_idle_machine(self.calm)
+                found = everyday.measure(shlex.join(self.commands[side]), 100_000 // self.scale)
+                self.results["everyday"][side].append(found)
+                print(f"  everyday {side} {format_sample(found)}", flush=True)
+        self.save()
+
+    def run_large(self) -> None:
+        """Measure each database size once, and delete each database before the next one is loaded."""
+        for size in (size // self.scale for size in large_database.SIZES):
+            for side in self.commands:
+                server = self.server(side, "large", large_database.FLAGS)
+                try:
+                    server.start()
+                    found = large_database.measure_database(server, size)
+                    self.results["large"].setdefault(f"{size / 1e9:g} GB of values", {})[side] = found
+                    print(f"  large {size} {side} {format_sample(found)}", flush=True)
+                except (NotReady, LoadFailed) as problem:
+                    self.failed("large", side, problem)
+                finally:
+                    server.kill()
+                    shutil.rmtree(server.folder)
+                self.save()
+
     def failed(self, name: str, side: str, problem: Exception) -> None:
         self.failures += 1
         print(f"  {name} failed on {side}: {problem}", file=sys.stderr, flush=True)
@@ -162,11 +189,11 @@ def load_fields(load: Load) -> dict[str, float | None]:
 
 
 def format_sample(fields: dict[str, float | None]) -> str:
-    return " ".join(f"{name}={table.figure(value)}" for name, value in fields.items() if name != "rss")
+    return " ".join(f"{name}={table.figure(value)}" for name, value in fields.items() if name != "memory")
 
 
 def version(side: str, command: tuple[str, ...]) -> str:
-    """Describe a server's version. pyetcd's --version emulates etcd, so use its package version and commit."""
+    """Describe a server's version. pyetcd's --version emulates etcd, so use its package version."""
     try:
         output = subprocess.run([*command, "--version"], capture_output=True, text=True, timeout=30).stdout
     except OSError:
@@ -174,9 +201,7 @@ def version(side: str, command: tuple[str, ...]) -> str:
     first = output.splitlines()[0] if output else "unknown version"
     if side == "official":
         return first.replace(" Version:", "")
-    git = ["git", "rev-parse", "--short", "HEAD"]
-    commit = subprocess.run(git, cwd=ROOT, capture_output=True, text=True).stdout.strip()
-    return f"pyetcd-server {metadata.version('pyetcd-server')} {commit}".rstrip()
+    return f"pyetcd {metadata.version('pyetcd-server')}"
 
 
 METHOD = """\
@@ -187,46 +212,32 @@ medians of {runs} runs that alternate between the servers.
 The server runs on CPU 0 and the load generator on CPU 1, with the same disk. Other processes used at most {others}
 CPUs. CPU time is the server's user and system time, including work that the server defers until after the run.
 """
-STALLS = """\
-The next table shows the latency of small requests during heavy operations. Gets and puts alternate at 200 requests per
-second, and latency is measured from the scheduled send time. The goal is a p99 latency below 25 ms.
-"""
 
 
-def report(results: dict[str, Any], commands: dict[str, tuple[str, ...]], runs: int) -> str:
+def report(results: dict[str, Any], runs: int) -> str:
     order = [row.name for setting in SETTINGS for row in setting.rows] + [row.name for row in MILLION_ROWS]
     rows = {name: results["rows"][name] for name in order if name in results["rows"]}
-    versions = "; ".join(version(side, commands[side]) for side in table.SIDES if side in commands)
-    parts = [
-        f"Versions: {versions}. Machine: {machine()}.\n",
-        METHOD.format(runs=runs, others=table.other_cpu_usage(rows)),
-        table.work_table(rows),
-    ]
-    if results["sizes"]:
-        parts.append(table.size_table(results["sizes"]))
-    if results["stalls"]:
-        titles = {name: title for name, title, _ in million_keys.STALLS}
-        parts += [STALLS, table.stall_table(titles, results["stalls"])]
-    return "\n".join(parts)
+    method = METHOD.format(runs=runs, others=table.other_cpu_usage(rows))
+    return "\n".join((results["machine"], method, table.work_table(rows), *page.sections(results).values()))
 
 
 def main() -> int:
-    names = [setting.name for setting in SETTINGS] + ["million", "stalls"]
+    names = [setting.name for setting in SETTINGS] + ["everyday", "million", "stalls"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument(
         "--only",
         nargs="+",
-        choices=names,
+        choices=[*names, "large"],
         default=names,
         metavar="NAME",
-        help=f"Run only these groups: {', '.join(names)}.",
+        help=f"Run only these groups: {', '.join(names)}. The group large runs only if it is named.",
     )
     sides = [*table.SIDES, table.COMPILED]
     parser.add_argument("--sides", nargs="+", choices=sides, default=sides if build_mypyc.is_current() else sides[:2])
     parser.add_argument("--official", default=shlex.join(UPSTREAM_ETCD), help="Command that starts upstream etcd.")
     parser.add_argument("--ours", default=shlex.join(command_under_test()), help="Command that starts pyetcd.")
     parser.add_argument("--compiled", default=str(build_mypyc.SERVER), help="Command that starts the mypyc build.")
-    parser.add_argument("--runs", type=int, default=5)
+    parser.add_argument("--runs", type=int, default=3)
     parser.add_argument(
         "--calm", type=float, default=0, help="Before each run, wait up to this many seconds for an idle machine."
     )
@@ -250,17 +261,22 @@ def main() -> int:
     commands = {side: tuple(shlex.split(getattr(options, side))) for side in options.sides}
     with tempfile.TemporaryDirectory(dir=options.folder or RESULTS_DIRECTORY) as scratch:
         suite = Suite(commands, options.runs, options.quick, options.calm, Path(scratch))
+        versions = " and ".join(version(side, commands[side]) for side in table.SIDES if side in commands)
+        suite.results["machine"] = f"Servers: {versions}. Machine: {machine()}.\n"
         for setting in SETTINGS:
             if setting.name in options.only:
                 print(setting.name, flush=True)
                 suite.run_setting(setting)
+        if "everyday" in options.only:
+            suite.run_everyday()
+        if "large" in options.only:
+            suite.run_large()
         if {"million", "stalls"} & set(options.only):
             suite.run_million(stalls="stalls" in options.only)
-    text = report(suite.results, commands, suite.runs)
-    print(text)
+    print(report(suite.results, suite.runs))
     is_full_run = options.only == names and {*table.SIDES} <= {*commands} and not options.quick
     if target := options.write or (ROOT / "docs" / "concepts/benchmarks.md" if is_full_run else None):
-        rewrite(target, "make bench", table.without_goals(text))
+        page.publish(suite.results, target)
     return 1 if suite.failures else 0
 
 

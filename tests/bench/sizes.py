@@ -55,7 +55,7 @@ def measure_usage(server: Server, amount: DataSet) -> tuple[float, float]:
             )
             load(server.endpoint, f"fill {options}")
         measure.settle(server.pid)
-        return measure.rss_bytes(server.pid) / MIB, disk_usage(server.data_dir) / MIB
+        return measure.anonymous_bytes(server.pid) / MIB, disk_usage(server.data_dir) / MIB
     finally:
         server.stop()
 

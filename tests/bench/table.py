@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from statistics import median
-from typing import Any
+from typing import Any, NamedTuple
 
 SIDES = ("official", "ours")
 COMPILED = "compiled"  # the mypyc build of pyetcd
+NAMES = {"official": "etcd", "ours": "pyetcd", COMPILED: "pyetcd (mypyc)"}
+MIB = 1 << 20
 Sample = Mapping[str, Any]
 
 
 def median_value(samples: Sequence[Sample], field: str) -> float | None:
-    values = [sample[field] for sample in samples if sample[field] is not None]
+    values = [sample[field] for sample in samples if sample.get(field) is not None]
     return median(values) if values else None
 
 
@@ -65,7 +66,7 @@ def work_table(rows: Mapping[str, Mapping[str, Any]]) -> str:
         "Ratio",
         "p50 (ms)",
         "p99 (ms)",
-        "RSS (MiB)",
+        "Anonymous memory (MiB)",
     )
     lines = []
     for row in rows.values():
@@ -85,7 +86,7 @@ def work_table(rows: Mapping[str, Mapping[str, Any]]) -> str:
                 judged(ratio(samples, "rate"), goals["rate"], at_least=True),
                 p50,
                 pair(samples, "p99"),
-                pair(samples, "rss", 1 / 2**20),
+                pair(samples, "memory", 1 / MIB),
             )
         )
     return grid(head, lines)
@@ -97,34 +98,21 @@ def other_cpu_usage(rows: Mapping[str, Mapping[str, Any]]) -> str:
     return figure(max((value for value in found if value is not None), default=None))
 
 
-def without_goals(text: str) -> str:
-    """Remove the goals from tables for the documentation.
+class Line(NamedTuple):
+    """One row of a comparison: the median of ``field`` in each server's samples, multiplied by ``scale``."""
 
-    `**0.41** ≤ 0.6 ✓` becomes `0.41`. A ratio that follows other values in its cell is removed entirely.
-    """
-    judged = r"\*\*([^*]+)\*\* [≤≥] [\d.]+ [✓✗]"
-    return re.sub(judged, r"\1", re.sub(f", {judged}", "", text))
+    title: str
+    samples: Mapping[str, Sequence[Sample]]
+    field: str
+    scale: float = 1
 
-
-def size_table(sizes: Mapping[str, Sample]) -> str:
-    samples = {side: [size] for side, size in sizes.items()}
-    entries = (
-        ("RSS after loading the keys (MiB)", "rss_filled", 1 / 2**20, None),
-        ("RSS after a restart (MiB)", "rss_restarted", 1 / 2**20, 1.0),
-        ("Time to restart and become ready (s)", "restart_seconds", 1.0, 0.7),
-        ("Time to load the keys, 100 per transaction (s)", "fill_seconds", 1.0, None),
-    )
-    return grid(
-        ("With 1,000,000 keys of 256 B", "Result", "Ratio"),
-        [(title, pair(samples, key, scale), judged(ratio(samples, key), goal)) for title, key, scale, goal in entries],
-    )
+    def cell(self, side: str) -> str:
+        value = median_value(self.samples.get(side, ()), self.field)
+        return figure(None if value is None else value * self.scale)
 
 
-def stall_table(titles: Mapping[str, str], stalls: Mapping[str, Mapping[str, Sample]], goal_ms: float = 25) -> str:
-    lines = []
-    for name, title in titles.items():
-        samples = {side: [found[name]] for side, found in stalls.items() if name in found}
-        ours = median_value(samples.get("ours", ()), "p99")
-        p99 = f"{pair(samples, 'p99')}, {judged(ours, goal_ms)}"
-        lines.append((title, pair(samples, "p50"), p99, pair(samples, "worst")))
-    return grid(("Concurrent operation", "p50 (ms)", "p99 (ms)", "Maximum (ms)"), lines)
+def comparison(heading: str, lines: Sequence[Line]) -> str:
+    """Return a table with one column for each measured server, or an empty string if there are no samples."""
+    sides = [side for side in NAMES if any(side in line.samples for line in lines)]
+    rows = [(line.title, *map(line.cell, sides)) for line in lines]
+    return grid((heading, *(NAMES[side] for side in sides)), rows) if sides else ""

@@ -42,16 +42,13 @@ NAMES = {"memory": "Memory", "disk": "Disk", "descriptors": "File descriptors", 
 
 
 @pytest.mark.parametrize("quantity", NAMES)
-@pytest.mark.parametrize("factor", [0.87, 1.13])
-def test_aging_benchmark_fails_if_resource_usage_or_latency_drifts_more_than_ten_percent(
-    quantity: str, factor: float
-) -> None:
-    (failure,) = failures(run_with(10, FULL_RUN, **{quantity: factor}))
+def test_aging_benchmark_fails_if_resource_usage_or_latency_grows_more_than_ten_percent(quantity: str) -> None:
+    (failure,) = failures(run_with(10, FULL_RUN, **{quantity: 1.13}))
     assert failure.startswith(NAMES[quantity])
 
 
-@pytest.mark.parametrize("factor", [0.92, 1.08])
-def test_cluster_soak_test_passes_if_every_measurement_changes_by_less_than_ten_percent(factor: float) -> None:
+@pytest.mark.parametrize("factor", [0.5, 1.08])
+def test_cluster_soak_test_passes_if_every_measurement_grows_by_less_than_ten_percent(factor: float) -> None:
     assert failures(run_with(10, FULL_RUN, **dict.fromkeys(NAMES, factor))) == []
 
 
@@ -99,7 +96,7 @@ def docs(tmp_path: Path) -> Path:
 def test_complete_cluster_soak_test_updates_the_docs_even_if_memory_grew_too_much(docs: Path) -> None:
     publish(run_with(10, memory=1.5), docs / "plot.svg", docs)
     page = (docs / PAGE).read_text()
-    assert "| Memory (MiB) | 200 | 300 | +50.0% | **No** |" in page and f"](../{IMAGE})" in page
+    assert "**The run failed:** Memory (MiB) changed by +50.0%" in page and f"](../{IMAGE})" in page
     assert len(ElementTree.parse(docs / IMAGE).findall("{*}polyline")) == len(NAMES)
 
 

@@ -3,7 +3,6 @@
 import shlex
 
 import pytest
-
 from pyetcd.compat import cli, runner, server_launcher
 
 

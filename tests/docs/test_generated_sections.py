@@ -7,13 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.bench import table
 from tests.doc_pages import DOCS, rewrite
 
 WRITERS = {
-    "make bench": "concepts/benchmarks.md",
     "make bench-cluster": "concepts/benchmarks.md",
-    **{f"make record-bench ({part})": "concepts/benchmarks.md" for part in ("latency", "cpu", "memory")},
+    **{f"make record-bench ({part})": "concepts/tool-benchmarks.md" for part in ("latency", "cpu", "memory")},
     "make mixed": "concepts/verification.md",
     "make upstream": "concepts/verification.md",
 }
@@ -38,7 +36,3 @@ def test_docs_generator_fails_and_changes_nothing_if_a_page_has_no_section_marke
     with pytest.raises(ValueError, match=r"make bench.* is missing"):
         rewrite(page, "make bench", "| a table |")
     assert page.read_text() == "by hand"
-
-
-def test_benchmark_table_in_the_docs_shows_the_results_without_their_target_values() -> None:
-    assert table.without_goals("| **0.41** ≤ 0.6 ✓ | 1.0 / 2.0, **2.00** ≤ 1.1 ✗ |") == "| 0.41 | 1.0 / 2.0 |"

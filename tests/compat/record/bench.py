@@ -1,7 +1,7 @@
 """Measure what recording costs: ``make record-bench``.
 
 The parts are the latency that the proxy adds, the CPU time that recording adds to a pyetcd server, and the peak memory
-of record, report and replay. At the full size, each part writes its table to docs/concepts/benchmarks.md.
+of record, report and replay. At the full size, each part writes its table to docs/concepts/tool-benchmarks.md.
 """
 
 from __future__ import annotations
@@ -104,7 +104,8 @@ def memory_row(total: int, rate: int) -> str:
         cells = [f"{total:,}", f"{size / 2**20:,.0f} MiB", f"{recording / 2**20:.0f} MiB"]
         for arguments in (["report"], ["replay", "--server", str(TOOLS_DIRECTORY / "etcd")]):
             peak, seconds = run_sampled([*PYETCD, "compat", *arguments, str(proxy.directory)], output)
-            cells.append(f"{peak / 2**20:.0f} MiB, {seconds:,.0f} s")
+            print(f"{arguments[0]} of {total:,} requests took {seconds:,.0f} s.", flush=True)
+            cells.append(f"{peak / 2**20:.0f} MiB")
     return f"| {' | '.join(cells)} |"
 
 
@@ -134,7 +135,7 @@ def main() -> None:
         table = PARTS[name](options)
         print(f"{table}\n", flush=True)
         if options.scale == 1:
-            rewrite(DOCS / "concepts" / "benchmarks.md", f"make record-bench ({name})", table)
+            rewrite(DOCS / "concepts" / "tool-benchmarks.md", f"make record-bench ({name})", table)
 
 
 if __name__ == "__main__":
