@@ -30,6 +30,14 @@ CHROMIUM_FLAGS = (
     "--no-proxy-server",
     "--hide-scrollbars",
 )
+HIDE_TEXT_SCRIPT = """text => {
+  const hide = () => {
+    const nodes = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+    while (nodes.nextNode()) nodes.currentNode.data = nodes.currentNode.data.replaceAll(text, '');
+  };
+  (window.textHider = new MutationObserver(hide)).observe(document.body, {childList: true, subtree: true});
+  hide();
+}"""
 CLICK_SCRIPT = """button => {
   if (!button?.checkVisibility() || button.disabled) return false;
   button.scrollIntoView({block: 'center'});
@@ -152,11 +160,14 @@ class Browser:
 
     def save_screenshots(self, name: str, directory: Path) -> None:
         """Save a dark phone screenshot and a light desktop screenshot, and check that the page fits both widths."""
-        directory = Path(os.environ.get("PYETCD_SCREENSHOTS", directory))
+        if published := os.environ.get("PYETCD_SCREENSHOTS"):
+            self.run(f"({HIDE_TEXT_SCRIPT})({json.dumps(f'{directory}/')})")
+            directory = Path(published)
         for width, dark in ((390, True), (1100, False)):
             self.set_viewport(width, 700, dark)
             assert self.run("document.documentElement.scrollWidth") <= width, f"page {name} is wider than {width} px"
             self.screenshot(directory / f"{name}-{width}.png")
+        self.run("window.textHider?.disconnect()")
 
     def close(self) -> None:
         os.close(self._write_fd)  # Chromium exits when its pipe closes.

@@ -202,7 +202,7 @@ async function download(version) {
   setTimeout(() => URL.revokeObjectURL(link.href), 60000);
 }
 function drawVersion(version, at) {
-  const element = make('button', '', '', make('span', dated(version)), make('span', version.is_deleted ? 'deleted' : size(version.size), 'soft'));
+  const element = make('button', '', '', make('span', `${dated(version)}, revision ${number(version.revision)}`), make('span', version.is_deleted ? 'deleted' : size(version.size), 'soft'));
   if (!at) element.setAttribute('aria-current', 'true');
   element.onclick = () => go({step: version.step});
   return make('li', '', '', element);

@@ -18,10 +18,10 @@ def press(browser: Browser, name: str) -> None:
     )
 
 
-def drag(browser: Browser, second: int) -> None:
-    """Drag the timeline to ``second`` seconds after NOON."""
+def drag(browser: Browser, second: int, start: int = NOON) -> None:
+    """Drag the timeline to ``second`` seconds after ``start``."""
     browser.run(
-        f"(line => {{ line.value = {NOON + 1000 * second}; line.dispatchEvent(new Event('input')); }})"
+        f"(line => {{ line.value = {start + 1000 * second}; line.dispatchEvent(new Event('input')); }})"
         "(document.getElementById('moment'))"
     )
-    browser.wait(f"place.at === {NOON + 1000 * second}")
+    browser.wait(f"place.at === {start + 1000 * second}")
