@@ -6,9 +6,11 @@ The hooks generate the command and flag references from the help texts, and add 
 
 from __future__ import annotations
 
+import argparse
 import os
 import posixpath
 import re
+from html import escape
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -64,23 +66,51 @@ def with_site_links(markdown: str, page: str) -> str:
 
 def command_reference() -> str:
     """Return a Markdown section with the help text of each command and subcommand."""
-    with patch.dict(os.environ, COLUMNS="100", NO_COLOR="1"):
-        return "\n".join(
-            f"{'#' * (len(parser.prog.split()) + 1)} {parser.prog}\n\n```text\n{parser.format_help()}```\n"
-            for parser in walk_commands(command_tree())
-        )
+    with patch.dict(os.environ, COLUMNS="76", NO_COLOR="1"):
+        return "\n".join(map(_command_section, walk_commands(command_tree())))
+
+
+def _command_section(parser: argparse.ArgumentParser) -> str:
+    formatter = parser._get_formatter()
+    parts = [
+        f"{'#' * (len(parser.prog.split()) + 1)} {parser.prog}\n",
+        _preformatted(parser.format_usage()),
+        *(_help_paragraph(text) for text in (parser.description or "").split("\n\n")),
+    ]
+    for action in parser._actions:
+        if action.help and action.help != argparse.SUPPRESS and action.dest != "help":
+            name = next(iter(action.option_strings), action.dest)
+            anchor = "-".join([*parser.prog.split(), name.lstrip("-")])
+            parts.append(_entry(anchor, formatter._format_action_invocation(action), formatter._expand_help(action)))
+    if parser.epilog:
+        parts.append(_preformatted(parser.epilog))
+    return "\n".join(parts)
+
+
+def _help_paragraph(text: str) -> str:
+    """Keep the line breaks of a paragraph that has indented lines, such as a list of commands."""
+    return _preformatted(text) if re.search(r"(?m)^ ", text) else f"<p>{escape(text)}</p>\n"
+
+
+def _preformatted(text: str) -> str:
+    return f'<pre class="help"><code>{escape(text.rstrip())}</code></pre>\n'
+
+
+def _entry(anchor: str, term: str, description: str) -> str:
+    """Return the definition of an option, which a URL can link to."""
+    link = f'<a href="#{anchor}"><code>{escape(term)}</code></a>'
+    return f'<dl><dt id="{anchor}">{link}</dt><dd>{escape(description)}</dd></dl>\n'
 
 
 def flag_reference() -> str:
-    """Return a Markdown table for each group of server flags."""
+    """Return a Markdown section for each group of server flags."""
     lines = []
     for group, members in flag_groups().items():
-        lines += [f"## {group}", "", "| Flag | Default | Description |", "| --- | --- | --- |"]
-        lines += [*map(_flag_row, members), ""]
+        lines += [f"## {group}\n", *map(_flag_entry, members)]
     return "\n".join(lines)
 
 
-def _flag_row(flag: Flag) -> str:
+def _flag_entry(flag: Flag) -> str:
     default = format_default(flag)
-    description = flag_description(flag).replace("|", "\\|").replace("<", "&lt;")
-    return f"| `--{flag.name}` | {f'`{default}`' if default else 'None'} | {description} |"
+    description = flag_description(flag) + (f" Default: {default}" if default else "")
+    return _entry(f"flag-{flag.name}", f"--{flag.name}", description)

@@ -12,12 +12,12 @@ def test_command_reference_includes_every_command_and_nested_subcommands() -> No
     reference = command_reference()
     assert [name for name in SUB_COMMANDS if f"### pyetcd {name}\n" not in reference] == []
     nested = reference.partition("##### pyetcd migrate replace start\n")[2].partition("\n#")[0]
-    assert "--new NAME=CLIENT_URL,PEER_URL" in nested
+    assert "--new NAME=CLIENT_URL,PEER_URL" in nested and 'id="pyetcd-migrate-replace-start-new"' in nested
 
 
 def test_flag_reference_shows_defaults_and_omits_ignored_flags() -> None:
     reference = flag_reference()
-    assert "| `--listen-client-urls` | `http://localhost:2379` |" in reference
+    assert "Default: http://localhost:2379" in reference.partition('id="flag-listen-client-urls"')[2].splitlines()[0]
     assert "--cluster-active-size" not in reference
 
 
