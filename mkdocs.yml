@@ -9,6 +9,7 @@ theme:
   font: false
   features: [content.code.copy, navigation.tabs, search.highlight]
 
+extra_css: [site.css]
 hooks: [tools/docs_site.py]
 
 plugins:
@@ -45,6 +46,7 @@ nav:
   - Getting started:
       - getting-started/installation.md
       - getting-started/quickstart.md
+      - getting-started/tutorial.md
   - Guides:
       - Run a server:
           - guides/deployment.md

@@ -1,8 +1,6 @@
 """Test clusters of two upstream etcd members and one pyetcd member: requests, snapshots, restarts and downgrades.
 
-usage: python -m tests.clusters.mixed [--only 3.6] [--page docs/concepts/verification.md]
-
-``make mixed`` writes the table in docs/concepts/verification.md.
+usage: python -m tests.clusters.mixed [--only 3.6]
 """
 
 from __future__ import annotations
@@ -18,7 +16,6 @@ from pathlib import Path
 from pyetcd.launch.program import NotReady
 from tests.clusters.cluster import RELEASES, Cluster, eventually
 from tests.clusters.smoke_checks import check_all_requests, run_etcdutl, write
-from tests.doc_pages import rewrite
 from tests.servers import Server, command_under_test
 
 PYETCD = "pyetcd"
@@ -32,7 +29,6 @@ QUICK = ("--strict-reconfig-check=false",)
 ENTRIES = 300
 """More entries than the shortened Raft log retains."""
 CONCURRENCY = 2  # number of concurrent clusters, which are idle most of the time
-PAGE = Path("docs/concepts/verification.md")
 
 
 class MixedCluster(Cluster):
@@ -163,7 +159,6 @@ def row(pair: tuple[str, str]) -> list[str]:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", choices=KINDS)
-    parser.add_argument("--page", type=Path, default=PAGE)
     options = parser.parse_args()
     releases = [options.only] if options.only else list(KINDS)
     pairs = [(release, led_by) for release in releases for led_by in (PYETCD, release)]
@@ -172,8 +167,6 @@ def main() -> int:
         lines = [head, ["---"] * len(head), *pool.map(row, pairs)]
     table = "\n".join(f"| {' | '.join(line)} |" for line in lines)
     print(table)
-    if not options.only:
-        rewrite(options.page, "make mixed", table)
     return 1 if "failed" in table else 0
 
 

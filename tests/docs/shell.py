@@ -20,6 +20,7 @@ BACKGROUND_SERVER = re.compile(r"^(pyetcd [^>\n]*) &$", re.MULTILINE)
 """Matches a server that starts in the background and does not redirect its log."""
 WAIT_UNTIL_READY = r'\1 2>log & until grep -qs "ready to serve" log; do sleep 0.1; done; mv log log.$!'
 
+ON_DEFAULT_PORTS = re.compile(r"(pyetcd --data-dir (?:demo|copy)\.etcd) &$", re.MULTILINE)
 START = "pyetcd --data-dir demo.etcd &\n"
 """The command that starts a server on the default ports, as in the quick start."""
 START_WITH_KEY = f"{START}server=$!\netcdctl put greeting hello\n"
@@ -52,7 +53,7 @@ def run_on_free_ports(script: str, directory: Path, source: str = "") -> str:
         addresses["127.0.0.1:2379"] = source
     client = addresses["127.0.0.1:2379"]
     script = ADDRESS.sub(lambda found: addresses[found[0]], script)
-    script = script.replace(START, START.replace("&", f"{' '.join(url_flags(f'http://{client}'))} &"))
+    script = ON_DEFAULT_PORTS.sub(rf"\1 {' '.join(url_flags(f'http://{client}'))} &", script)
     return run(re.sub(r"\betcdctl (?!--endpoints)", f"etcdctl --endpoints={client} ", script), directory)
 
 

@@ -61,7 +61,8 @@ def test_commands_in_the_backup_guide_recover_deleted_keys(
 ) -> None:
     """The commands copy the keys back into the running cluster. They also restore a separate data directory."""
     with EtcdProcess(str(require_tool("etcd"))) as etcd:
-        run, serve, copy, restore, unpack = lines(etcd.endpoint, f"127.0.0.1:{free_port()}")
+        served = f"127.0.0.1:{free_port()}"
+        run, recover, serve, restore, unpack = lines(etcd.endpoint, served)
         client = Client(etcd.endpoint)
         client.put(b"/shop/apples", b"7")
         before = client.get_all().kvs
@@ -69,8 +70,10 @@ def test_commands_in_the_backup_guide_recover_deleted_keys(
             second = wait_for_restorable_second(tmp_path / "etcd-backup")
             GuideCommand(f"etcdctl --endpoints {etcd.endpoint} del --prefix /shop/", tmp_path).run()
             assert not client.get_all().kvs
-            with GuideCommand(serve.replace(EXAMPLE_TIME, second), tmp_path, "serves"), GuideCommand(copy, tmp_path):
-                assert until(lambda: [kv.value for kv in client.get_all().kvs] == [b"7"])
+            GuideCommand(recover.replace(EXAMPLE_TIME, second), tmp_path).run()
+            assert [kv.value for kv in client.get_all().kvs] == [b"7"]
+            with GuideCommand(serve.replace(EXAMPLE_TIME, second), tmp_path, "serves"):
+                assert Client(served).get_all().kvs == before
     GuideCommand(restore.replace(EXAMPLE_TIME, second), tmp_path).run()
     GuideCommand(unpack, tmp_path).run()
     with EtcdProcess(str(require_tool("etcd")), flags=[f"--data-dir={tmp_path / 'before.etcd'}"]) as restored:

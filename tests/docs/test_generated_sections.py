@@ -12,7 +12,6 @@ from tests.doc_pages import DOCS, rewrite
 WRITERS = {
     "make bench-cluster": "concepts/benchmarks.md",
     **{f"make record-bench ({part})": "concepts/tool-benchmarks.md" for part in ("latency", "cpu", "memory")},
-    "make mixed": "concepts/verification.md",
     "make upstream": "concepts/verification.md",
 }
 

@@ -68,7 +68,7 @@ def test_tutorial_prints_the_documented_output(tmp_path: Path) -> None:
 
 
 def test_readme_python_examples_pass(capsys: pytest.CaptureFixture[str]) -> None:
-    client_example, test_example, _ = blocks("../README.md", "python")  # tests/testing/control_plane runs the third.
+    _, client_example, test_example = blocks("../README.md", "python")  # tests/testing/control_plane runs the first.
     names: dict[str, Any] = {}
     with Etcd() as etcd:
         exec(client_example.replace("127.0.0.1:2379", etcd.endpoint), names)

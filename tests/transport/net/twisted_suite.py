@@ -4,7 +4,7 @@ Some of these tests listen on all interfaces or need a link-local IPv6 address. 
 network namespace, which has only a loopback interface. Each test runs in its own process, because a failed test can
 leave a reactor running. The output has one line of JSON for each test.
 
-Without patterns, all tests run except those that docs/guides/twisted.md lists as not applicable.
+Without patterns, all tests run except those in NOT_APPLICABLE. The TLS tests need pyOpenSSL, which is not installed.
 
 usage: python -m tests.transport.net.twisted_suite [PATTERN...]
 """
@@ -14,7 +14,6 @@ from __future__ import annotations
 import fcntl
 import json
 import os
-import re
 import signal
 import socket
 import struct
@@ -28,18 +27,46 @@ from ipaddress import ip_address
 from typing import Any
 
 from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
-from tests.doc_pages import section
 
 MODULES = ("core", "fdset", "process", "socket", "stdio", "tcp", "threads", "time", "udp", "unix")
 """The modules of twisted.internet.test that have tests for every reactor, except the TLS modules."""
 IN_NAMESPACE = ("unshare", "--user", "--map-root-user", "--net")
 TIMEOUT = 120
 _SIOCSIFFLAGS, _SIOCSIFADDR, _IFF_UP = 0x8914, 0x8916, 1
-
-
-def not_applicable() -> list[str]:
-    """Return the patterns of the tests that the guide lists."""
-    return re.findall(r"`(\w+\.[\w*]+\.test_[\w*]+)`", section("guides/twisted.md", "Limits of the uvloop reactor"))
+NOT_APPLICABLE = (
+    # The uvloop reactor does not add the protocol's log prefix to messages that are logged from dataReceived, because
+    # setting the prefix would slow down every read.
+    "tcp.*.test_logPrefix",
+    # The tests expect a log message with the port number. The uvloop reactor logs only that the protocol factory has
+    # started or stopped, without the port number.
+    "tcp.*.test_startedListeningLogMessage",
+    "tcp.*.test_connectionLostLogMsg",
+    # The test calls startTLS, which uvloop's transports do not provide.
+    "tcp.*.test_badContext",
+    # The tests treat a TCP transport as a file descriptor that is registered with the reactor. uvloop's transports are
+    # not registered in this way.
+    "tcp.*.test_resumeProducing",
+    "tcp.*.test_resumeProducingWhileDisconnected",
+    "tcp.AdoptStreamConnectionTestsBuilder.test_*",
+    # The tests read attributes such as sessionno and socket. These attributes exist on Twisted's own classes, but are
+    # not part of any interface.
+    "tcp.*.test_serverAddressTCP*",
+    "tcp.*.test_bindAddressLegacyServerDefault",
+    # The test expects a small write to fill the buffer. uvloop writes immediately, and pauses a producer only if data
+    # remains unsent.
+    "tcp.*.test_streamingProducer",
+    # The test expects registerProducer to call a pull producer immediately. The uvloop reactor first calls the producer
+    # in the next event loop iteration.
+    "tcp.*.test_nonStreamingProducer",
+    # Writing a str raises TypeError, but not with the message that the test expects.
+    "tcp.*.test_writeSequenceWithUnicodeRaisesException",
+    # The test expects connectTCP to create its socket before returning. The socket is created in the next event loop
+    # iteration.
+    "tcp.*.test_closePeerOnEMFILE",
+    # The tests need a second user and group, but the Linux user namespace in which they run has only root.
+    "process.*.test_changeUID",
+    "process.*.test_changeGID",
+)
 
 
 def set_up_loopback() -> None:
@@ -109,7 +136,7 @@ def main() -> None:
     sys.addaudithook(refuse_lookups)
     leave_out_unused_libraries()
     chosen = sys.argv[1:]
-    patterns = chosen or not_applicable()
+    patterns = chosen or NOT_APPLICABLE
     for name, test in collect():
         if any(fnmatch(name, pattern) for pattern in patterns) == bool(chosen):
             print(json.dumps({"name": name, **run_in_child(test)}), flush=True)

@@ -1,0 +1,44 @@
+"""Run the shell examples of the README, the home page and the tutorial in their documented order."""
+
+import re
+
+import pytest
+
+from pyetcd.testing import Etcd
+from tests.doc_pages import blocks
+from tests.docs.shell import commands, run_on_free_ports
+from tests.upstream_tools import require_tool
+
+README, TUTORIAL = "../README.md", "getting-started/tutorial.md"
+
+
+def with_pauses(script):
+    """Wait for the messages that the pages tell a reader to wait for."""
+    require_tool("etcdctl")
+    for command, message in (("backup run", "safe until"), ("compat record", "recording to")):
+        log = command.replace(" ", "-")
+        wait = rf'\1 >{log} 2>&1 & until grep -qs "{message}" {log}; do sleep 0.1; done'
+        script = re.sub(rf"(?m)^(pyetcd {command} .*) &$", wait, script)
+    return re.sub(r"(?m)^pyetcd backup history .*", r"until \g<0> | grep before; do sleep 0.1; done", script)
+
+
+@pytest.mark.all
+def test_readme_shell_examples_succeed(tmp_path):
+    examples = [block for block in blocks(README, "sh") if not block.startswith(("make ", "python3 -m venv"))]
+    output = run_on_free_ports(with_pauses("".join(examples)), tmp_path)
+    assert output.startswith("OK\ngreeting\nhello\n") and "1 same, 0 different" in output
+    assert {"copy.etcd", "report.html", "snapshot.db"} <= {path.name for path in tmp_path.iterdir()}
+
+
+@pytest.mark.all
+def test_tutorial_recovers_the_deleted_key_and_keeps_the_newer_value(tmp_path):
+    output = run_on_free_ports("exec 2>&1\n" + with_pauses(commands(TUTORIAL)), tmp_path)
+    assert [text for text in blocks(TUTORIAL, "text") if text not in output] == [], output
+
+
+def test_home_page_examples_succeed(tmp_path):
+    assert run_on_free_ports(with_pauses(commands("index.md")), tmp_path) == "OK\ngreeting\nhello\n"
+    names = {}
+    exec(*blocks("index.md", "python"), names)
+    with Etcd() as etcd:
+        names["test_session_expires"](etcd)
