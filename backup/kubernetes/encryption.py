@@ -1,21 +1,22 @@
-"""Decrypt the objects that a Kubernetes API server has encrypted at rest with the aescbc or aesgcm provider."""
+"""Decrypt the objects that a Kubernetes API server has encrypted at rest with aescbc, aesgcm or secretbox."""
 
 from __future__ import annotations
 
 from base64 import b64decode
 from pathlib import Path
 
-import yaml
-from cryptography.exceptions import InvalidTag
+from cryptography.exceptions import InvalidSignature, InvalidTag
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.padding import PKCS7
+from pyetcd.go_compat.yaml import parse_yaml
 
 from ..errors import BackupError
+from .secretbox import open_secretbox
 
 ENCRYPTED = b"k8s:enc:"
 """An encrypted value has the form ``k8s:enc:PROVIDER:v1:KEY_NAME:DATA``."""
-PROVIDERS = ("aescbc", "aesgcm")
+PROVIDERS = ("aescbc", "aesgcm", "secretbox")
 
 EncryptionKeys = list[tuple[bytes, bytes]]
 """For each key, the prefix of the values that it encrypts, and its secret."""
@@ -29,12 +30,12 @@ def read_encryption_keys(path: Path) -> EncryptionKeys:
     try:
         return [
             (ENCRYPTED + f"{name}:v1:{key['name']}:".encode(), b64decode(key["secret"]))
-            for resource in yaml.safe_load(path.read_bytes())["resources"]
+            for resource in parse_yaml(path.read_bytes())["resources"]
             for provider in resource["providers"]
             for name in PROVIDERS
             for key in (provider.get(name) or {}).get("keys", ())
         ]
-    except (yaml.YAMLError, LookupError, TypeError, AttributeError, ValueError):
+    except (LookupError, TypeError, AttributeError, ValueError):
         # The parser's message could quote a secret.
         raise BackupError(
             f"{path} is not a valid EncryptionConfiguration. Pass the same file that you pass to the API server with "
@@ -64,8 +65,10 @@ def decrypt(key: bytes, value: bytes, encryption_keys: EncryptionKeys) -> bytes:
         if value.startswith(prefix):
             data = value[len(prefix) :]
             try:
+                if provider == "secretbox":
+                    return open_secretbox(secret, data)
                 return AESGCM(secret).decrypt(data[:12], data[12:], key) if provider == "aesgcm" else _cbc(secret, data)
-            except (InvalidTag, ValueError):
+            except (InvalidSignature, InvalidTag, ValueError):
                 continue  # Another resource may use another key with the same name.
     raise ValueError(
         "no key in the --encryption-provider-config file decrypts the object. If the keys were rotated, pass the "

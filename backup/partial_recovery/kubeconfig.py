@@ -7,15 +7,17 @@ import os
 import ssl
 import subprocess
 import tempfile
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import quote, urlsplit
 
-import yaml
+from pyetcd.go_compat.yaml import parse_yaml
 
 from ..errors import BackupError
+from .proxy_tunnel import PROXY_PORTS
 
-UNSUPPORTED = ("auth-provider", "username", "as", "as-groups", "as-uid", "proxy-url")
+PLUGIN_EXTENSION = "client.authentication.k8s.io/exec"
 PLUGIN_SECONDS = 300
 
 Section = dict[str, Any]
@@ -31,6 +33,8 @@ class KubeAccess(NamedTuple):
     tls: ssl.SSLContext
     server_name: str = ""
     token: str = ""
+    headers: tuple[tuple[str, str], ...] = ()
+    proxy_url: str = ""
 
 
 def read_kubeconfig(path: Path, context_name: str = "") -> KubeAccess:
@@ -44,20 +48,20 @@ def read_kubeconfig(path: Path, context_name: str = "") -> KubeAccess:
         OSError: If the kubeconfig file, or a file that it refers to, cannot be read.
     """
     try:
-        config = yaml.safe_load(path.read_bytes())
+        config = parse_yaml(path.read_bytes())
         context = _find(config, "context", context_name or config.get("current-context") or "", path)
         cluster = _find(config, "cluster", context["cluster"], path)
         user = _find(config, "user", context["user"], path) if context.get("user") else {}
-        for name in UNSUPPORTED:
-            if cluster.get(name) or user.get(name):
-                raise BackupError(
-                    f"the {name} setting in {path} is not supported. Run 'kubectl proxy', and pass a kubeconfig file "
-                    "whose server is that proxy"
-                )
+        proxy = urlsplit(cluster.get("proxy-url") or "")
+        if proxy.geturl() and (proxy.scheme not in PROXY_PORTS or proxy.port == 0):
+            raise BackupError(
+                f"the proxy-url in {path} is not a valid http or socks5 URL. Run 'kubectl proxy', and pass a "
+                "kubeconfig file whose server is that proxy"
+            )
         return _access(cluster, user, path.parent)
     except ssl.SSLError as error:
         raise BackupError(f"cannot load a certificate or key from {path}: {error}") from None
-    except (yaml.YAMLError, LookupError, TypeError, AttributeError, ValueError):
+    except (LookupError, TypeError, AttributeError, ValueError):
         # The parser's message could quote a token.
         raise BackupError(f"{path} is not a valid kubeconfig file. Check it with 'kubectl config view'") from None
 
@@ -78,18 +82,53 @@ def _access(cluster: Section, user: Section, directory: Path) -> KubeAccess:
         tls.load_verify_locations(cadata=authority.decode("ascii", "ignore"))
     else:
         tls.load_default_certs()
-    token = user.get("token") or (user.get("tokenFile") and (directory / user["tokenFile"]).read_text()) or ""
+    token = _token(user, directory)
     certificate = _pem(user, "client-certificate", directory) + b"\n" + _pem(user, "client-key", directory)
-    if user.get("exec"):
+    if user.get("exec") and not (token or certificate.strip()):  # kubectl also prefers stored credentials.
         status = _run_plugin(user["exec"], cluster, directory)
-        token = status.get("token", "")
-        certificate = f"{status.get('clientCertificateData', '')}\n{status.get('clientKeyData', '')}".encode()
+        token = status.get("token") or ""
+        certificate = f"{status.get('clientCertificateData') or ''}\n{status.get('clientKeyData') or ''}".encode()
     if certificate.strip():
         with tempfile.NamedTemporaryFile() as file:  # The ssl module loads certificates only from files.
             file.write(certificate)
             file.flush()
             tls.load_cert_chain(file.name, password="")
-    return KubeAccess(cluster["server"], tls, cluster.get("tls-server-name", ""), token.strip())
+    server_name, proxy_url = cluster.get("tls-server-name") or "", cluster.get("proxy-url") or ""
+    return KubeAccess(cluster["server"], tls, server_name, token.strip(), _headers(user), proxy_url)
+
+
+def _token(user: Section, directory: Path) -> str:
+    """Return the user's bearer token. As in kubectl, a readable ``tokenFile`` takes precedence over ``token``."""
+    if user.get("tokenFile"):
+        try:
+            return Path(directory, user["tokenFile"]).read_text()
+        except OSError:
+            if not user.get("token"):
+                raise
+    provider = (user.get("auth-provider") or {}).get("config") or {}
+    return str(user.get("token") or provider.get("id-token") or "")
+
+
+def _headers(user: Section) -> tuple[tuple[str, str], ...]:
+    """Return the HTTP headers for impersonation and basic authentication."""
+    headers = [("Impersonate-User", user.get("as")), ("Impersonate-Uid", user.get("as-uid"))]
+    headers += [("Impersonate-Group", group) for group in user.get("as-groups") or ()]
+    for name, values in (user.get("as-user-extra") or {}).items():
+        headers += [(f"Impersonate-Extra-{quote(name, safe='')}", value) for value in values]
+    if user.get("username"):
+        credentials = f"{user['username']}:{user.get('password') or ''}".encode()
+        headers.append(("Authorization", f"Basic {b64encode(credentials).decode()}"))
+    return tuple((name, str(value)) for name, value in headers if value)
+
+
+def _cluster_info(cluster: Section, directory: Path) -> Section:
+    """Return the description of the cluster that kubectl passes to a credential plugin."""
+    names = ("server", "tls-server-name", "insecure-skip-tls-verify", "proxy-url", "disable-compression")
+    info = {name: cluster[name] for name in names if cluster.get(name)}
+    if authority := _pem(cluster, "certificate-authority", directory):
+        info["certificate-authority-data"] = b64encode(authority).decode()
+    extensions = {each["name"]: each.get("extension") for each in cluster.get("extensions") or ()}
+    return {**info, "config": extensions.get(PLUGIN_EXTENSION)}
 
 
 def _pem(section: Section, name: str, directory: Path) -> bytes:
@@ -108,7 +147,7 @@ def _run_plugin(plugin: Section, cluster: Section, directory: Path) -> Section:
     command = str(directory.absolute() / plugin["command"]) if os.sep in plugin["command"] else plugin["command"]
     spec: Section = {"interactive": plugin.get("interactiveMode") != "Never" and os.isatty(0)}
     if plugin.get("provideClusterInfo"):
-        spec["cluster"] = cluster
+        spec["cluster"] = _cluster_info(cluster, directory)
     request = json.dumps({"apiVersion": plugin["apiVersion"], "kind": "ExecCredential", "spec": spec})
     environment = {each["name"]: each["value"] for each in plugin.get("env") or ()}
     try:

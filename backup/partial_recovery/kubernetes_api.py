@@ -5,17 +5,25 @@ from __future__ import annotations
 import json
 import socket
 import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote, urlsplit
+
+from pyetcd.go_compat.json import go_json
 
 from ..errors import BackupError
 from ..kubernetes.protobuf_objects import Object
 from .kubeconfig import KubeAccess
+from .proxy_tunnel import open_tunnel
 
 TIMEOUT_SECONDS = 60.0
 ATTEMPTS = 5
+CONFLICT_ATTEMPTS = 20
+
+T = TypeVar("T")
 
 
 class APIRequestRejected(Exception):
@@ -24,6 +32,18 @@ class APIRequestRejected(Exception):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.status = status
+
+
+def retry_conflicts(read_and_write: Callable[[], T]) -> T:
+    """Call a function again if another client, usually a controller, wrote between its read and its write."""
+    for attempt in range(CONFLICT_ATTEMPTS - 1):
+        try:
+            return read_and_write()
+        except APIRequestRejected as error:
+            if error.status != HTTPStatus.CONFLICT:
+                raise
+        time.sleep(0.02 * attempt)
+    return read_and_write()
 
 
 class ObjectID(NamedTuple):
@@ -45,6 +65,11 @@ class ObjectID(NamedTuple):
     @property
     def group(self) -> str:
         return self.api_version.rpartition("/")[0]
+
+    @property
+    def key(self) -> tuple[str, str, str, str]:
+        """The identity of the object in all versions of its API group."""
+        return self.group, self.kind, self.namespace, self.name
 
     def __str__(self) -> str:
         return f"{self.kind} {self.namespace}/{self.name}" if self.namespace else f"{self.kind} {self.name}"
@@ -68,6 +93,7 @@ class KubernetesAPI:
                 "https://HOST:6443"
             ) from None
         self._resources: dict[str, list[Object]] = {}
+        self._strict_kinds: set[tuple[str, str]] = set()
 
     def close(self) -> None:
         self._connection.close()
@@ -82,10 +108,18 @@ class KubernetesAPI:
             return None
 
     def create(self, fields: Object) -> Object:
-        return self._request("POST", self._path(ObjectID.of(fields)).rpartition("/")[0], fields)
+        return self._request("POST", self._path(ObjectID.of(fields)).rpartition("/")[0] + self._query(fields), fields)
 
-    def replace(self, fields: Object) -> Object:
-        return self._request("PUT", self._path(ObjectID.of(fields)), fields)
+    def replace(self, fields: Object, *, dry_run: bool = False) -> Object:
+        return self._request("PUT", self._path(ObjectID.of(fields)) + self._query(fields, dry_run=dry_run), fields)
+
+    def reject_unknown_fields(self, object_id: ObjectID) -> None:
+        """Make later writes of the object's kind fail if the API server would otherwise drop a field."""
+        self._strict_kinds.add(object_id[:2])
+
+    def _query(self, fields: Object, *, dry_run: bool = False) -> str:
+        validation = "Strict" if ObjectID.of(fields)[:2] in self._strict_kinds else "Ignore"
+        return f"?fieldValidation={validation}" + ("&dryRun=All" if dry_run else "")
 
     def patch(self, object_id: ObjectID, changes: Object, subresource: str = "") -> Object:
         """Apply the JSON merge patch ``changes`` and return the updated object. A value of None deletes a field."""
@@ -103,6 +137,24 @@ class KubernetesAPI:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
             return False
+
+    def in_served_version(self, object_id: ObjectID) -> ObjectID | None:
+        """Return the ID with an API version that serves its kind, preferably its own. Return None if there is none."""
+        if self.serves(object_id):
+            return object_id
+        others = (object_id._replace(api_version=version) for version in self._versions())
+        return next((each for each in others if each.group == object_id.group and self.serves(each)), None)
+
+    def discover(self) -> Iterator[tuple[str, Object]]:
+        """Yield the API group and the discovery entry of each resource."""
+        for version in self._versions():
+            with suppress(APIRequestRejected):  # An aggregated API server may be down.
+                resources = self._request("GET", _group_path(version)).get("resources") or ()
+                yield from ((version.rpartition("/")[0], each) for each in resources if "/" not in each["name"])
+
+    def _versions(self) -> list[str]:
+        groups = self._request("GET", "/apis").get("groups") or ()
+        return ["v1", *(version["groupVersion"] for group in groups for version in group["versions"])]
 
     def _resource(self, object_id: ObjectID) -> Object:
         """Return the API discovery entry for the object's kind.
@@ -155,11 +207,16 @@ class KubernetesAPI:
         }
         if self._access.token and self._url.scheme == "https":
             headers["Authorization"] = f"Bearer {self._access.token}"
+        more = [each for each in self._access.headers if self._url.scheme == "https" or each[0] != "Authorization"]
+        # The API server compares ControllerRevision.data byte for byte with Go's encoding.
+        data = b"" if body is None else go_json(body)
         try:
             if self._connection.sock is None:
                 self._connect()
-            data = None if body is None else json.dumps(body).encode()
-            self._connection.request(method, self._url.path.rstrip("/") + path, data, headers)
+            self._connection.putrequest(method, self._url.path.rstrip("/") + path)
+            for name, value in (*headers.items(), *more, ("Content-Length", str(len(data)))):
+                self._connection.putheader(name, value.encode())
+            self._connection.endheaders(data)
             response = self._connection.getresponse()
             return response.status, response.read()
         except (OSError, HTTPException) as error:
@@ -170,8 +227,12 @@ class KubernetesAPI:
             ) from None
 
     def _connect(self) -> None:
-        host = self._connection.host
-        self._connection.sock = plain = socket.create_connection((host, self._connection.port), TIMEOUT_SECONDS)
+        host, port = self._connection.host, self._connection.port
+        if self._access.proxy_url:
+            plain = open_tunnel(self._access.proxy_url, host, port, TIMEOUT_SECONDS)
+        else:
+            plain = socket.create_connection((host, port), TIMEOUT_SECONDS)
+        self._connection.sock = plain
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if self._url.scheme == "https":
             self._connection.sock = self._access.tls.wrap_socket(

@@ -10,32 +10,61 @@ from copy import deepcopy
 from typing import Any
 
 from ..kubernetes.protobuf_objects import Object
+from .kubernetes_api import ObjectID
 from .object_selection import ArchivedObject
 
 CRD = ("apiextensions.k8s.io", "CustomResourceDefinition")
 VOLUME = ("", "PersistentVolume")
 CLAIM = ("", "PersistentVolumeClaim")
+NAMESPACE = ("", "Namespace")
+SERVICE = ("", "Service")
+QUOTA = ("", "ResourceQuota")
+POLICIES = (
+    ("", "LimitRange"),
+    ("rbac.authorization.k8s.io", "Role"),
+    ("rbac.authorization.k8s.io", "RoleBinding"),
+    ("networking.k8s.io", "NetworkPolicy"),
+    QUOTA,
+)
 CREATED_FIRST = (
     CRD,
-    ("", "Namespace"),
+    NAMESPACE,
     VOLUME,
     CLAIM,
     ("", "ServiceAccount"),
     ("", "Secret"),
     ("", "ConfigMap"),
-    ("", "LimitRange"),
-    ("", "Service"),
+    SERVICE,
+    *POLICIES,
 )
-"""These kinds are created first and in this order, because other objects refer to them."""
-CREATED_LAST = ("", "ResourceQuota")
-"""These kinds are created last, because a new quota rejects all objects until its usage has been counted."""
+"""These kinds are created first and in this order, because other objects refer to them or are governed by them."""
+WORKLOADS = (
+    *(("", kind) for kind in ("Pod", "ReplicationController")),
+    *(("apps", kind) for kind in ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")),
+    *(("batch", kind) for kind in ("CronJob", "Job")),
+)
+UNFINISHED = "pyetcd/recovering-uid"
 SERVER_METADATA = (
     *("uid", "resourceVersion", "generation", "creationTimestamp", "selfLink"),
-    *("managedFields", "ownerReferences", "generateName"),
+    *("managedFields", "ownerReferences"),
 )
 BINDING_ANNOTATIONS = ("pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller")
 JOB_LABELS = ("controller-uid", "batch.kubernetes.io/controller-uid")
 ROOT_CERTIFICATE = "kube-root-ca.crt"
+
+Selected = Mapping[tuple[str, str, str, str], ArchivedObject]
+"""The objects that were selected for recovery, by ``ObjectID.key``."""
+
+
+def marker_of(fields: Object) -> str | None:
+    """Return the value of the label UNFINISHED, or None if the object does not have that label."""
+    labels: dict[str, str] = fields["metadata"].get("labels") or {}
+    return labels.get(UNFINISHED)
+
+
+def is_recovered(object_id: ObjectID, selected: Selected) -> bool:
+    archived = selected.get(object_id.key) or selected.get(object_id._replace(namespace="").key)
+    return archived is not None and not skip_reason(archived, selected)
 
 
 def group_kind(archived: ArchivedObject) -> tuple[str, str]:
@@ -56,7 +85,11 @@ def in_creation_order(objects: list[ArchivedObject]) -> list[ArchivedObject]:
 
     def position(each: ArchivedObject) -> tuple[int, int, str]:
         kind = group_kind(each)
-        rank = CREATED_FIRST.index(kind) if kind in CREATED_FIRST else len(CREATED_FIRST) + (kind == CREATED_LAST)
+        rank = CREATED_FIRST.index(kind) if kind in CREATED_FIRST else len(CREATED_FIRST)
+        if kind not in CREATED_FIRST and kind != ("", "Pod"):
+            rank += 1  # The Pods of a controller must not use up the quota of standalone Pods.
+        if each.is_custom and each.id.kind.endswith("NetworkPolicy"):
+            rank = CREATED_FIRST.index(QUOTA) - 1
         # If an owner were created first, its controller could find an owned object missing and create a different one,
         # such as a Secret with a new password.
         return rank, -depth(each, ()), str(each.id)
@@ -64,11 +97,8 @@ def in_creation_order(objects: list[ArchivedObject]) -> list[ArchivedObject]:
     return sorted(objects, key=position)
 
 
-def skip_reason(archived: ArchivedObject, selected: Mapping[tuple[str, str, str], ArchivedObject]) -> str:
-    """Return why the recovery must not re-create an archived Kubernetes object, or "" if it should be re-created.
-
-    ``selected`` maps (kind, namespace, name) to each object that was selected for recovery.
-    """
+def skip_reason(archived: ArchivedObject, selected: Selected) -> str:
+    """Return why the recovery must not re-create an archived Kubernetes object, or "" if it should be re-created."""
     fields, kind = archived.fields, group_kind(archived)
     metadata, status = fields["metadata"], fields.get("status") or {}
     has_controller = any(owner.get("controller") for owner in archived.owners)
@@ -83,7 +113,12 @@ def skip_reason(archived: ArchivedObject, selected: Mapping[tuple[str, str, str]
         return "the Job had finished, and would run again if it were recovered"
     if kind == ("coordination.k8s.io", "Lease"):
         return "a Kubernetes Lease does not need recovery, because its holder re-creates the Lease automatically"
-    service = selected.get(("Service", archived.id.namespace, archived.id.name))
+    pods = [each["name"] for each in archived.owners if each.get("controller") and each["kind"] == "Pod"]
+    if pods and kind in (CLAIM, ("resource.k8s.io", "ResourceClaim")):
+        pod = ObjectID("v1", "Pod", archived.id.namespace, pods[0])
+        if kind != CLAIM or not is_recovered(pod, selected):
+            return "the claim belonged to one Pod, and Kubernetes creates a new claim for each new Pod"
+    service = selected.get((*SERVICE, archived.id.namespace, archived.id.name))
     if (
         (kind == ("", "Pod") and has_controller and _has_workload_owner(archived))
         or (kind == ("discovery.k8s.io", "EndpointSlice") and has_controller)
@@ -105,24 +140,12 @@ def _has_workload_owner(pod: ArchivedObject) -> bool:
 def to_manifest(archived: ArchivedObject) -> Object:
     """Return a copy of the object without the fields that the API server or a controller assigns."""
     manifest = deepcopy(archived.fields)
-    _remove(manifest["metadata"], *SERVER_METADATA)
     if not archived.is_custom:
         manifest.pop("status", None)
     if prepare := _PREPARATIONS.get(group_kind(archived)):
         prepare(manifest)
+    _remove(manifest["metadata"], *SERVER_METADATA)
     return manifest
-
-
-def without_allocations(service: Object) -> Object:
-    """Return a Service without its cluster IPs and node ports, so that the API server allocates new ones."""
-    service = deepcopy(service)
-    spec = service["spec"]
-    if spec.get("clusterIP") != "None":
-        _remove(spec, "clusterIP", "clusterIPs")
-    _remove(spec, "healthCheckNodePort")
-    for port in spec.get("ports", ()):
-        _remove(port, "nodePort")
-    return service
 
 
 def with_generation(status: Any, old: int, new: int) -> Any:
@@ -162,12 +185,27 @@ def _prepare_secret(manifest: Object) -> None:
     The old token is bound to the service account's old UID.
     """
     if manifest.get("type") == "kubernetes.io/service-account-token":
-        manifest.pop("data", None)
+        _remove(manifest.setdefault("data", {}), "token", "ca.crt", "namespace")
         _remove(manifest["metadata"].get("annotations"), "kubernetes.io/service-account.uid")
 
 
 def _prepare_pod(manifest: Object) -> None:
-    _remove(manifest["spec"], "nodeName", "priority", "ephemeralContainers")
+    _remove(manifest["spec"], "priority", "ephemeralContainers")
+    managers = manifest["metadata"].get("managedFields") or ()
+    if not any("f:nodeName" in each.get("fieldsV1", {}).get("f:spec", ()) for each in managers):
+        _remove(manifest["spec"], "nodeName")  # The scheduler chose the node.
+
+
+def _job_labels(job: Object) -> Object:
+    """Return a Job's labels. If none are stored, the API server presents the labels of the Pod template."""
+    return dict(job["metadata"].get("labels") or job["spec"]["template"].get("metadata", {}).get("labels", {}))
+
+
+def uid_labels(archived: ArchivedObject) -> list[str]:
+    """Return the names of the generated labels whose value is the object's own UID."""
+    if group_kind(archived) != ("batch", "Job") or archived.fields["spec"].get("manualSelector"):
+        return []
+    return [name for name in _job_labels(archived.fields) if name in JOB_LABELS]
 
 
 def _prepare_job(manifest: Object) -> None:
@@ -176,6 +214,7 @@ def _prepare_job(manifest: Object) -> None:
     The API server generates them again with the UID of the re-created Job.
     """
     spec = manifest["spec"]
+    manifest["metadata"]["labels"] = _job_labels(manifest)
     if not spec.get("manualSelector"):
         spec.pop("selector", None)
         _remove(spec["template"].get("metadata", {}).get("labels"), *JOB_LABELS)

@@ -18,6 +18,7 @@ from ..kubernetes.encryption import EncryptionKeys, decrypt
 from ..kubernetes.object_format import is_object
 from ..kubernetes.protobuf_objects import MAGIC, Object, decode_object
 from ..value_format import format_key
+from .kind_names import Aliases, aliases_of, names_kind
 from .kubernetes_api import ObjectID
 
 SYSTEM_NAMESPACE = b"/namespaces/kube-system"
@@ -39,9 +40,12 @@ class ObjectQuery(NamedTuple):
     def normalized(self) -> ObjectQuery:
         """If this query names a Namespace object, return a query for everything in that namespace.
 
-        Any other query is returned unchanged.
+        A kind of the form ``KIND/NAME`` is split into its parts.
         """
-        return ObjectQuery(self.name) if self.name and self.kind.lower() in ("namespace", "namespaces") else self
+        kind, _, name = self.kind.partition("/")
+        name = name or self.name
+        is_namespace = "," not in kind and names_kind(kind, "", "Namespace", {("", "Namespace"): {"ns", "namespaces"}})
+        return ObjectQuery(name) if name and is_namespace else ObjectQuery(self.namespace, kind, name)
 
     def may_need(self, key: bytes) -> bool:
         """Return whether an etcd key might hold an object that this query needs.
@@ -63,12 +67,14 @@ class ArchivedObject:
         unknown_fields: The paths of the protobuf fields that could not be decoded.
         is_custom: Whether a CustomResourceDefinition defines the object's kind.
         is_prerequisite: Whether the object is recovered only because other objects need it.
+        has_conversion_webhook: Whether the versions of the object's kind can have different fields.
     """
 
     fields: Object
     unknown_fields: list[str] = field(default_factory=list)
     is_custom: bool = False
     is_prerequisite: bool = False
+    has_conversion_webhook: bool = False
 
     @cached_property
     def id(self) -> ObjectID:
@@ -89,6 +95,7 @@ class ObjectSelector:
     Attributes:
         unreadable: Maps each key that could not be decoded to its error message. Only keys that may hold a selected
             object are included.
+        unchecked: The same for the keys that were read only to look for dependents of built-in objects.
     """
 
     def __init__(self, values: Mapping[bytes, bytes], etcd_prefix: str, encryption_keys: EncryptionKeys) -> None:
@@ -103,42 +110,47 @@ class ObjectSelector:
         self._encryption_keys = encryption_keys
         self._decoded: dict[bytes, ArchivedObject] = {}
         self.unreadable: dict[str, str] = {}
+        self.unchecked: dict[str, str] = {}
 
-    def select(self, query: ObjectQuery) -> list[ArchivedObject]:
+    def select(self, query: ObjectQuery, discovered: Iterable[tuple[str, Object]] = ()) -> list[ArchivedObject]:
         """Return the objects that match ``query``, together with their dependents (the objects that they own).
 
         The result also includes any Namespaces, CustomResourceDefinitions and PersistentVolumes that the returned
-        objects need.
+        objects need. ``discovered`` is the result of API discovery, which provides plural and short names.
 
         Raises BackupError if ``query`` has a kind and a name, and more than one object matches.
         """
         if query.kind:
-            selected = self._with_dependents(self._matching(query))
+            specs = (self._decoded[path].fields["spec"] for path in self._definition_paths.values())
+            aliases = aliases_of([*discovered, *((spec["group"], spec["names"]) for spec in specs)])
+            selected = self._with_dependents(self._matching(query, aliases))
         else:
             selected = list(self._in_namespace(query.namespace))
-            selected += self._prerequisite(NAMESPACES + query.namespace.encode())
+            namespace = self._prerequisite(NAMESPACES + query.namespace.encode())
+            selected += [ArchivedObject(each.fields, each.unknown_fields) for each in namespace]
         for each in selected:
-            each.is_custom = (each.id.group, each.id.kind) in self._definition_paths
+            if path := self._definition_paths.get((each.id.group, each.id.kind)):
+                conversion = self._decoded[path].fields["spec"].get("conversion") or {}
+                each.is_custom, each.has_conversion_webhook = True, conversion.get("strategy") == "Webhook"
         needed = [each for dependent in selected for each in self._prerequisites(dependent)]
         return list({each.id: each for each in (*needed, *selected)}.values())
 
-    def _matching(self, query: ObjectQuery) -> list[ArchivedObject]:
-        kind, _, group = query.kind.lower().partition(".")
+    def _matching(self, query: ObjectQuery, aliases: Aliases) -> list[ArchivedObject]:
+        kinds = [kind for group, kind in aliases if names_kind(query.kind, group, kind, aliases)]
+        stems = tuple(each.lower().partition(".")[0][:-1] for each in kinds or query.kind.split(","))
         found = []
         for path in self._values:
             parts = path.decode(errors="replace").split("/")
             if (query.name and parts[-1] != query.name) or (query.namespace and parts[-2] != query.namespace):
                 continue
-            is_plural = kind in parts[1:3]
             # The path tells whether an object that cannot be decoded has the requested kind.
-            could_match = is_plural or any(part.startswith(kind[:-1]) for part in parts[1:3])
-            each = self._decode(path, is_required=could_match)
-            if each is None or (group and group != each.id.group):
+            resource = parts[2] if "." in parts[1] and len(parts) > 2 else parts[1]
+            each = self._decode(path, is_required=resource.startswith(stems))
+            if each is None or query.namespace not in ("", each.id.namespace):
                 continue
-            is_plural = is_plural and kind not in (each.id.namespace, each.id.name)
-            if (is_plural or each.id.kind.lower() == kind) and query.namespace in ("", each.id.namespace):
+            if names_kind(query.kind, each.id.group, each.id.kind, aliases):
                 found.append(each)
-        if query.name and len(found) > 1:
+        if query.name and len(found) > len({each.id.kind for each in found}):
             raise BackupError(
                 f"several objects match: {', '.join(f'{each.id} ({each.id.api_version})' for each in found[:5])}. "
                 "Pass --namespace, or pass the kind as KIND.GROUP"
@@ -156,16 +168,24 @@ class ObjectSelector:
     def _with_dependents(self, selected: list[ArchivedObject]) -> list[ArchivedObject]:
         """Extend ``selected`` with all direct and indirect dependents of the selected Kubernetes objects.
 
-        Kubernetes deletes dependents together with their owner, so the dependents must be recovered too.
+        Kubernetes deletes dependents together with their owner, so the dependents must be recovered too. The
+        dependents of a CustomResourceDefinition are the objects of its kind.
         """
         namespaces = {each.id.namespace.encode() for each in selected}
         owned: dict[str, list[ArchivedObject]] = {}
+        required, self.unreadable = self.unreadable, {}
         for path in self._values:
             if (b"" in namespaces or path.split(b"/")[-2] in namespaces) and (dependent := self._decode(path)):
                 for owner in dependent.owners:
                     owned.setdefault(owner.get("uid", ""), []).append(dependent)
+                if definition := self._definition_paths.get(dependent.id.key[:2]):
+                    owned.setdefault(self._decoded[definition].uid, []).append(dependent)
         for each in selected:  # The list grows during the loop.
             selected += owned.pop(each.uid, ())
+        # An operator would replace a missing Secret with a new one, so its possible dependents must be readable.
+        if not any(each.id.key[:2] in self._definition_paths for each in selected):
+            self.unchecked, self.unreadable = self.unreadable, {}
+        self.unreadable |= required
         return selected
 
     def _prerequisites(self, dependent: ArchivedObject) -> Iterable[ArchivedObject]:

@@ -47,7 +47,8 @@ class KeyRecovery:
             try:
                 action, detail = self._recover(kv)
             except grpc.RpcError as error:
-                if error.code() not in KEY_ERRORS:
+                # gRPC's size limit has the same status code as a full database, which affects all keys.
+                if error.code() not in KEY_ERRORS and "larger than max" not in error_message(error):
                     raise
                 action, detail = Action.FAIL, error_message(error)
             yield RecoveryOutcome(action, format_key(kv.key), detail)

@@ -5,7 +5,7 @@ created with its archived references, the garbage collector would find no owner 
 recovery therefore has two passes:
 
 1. Create the objects without owner references.
-2. Add the owner references with the new UIDs, and restore the status of custom resources.
+2. Add the owner references with the new UIDs, and restore the field managers and the status of custom resources.
 
 An object that still needs the second pass has the label ``pyetcd/recovering-uid``. If the recovery is interrupted, the
 next run recognizes the object by that label and completes the second pass.
@@ -14,32 +14,44 @@ next run recognizes the object by that label and completes the second pass.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from functools import partial
 from http import HTTPStatus
 
 from ..errors import BackupError
 from ..kubernetes.protobuf_objects import Object
-from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID
+from .finish_objects import find_owner, finish_object, owner_id
+from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID, retry_conflicts
 from .kubernetes_manifests import (
     CLAIM,
     CRD,
+    NAMESPACE,
+    POLICIES,
+    QUOTA,
+    SERVICE,
+    UNFINISHED,
     VOLUME,
+    WORKLOADS,
     group_kind,
     in_creation_order,
+    is_recovered,
+    marker_of,
     skip_reason,
     to_manifest,
-    with_generation,
-    without_allocations,
 )
+from .object_comparison import Changes, find_changes, revert
 from .object_selection import ArchivedObject
 from .results import RecoveryAction as Action
-from .results import RecoveryOutcome
+from .results import RecoveryOutcome, Result
+from .service_addresses import release_rejected_address
+from .volume_binding import VolumeBinding
 
-UNFINISHED = "pyetcd/recovering-uid"
+OVERWRITTEN = "overwritten"
+"""The value of the label UNFINISHED on an overwritten object. A created object has its archived UID instead."""
 NEW_KIND_SECONDS = 60.0
-"""How long to wait until the API server serves the kind of a new CustomResourceDefinition."""
-
-Result = tuple[Action, str]
+"""How long to wait until the API server serves, or a quota counts, the kind of a new CustomResourceDefinition."""
+QUOTA_SECONDS = 15.0
 
 
 class ObjectRecovery:
@@ -53,10 +65,15 @@ class ObjectRecovery:
     ) -> None:
         self._api = api
         self._objects = in_creation_order(objects)
-        self._by_name = {each.id[1:]: each for each in objects}
+        self._selected = {each.id.key: each for each in objects}
+        self._volumes = VolumeBinding(api, self._selected, dry_run=dry_run)
         self._overwrite = overwrite
         self._dry_run = dry_run
-        self._created: dict[str, ArchivedObject] = {}  # by the archived UID
+        self._unfinished: list[ArchivedObject] = []
+        self._missing_policies: dict[str, ObjectID] = {}  # by namespace
+        self._missing_dependents: dict[str, ObjectID] = {}  # by the archived UID of the owner
+        self._quotas: list[ObjectID] = []  # not yet known to be enforced
+        self._quota_deadline = 0.0
         self._new_kinds: set[tuple[str, str]] = set()
         self._new_namespaces: set[str] = set()
 
@@ -70,21 +87,50 @@ class ObjectRecovery:
           before anything is changed.
         """
         self._check_namespaces()
+        postponed: dict[ObjectID, ArchivedObject] = {}
         for archived in self._objects:
             try:
-                action, detail = self._recover(archived)
+                action, detail = retry_conflicts(partial(self._recover, archived))
             except APIRequestRejected as error:
                 action, detail = Action.FAIL, str(error)
+            if action == Action.FAIL and self._is_missing(archived.id):
+                self._missing_dependents.update((owner["uid"], archived.id) for owner in archived.owners)
+                if group_kind(archived) in POLICIES:
+                    self._missing_policies[archived.id.namespace] = archived.id
+            if action == Action.FAIL and self._is_generated(archived):
+                # The label on the namespace tells the next run that it may replace the generated account.
+                postponed.pop(ObjectID("v1", "Namespace", "", archived.id.namespace), None)
+            elif action != Action.FAIL and group_kind(archived) == QUOTA:
+                self._quotas.append(archived.id)
             yield RecoveryOutcome(action, str(archived.id), detail)
-        for archived in () if self._dry_run else self._created.values():
-            try:
-                self._finish(archived)
-            except APIRequestRejected as error:
-                detail = (
-                    f"the object was created, but restoring its owner references or its status failed: {error}; "
-                    "run the command again to retry"
-                )
-                yield RecoveryOutcome(Action.FAIL, str(archived.id), detail)
+            while self._unfinished:
+                written = self._unfinished.pop()
+                if written.owners or group_kind(written) == NAMESPACE:
+                    postponed[written.id] = written
+                else:
+                    yield from self._finish(written)
+        for archived in postponed.values():
+            yield from self._finish(archived)
+
+    def _finish(self, archived: ArchivedObject) -> Iterator[RecoveryOutcome]:
+        try:
+            if not self._dry_run:
+                if self._overwrite and archived.owners:
+                    # Until the owner was reverted too, its controller could copy a change to the object again.
+                    retry_conflicts(partial(self._recover, archived))
+                retry_conflicts(partial(finish_object, self._api, archived, self._selected))
+        except APIRequestRejected as error:
+            detail = (
+                f"the object was written, but restoring its owner references, field managers or status failed: {error}"
+                "; run the command again to retry"
+            )
+            yield RecoveryOutcome(Action.FAIL, str(archived.id), detail)
+
+    def _is_missing(self, object_id: ObjectID) -> bool:
+        try:
+            return self._api.get(object_id) is None
+        except APIRequestRejected:
+            return True
 
     def _check_namespaces(self) -> None:
         for archived in self._objects:
@@ -104,237 +150,189 @@ class ObjectRecovery:
                     f"namespace {archived.id.name} is still being deleted. Run the command again when it is gone"
                 )
 
-    # -- The first pass ----------------------------------------------------------------------------------------------
-
     def _recover(self, archived: ArchivedObject) -> Result:
-        if reason := skip_reason(archived, self._by_name):
+        if reason := skip_reason(archived, self._selected):
             return Action.SKIP, reason
-        if group_kind(archived) in self._new_kinds and not self._dry_run:
-            self._wait_for_kind(archived)
-        current = self._api.get(archived.id)
-        if group_kind(archived) == VOLUME and archived.is_prerequisite:
-            return self._recover_volume(archived, current)
-        if current is None:
-            try:
-                return self._create(archived)
-            except APIRequestRejected as error:
-                current = self._api.get(archived.id) if error.status == HTTPStatus.CONFLICT else None
-                if current is None:
-                    raise
-        return self._handle_existing(archived, current)
+        archived = self._in_served_version(archived)
+        try:
+            current = self._api.get(archived.id)
+        except APIRequestRejected as error:
+            is_needed_by_others = archived.is_prerequisite or group_kind(archived) == NAMESPACE
+            if error.status == HTTPStatus.FORBIDDEN and is_needed_by_others:
+                return Action.SKIP, "the user in the kubeconfig file may not read this object, so it was not checked"
+            raise
+        is_resumed = current is not None and marker_of(current) == archived.uid
+        if group_kind(archived) == VOLUME and archived.is_prerequisite and not is_resumed:
+            return self._volumes.recover_volume(archived, current, self._create)
+        return self._create(archived) if current is None else self._handle_existing(archived, current)
 
-    def _wait_for_kind(self, archived: ArchivedObject) -> None:
-        self._new_kinds.discard(group_kind(archived))
-        deadline = time.monotonic() + NEW_KIND_SECONDS
-        while not self._api.serves(archived.id) and time.monotonic() < deadline:
-            time.sleep(0.2)
+    def _in_served_version(self, archived: ArchivedObject) -> ArchivedObject:
+        """Convert an object to a version that the API server serves, if its stored version is not served."""
+        if group_kind(archived) in self._new_kinds and not self._dry_run:
+            self._new_kinds.discard(group_kind(archived))
+            _wait_until(partial(self._api.in_served_version, archived.id), NEW_KIND_SECONDS)
+        served = self._api.in_served_version(archived.id)
+        if served is None or self._api.serves(archived.id):
+            return archived
+        if archived.has_conversion_webhook:
+            raise APIRequestRejected(
+                HTTPStatus.NOT_FOUND,
+                f"the object is stored as {archived.id.api_version}, which is not served and needs a conversion "
+                "webhook; set 'served: true' for that version in the definition, and run the command again",
+            )
+        if not archived.is_custom:  # For example, Kubernetes 1.34 stores ResourceClaims as v1beta2 and serves only v1.
+            self._api.reject_unknown_fields(served)
+        return replace(archived, fields={**archived.fields, "apiVersion": served.api_version})
+
+    # -- Missing objects ---------------------------------------------------------------------------------------------
 
     def _create(self, archived: ArchivedObject) -> Result:
         manifest, kind = to_manifest(archived), group_kind(archived)
-        if self._dry_run and kind not in self._new_kinds and not self._api.serves(archived.id):
+        if kind not in self._new_kinds and not self._api.serves(archived.id):
             return Action.FAIL, f"the API server does not serve {archived.id.kind} in {archived.id.api_version}"
-        notes = [self._choose_volume(archived, manifest) if kind == CLAIM else "", self._describe_lost_owners(archived)]
-        if archived.unknown_fields:
-            notes.append(
-                "the recovered object omits fields that this version of pyetcd cannot decode: "
-                f"{', '.join(archived.unknown_fields)}"
+        if kind in WORKLOADS and (policy := self._missing_policies.get(archived.id.namespace)):
+            return Action.FAIL, (
+                f"the workload was not started, because {policy} is missing; fix that failure and run the command "
+                f"again, or pass --kind {archived.id.kind} to recover the workload alone"
             )
-        if needs_second_pass := bool(archived.owners) or _has_custom_status(archived):
-            metadata = manifest["metadata"]
-            metadata["labels"] = {**(metadata.get("labels") or {}), UNFINISHED: archived.uid}
+        if archived.is_custom and (dependent := self._missing_dependents.get(archived.uid)):
+            return Action.FAIL, (
+                f"the object was not created, because its operator could generate a replacement for {dependent}; fix "
+                "that failure or create that dependent yourself, and run the command again"
+            )
+        notes = [self._volumes.choose_volume(archived, manifest) if kind == CLAIM else ""]
+        if lost := ", ".join(f"{each['kind']} {each['name']}" for each in self._lost_owners(archived)):
+            notes.append(f"the recovered object omits the ownerReferences to these deleted owners: {lost}")
+        notes.append(_describe_unknown_fields(archived))
         if not self._dry_run:
-            notes.append(self._post(manifest))
-        if needs_second_pass:
-            self._created[archived.uid] = archived
-        if kind == CRD:
-            self._new_kinds.add((manifest["spec"]["group"], manifest["spec"]["names"]["kind"]))
-        elif kind == ("", "Namespace"):
-            self._new_namespaces.add(archived.id.name)
+            if kind in WORKLOADS or archived.is_custom:
+                notes += self._wait_for_quotas()
+            notes += self._post(_marked(manifest, archived.uid))
+        self._note_created(archived)
         return Action.CREATE, "; ".join(filter(None, notes))
 
-    def _post(self, manifest: Object) -> str:
-        """Create an object from ``manifest``, and return a note for the user or "".
+    def _note_created(self, archived: ArchivedObject) -> None:
+        self._unfinished.append(archived)
+        if group_kind(archived) == CRD:
+            self._expect_kind(archived.fields)
+        elif group_kind(archived) == NAMESPACE:
+            self._new_namespaces.add(archived.id.name)
 
-        If the API server rejects a Service as invalid, the method retries without the Service's cluster IPs and node
-        ports. The note then reports that the Service has new addresses.
-        """
-        try:
-            self._api.create(manifest)
-        except APIRequestRejected as error:
-            if ObjectID.of(manifest)[:2] != ("v1", "Service") or error.status != HTTPStatus.UNPROCESSABLE_ENTITY:
-                raise
-            self._api.create(without_allocations(manifest))
-            return (
-                "the Service has a new cluster IP and new node ports, because its original IP or ports are unavailable"
-            )
-        return ""
+    def _expect_kind(self, definition: Object) -> None:
+        self._new_kinds.add((definition["spec"]["group"], definition["spec"]["names"]["kind"]))
 
-    def _handle_existing(self, archived: ArchivedObject, current: Object) -> Result:
-        metadata = current["metadata"]
-        if (metadata.get("labels") or {}).get(UNFINISHED) == archived.uid:
-            self._created[archived.uid] = archived
-            return Action.CREATE, "an earlier, interrupted recovery already created the object"
-        if metadata.get("deletionTimestamp"):
-            return Action.FAIL, "the object is still being deleted; run the command again when it is gone"
-        manifest = to_manifest(archived)
-        if archived.is_prerequisite or _content(manifest) == _content(current):
-            return Action.UNCHANGED, ""
-        # Kubernetes creates an empty default account in a new namespace, often before this command does.
-        is_generated = archived.id.kind == "ServiceAccount" and archived.id.namespace in self._new_namespaces
-        if not (self._overwrite or is_generated):
-            return (
-                Action.SKIP,
-                "the object exists with contents that differ from the backup; pass --overwrite to replace it",
-            )
-        for name in ("uid", "resourceVersion", "ownerReferences", "finalizers"):
-            manifest["metadata"][name] = metadata.get(name)
-        if group_kind(archived) == CLAIM:
-            manifest["metadata"]["annotations"] = metadata.get("annotations")
-        if not self._dry_run:
-            self._api.replace(manifest)
-        return Action.CREATE if is_generated else Action.OVERWRITE, ""
+    def _wait_for_quotas(self) -> list[str]:
+        """Wait for the status of each quota, without which the API server ignores the quota. Return any warnings."""
 
-    def _describe_lost_owners(self, archived: ArchivedObject) -> str:
-        lost = [
-            f"{owner.kind} {owner.name}"
-            for owner in (_owner_id(archived, each) for each in archived.owners)
-            if not self._is_recovered(owner) and self._api.get(owner) is None
+        def is_enforced(quota: ObjectID) -> bool:
+            current = self._api.get(quota) or {}
+            return not current.get("spec", {}).get("hard") or bool(current.get("status", {}).get("hard"))
+
+        quotas, self._quotas = self._quotas, []
+        if _wait_until(lambda: all(map(is_enforced, quotas)), QUOTA_SECONDS):
+            return []
+        return [
+            f"{each} is not enforced yet, so check kube-controller-manager" for each in quotas if not is_enforced(each)
         ]
-        if not lost:
-            return ""
-        return f"the recovered object omits the ownerReferences to these deleted owners: {', '.join(lost)}"
 
-    def _is_recovered(self, object_id: ObjectID) -> bool:
-        archived = self._by_name.get(object_id[1:]) or self._by_name.get((object_id.kind, "", object_id.name))
-        return archived is not None and not skip_reason(archived, self._by_name)
-
-    # -- Volumes -----------------------------------------------------------------------------------------------------
-
-    def _recover_volume(self, archived: ArchivedObject, current: Object | None) -> Result:
-        """Prepare a PersistentVolume so that its recovered PersistentVolumeClaim can bind to it.
-
-        ``current`` is the volume in the running cluster, or None if the volume is missing. A missing volume is
-        re-created, unless its storage was deleted too. For an existing volume, the UID of the old claim is removed from
-        ``claimRef``.
-        """
-        claim = archived.fields["spec"].get("claimRef") or {}
-        claim_id = ObjectID("v1", CLAIM[1], claim.get("namespace", ""), claim.get("name", ""))
-        if not self._is_recovered(claim_id) or self._api.get(claim_id) is not None:
-            return Action.UNCHANGED, ""
-        if current is None:
-            if _was_deleted_with_claim(archived):
-                return Action.SKIP, (
-                    "the reclaim policy was Delete, so the volume's backing storage is gone and cannot be recovered"
-                )
-            return self._create(archived)
-        holder = current["spec"].get("claimRef") or {}
-        if not _is_usable(current, claim_id) or not holder.get("uid"):
-            return Action.UNCHANGED, ""
-        if not self._dry_run:
-            self._api.patch(
-                archived.id,
-                {
-                    "metadata": {"resourceVersion": current["metadata"]["resourceVersion"]},
-                    "spec": {"claimRef": {"uid": None, "resourceVersion": None}},
-                },
-            )
-        return Action.REBIND, f"the volume is reserved for {claim_id}"
-
-    def _choose_volume(self, claim: ArchivedObject, manifest: Object) -> str:
-        """Remove the volume name from a PersistentVolumeClaim's manifest if the volume's storage no longer exists.
-
-        Returns a note that tells the user whether the claim gets its old volume or a new, empty volume.
-        """
-        name = manifest["spec"].get("volumeName")
-        if not name:
-            return ""
-        archived = self._by_name.get((VOLUME[1], "", name))
-        current = self._api.get(ObjectID("v1", VOLUME[1], "", name))
-        if current is None and (archived is None or _was_deleted_with_claim(archived)):
-            del manifest["spec"]["volumeName"]
-            return f"volume {name} and its data are gone, so the claim gets a new, empty volume"
-        if current is not None and not _is_usable(current, claim.id):
-            raise APIRequestRejected(
-                HTTPStatus.CONFLICT, f"volume {name} is being deleted or belongs to another PersistentVolumeClaim"
-            )
-        return f"the claim reuses its original PersistentVolume {name}"
-
-    # -- The second pass ---------------------------------------------------------------------------------------------
-
-    def _finish(self, archived: ArchivedObject) -> None:
-        for attempts_left in range(5, -1, -1):
-            current = self._api.get(archived.id)
-            if current is None:
-                raise APIRequestRejected(HTTPStatus.NOT_FOUND, "another client deleted the object during the recovery")
+    def _post(self, manifest: Object) -> list[str]:
+        """Create an object from ``manifest``. Return a note for each address of a Service that had to be replaced."""
+        notes: list[str] = []
+        while True:
             try:
-                self._link_owners(archived, self._restore_status(archived, current))
-                return
+                self._api.create(manifest)
+                return notes
             except APIRequestRejected as error:
-                if error.status != HTTPStatus.CONFLICT or not attempts_left:
+                if "status unknown for quota" in str(error):
+                    self._quota_deadline = self._quota_deadline or time.monotonic() + NEW_KIND_SECONDS
+                    if time.monotonic() > self._quota_deadline:
+                        raise
+                    time.sleep(0.5)
+                elif ObjectID.of(manifest).key[:2] == SERVICE and (
+                    note := release_rejected_address(manifest, str(error))
+                ):
+                    notes.append(note)
+                else:
                     raise
 
-    def _restore_status(self, archived: ArchivedObject, current: Object) -> Object:
-        """Restore the status of a custom resource, and return the updated object."""
-        if not _has_custom_status(archived) or not self._api.has_status_subresource(archived.id):
-            return current  # Without the subresource, the status was created together with the object.
-        old, new = (fields["metadata"].get("generation", 1) for fields in (archived.fields, current))
-        return self._api.patch(archived.id, {"status": with_generation(archived.fields["status"], old, new)}, "status")
+    def _lost_owners(self, archived: ArchivedObject) -> list[Object]:
+        owners = ((each, owner_id(archived, each)) for each in archived.owners)
+        return [
+            each for each, owner in owners if not (is_recovered(owner, self._selected) or find_owner(self._api, owner))
+        ]
 
-    def _link_owners(self, archived: ArchivedObject, current: Object) -> None:
-        """Restore the owner references of a re-created object, using the UIDs that its owners have now.
+    # -- Existing objects --------------------------------------------------------------------------------------------
 
-        If a controller has added a reference since the object was re-created, that reference is kept.
-        """
-        references = {each["uid"]: each for each in current["metadata"].get("ownerReferences") or ()}
-        for reference in archived.owners:
-            if (owner := self._api.get(_owner_id(archived, reference))) is not None:
-                uid = owner["metadata"]["uid"]
-                references.setdefault(uid, {**reference, "uid": uid})
-        metadata = {
-            "resourceVersion": current["metadata"]["resourceVersion"],
-            "labels": {UNFINISHED: None},
-            "ownerReferences": list(references.values()),
-        }
-        self._api.patch(archived.id, {"metadata": metadata})
+    def _handle_existing(self, archived: ArchivedObject, current: Object) -> Result:
+        if current["metadata"].get("deletionTimestamp"):
+            return Action.FAIL, "the object is still being deleted; run the command again when it is gone"
+        if group_kind(archived) == CRD and any(each["served"] for each in current["spec"]["versions"]):
+            self._expect_kind(current)  # An interrupted run may have created the definition a moment ago.
+        marker, is_generated = marker_of(current), self._is_generated(archived)
+        changes = {} if archived.is_prerequisite else self._find_changes(archived, current)
+        paths = ", ".join(".".join(path) for path in list(changes)[:10]) + (" and more" if len(changes) > 10 else "")
+        is_written = changes and (is_generated or self._overwrite)
+        if is_written:
+            marker = archived.uid if is_generated or marker == archived.uid else OVERWRITTEN
+            if not self._dry_run:
+                self._api.replace(_marked(revert(current, changes), marker))
+        if is_generated and not (changes or marker):
+            return Action.CREATE, ""
+        if marker == archived.uid:
+            self._note_created(archived)
+            return Action.CREATE, "" if is_generated else "an earlier, interrupted recovery already created the object"
+        if is_written or (marker == OVERWRITTEN and not changes):
+            self._unfinished.append(archived)
+            notes = (paths and f"the object differed in {paths}", _describe_unknown_fields(archived))
+            return Action.OVERWRITE, "; ".join(filter(None, notes))
+        if changes:
+            return Action.SKIP, (
+                f"the object exists with contents that differ from the backup in {paths}; pass --overwrite to "
+                "replace it"
+            )
+        return Action.UNCHANGED, ""
+
+    def _is_generated(self, archived: ArchivedObject) -> bool:
+        """Return whether the object is the default account, which Kubernetes creates in each new namespace."""
+        namespace = archived.id.namespace
+        return namespace in self._new_namespaces and archived.id.key == ("", "ServiceAccount", namespace, "default")
+
+    def _find_changes(self, archived: ArchivedObject, current: Object) -> Changes:
+        compare = partial(find_changes, with_status=not self._api.has_status_subresource(archived.id))
+        if changes := compare(archived, current):
+            # The API server adds defaults when it reads an object. A dry run adds them to the archived values too.
+            try:
+                defaulted = self._api.replace(revert(current, changes), dry_run=True)
+                changes = changes if compare(replace(archived, fields=defaulted), current) else {}
+            except APIRequestRejected as error:
+                if error.status == HTTPStatus.CONFLICT:
+                    raise
+        present = current["metadata"].get("ownerReferences") or []
+        if present != archived.owners and marker_of(current) not in (archived.uid, OVERWRITTEN):
+            kept = [each for each in present if (each["kind"], each["name"]) in _names(archived.owners)]
+            if kept != present or _names(archived.owners) - _names(kept) - _names(self._lost_owners(archived)):
+                changes["metadata", "ownerReferences"] = kept  # The second pass adds the missing references.
+        return changes
 
 
-def _owner_id(archived: ArchivedObject, reference: Object) -> ObjectID:
-    return ObjectID(reference["apiVersion"], reference["kind"], archived.id.namespace, reference["name"])
+def _names(references: list[Object]) -> set[tuple[str, str]]:
+    return {(each["kind"], each["name"]) for each in references}
 
 
-def _has_custom_status(archived: ArchivedObject) -> bool:
-    """Return whether an archived Kubernetes object is a custom resource with a nonempty ``status`` field.
-
-    Only custom resources need their status restored, because Kubernetes recomputes the status of built-in objects.
-    """
-    return archived.is_custom and bool(archived.fields.get("status"))
+def _marked(manifest: Object, marker: str) -> Object:
+    metadata = manifest["metadata"]
+    return {**manifest, "metadata": {**metadata, "labels": {**(metadata.get("labels") or {}), UNFINISHED: marker}}}
 
 
-def _was_deleted_with_claim(volume: ArchivedObject) -> bool:
-    return bool(volume.fields["spec"].get("persistentVolumeReclaimPolicy") == "Delete")
+def _describe_unknown_fields(archived: ArchivedObject) -> str:
+    names = ", ".join(archived.unknown_fields)
+    return names and f"the recovered object omits fields that this version of pyetcd cannot decode: {names}"
 
 
-def _is_usable(volume: Object, claim: ObjectID) -> bool:
-    """Return whether the PersistentVolumeClaim ``claim`` can bind to the PersistentVolume ``volume``.
-
-    The volume must not be in the process of deletion. It must also be unbound, or be reserved for a claim with the same
-    namespace and name.
-    """
-    holder = volume["spec"].get("claimRef")
-    is_for_claim = not holder or (holder.get("namespace"), holder.get("name")) == (claim.namespace, claim.name)
-    return is_for_claim and not volume["metadata"].get("deletionTimestamp")
-
-
-def _content(fields: Object) -> Object:
-    """Return the user-defined fields of a Kubernetes object, for comparing two objects.
-
-    Null values are omitted. Annotations are also omitted, because controllers change them.
-    """
-    content = {name: _without_nulls(value) for name, value in fields.items() if name not in ("metadata", "status")}
-    return {**content, "labels": fields["metadata"].get("labels") or {}}
-
-
-def _without_nulls(value: object) -> object:
-    if isinstance(value, dict):
-        return {name: _without_nulls(each) for name, each in value.items() if each is not None}
-    return [_without_nulls(each) for each in value] if isinstance(value, list) else value
+def _wait_until(condition: Callable[[], object], seconds: float) -> bool:
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(0.1)
+    return True

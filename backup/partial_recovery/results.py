@@ -17,6 +17,10 @@ class RecoveryAction(StrEnum):
     FAIL = "fail"
 
 
+Result = tuple[RecoveryAction, str]
+"""An action, and its reason or a note for the user."""
+
+
 class RecoveryOutcome(NamedTuple):
     """The result of recovering one etcd key or Kubernetes object.
 

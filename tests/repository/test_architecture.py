@@ -46,10 +46,10 @@ FORBIDDEN_IN_CORE = {
 PROCESS_WIDE = {"signal", "gc", "resource"}  # These modules affect the entire process, which several servers may share.
 ALLOWED_IN_TOOLS = {
     "errors", "pb", "version", "launch", "grpc_client", "remote_cluster", "webui", "durable_files", "command_line",
-    "encryption_keys",
+    "encryption_keys", "go_compat",
 }  # fmt: skip
 ALLOWED_IN_COMPAT = ALLOWED_IN_TOOLS | {
-    "traffic_recording", "go_compat", "transport.tls", "transport.http2", "transport.net", "backup", "conformance",
+    "traffic_recording", "transport.tls", "transport.http2", "transport.net", "backup", "conformance",
 }  # fmt: skip
 """Recording needs a proxy, and replay restores snapshots and compares responses as the other tools do."""
 ALLOWED_IN_CLIENT = {"errors", "pb", "grpc_client", "lease_expiry_hooks"}  # The client must work without the server.

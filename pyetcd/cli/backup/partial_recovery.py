@@ -17,7 +17,7 @@ from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.errors import BackupError
 from pyetcd.backup.kubernetes.encryption import read_encryption_keys
 from pyetcd.backup.partial_recovery.kubeconfig import read_kubeconfig
-from pyetcd.backup.partial_recovery.kubernetes_api import KubernetesAPI
+from pyetcd.backup.partial_recovery.kubernetes_api import APIRequestRejected, KubernetesAPI
 from pyetcd.backup.partial_recovery.object_selection import ObjectQuery, ObjectSelector
 from pyetcd.backup.partial_recovery.recover_keys import KeyRecovery
 from pyetcd.backup.partial_recovery.recover_kubernetes_objects import ObjectRecovery
@@ -94,7 +94,14 @@ def _recover_objects(args: argparse.Namespace) -> int:
     query = ObjectQuery(args.namespace or "", args.kind or "", args.name or "").normalized()
     found = _read_keys(args, query.may_need)
     selector = ObjectSelector({kv.key: kv.value for kv in found.keys}, args.etcd_prefix or "", encryption_keys)
-    objects = selector.select(query)
+    with closing(KubernetesAPI(access)) as api:
+        try:
+            objects = selector.select(query, api.discover())
+        except APIRequestRejected as error:
+            raise BackupError(
+                f"cannot list the kinds of the API server at {access.url}: {error}. Check that 'kubectl api-resources' "
+                "works with the same kubeconfig file"
+            ) from None
     if selector.unreadable and not args.skip_unreadable:
         key, reason = next(iter(selector.unreadable.items()))
         raise BackupError(
@@ -109,7 +116,8 @@ def _recover_objects(args: argparse.Namespace) -> int:
 
     def outcomes(api: KubernetesAPI) -> Iterable[RecoveryOutcome]:
         yield from ObjectRecovery(api, objects, overwrite=args.overwrite, dry_run=args.dry_run).run()
-        yield from (RecoveryOutcome(RecoveryAction.SKIP, key, reason) for key, reason in selector.unreadable.items())
+        for key, reason in (selector.unreadable | selector.unchecked).items():
+            yield RecoveryOutcome(RecoveryAction.SKIP, key, reason)
 
     with closing(KubernetesAPI(access)) as api:
         return _report(outcomes(api), found.revision, args)

@@ -84,7 +84,7 @@ def add_recover(group: CommandParser) -> CommandParser:
         "--encryption-provider-config",
         metavar="FILE",
         help="The API server's EncryptionConfiguration file, which contains the keys that decrypt the objects. Pass "
-        "this option if the cluster encrypts objects at rest with the aescbc or aesgcm provider.",
+        "this option if the cluster encrypts objects at rest with the aescbc, aesgcm or secretbox provider.",
     )
     add(
         "--skip-unreadable",

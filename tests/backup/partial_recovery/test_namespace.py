@@ -13,8 +13,9 @@ import pytest
 from pyetcd.backup.kubernetes.protobuf_objects import MAGIC, decode_object
 from pyetcd.backup.partial_recovery.kubeconfig import read_kubeconfig
 from pyetcd.backup.partial_recovery.kubernetes_api import KubernetesAPI, ObjectID
+from pyetcd.backup.partial_recovery.object_comparison import without_nulls
 from pyetcd.backup.partial_recovery.object_selection import ArchivedObject
-from pyetcd.backup.partial_recovery.recover_kubernetes_objects import UNFINISHED, ObjectRecovery, _without_nulls
+from pyetcd.backup.partial_recovery.recover_kubernetes_objects import UNFINISHED, ObjectRecovery
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.kube_apiserver import KubeAPIServer
@@ -132,7 +133,7 @@ def test_decoded_objects_equal_the_json_from_the_api_server(cluster):
         decoded, unknown = decode_object(kv.value)
         served = cluster.api.get(ObjectID.of(decoded))
         if served["metadata"].pop("resourceVersion") == str(kv.mod_revision):  # A controller may have changed it.
-            assert (_without_nulls(decoded), unknown) == (_without_nulls(served), [])
+            assert (without_nulls(decoded), unknown) == (without_nulls(served), [])
             kinds.add(decoded["kind"])
     assert {"ClusterRole", "FlowSchema", "Job", "Service", "ServiceAccount"} <= kinds
 

@@ -56,7 +56,7 @@ def test_namespace_objects_are_selected_in_the_order_needed_to_recreate_them():
     """Prerequisites come first, and dependents come before their owners."""
     assert list(select(ObjectQuery("shop"))) == [
         *("widgets.example.com", "shop", "disk", "data"),
-        *("web-1-a", "web-1", "web", "w", "limit"),
+        *("limit", "web-1-a", "web-1", "web", "w"),
     ]
 
 
@@ -118,3 +118,10 @@ def test_recovery_adjusts_observed_generation_to_the_new_generation_of_a_kuberne
     """A status is up to date if its ``observedGeneration`` equals the generation of the object."""
     status = {"observedGeneration": 7, "conditions": [{"observedGeneration": 6}]}
     assert with_generation(status, 7, 1) == {"observedGeneration": 1, "conditions": [{"observedGeneration": 0}]}
+
+
+@pytest.mark.parametrize(("kind", "blocks"), [("Deployment", False), ("Widget", True), ("Secret", True)])
+def test_unreadable_secret_blocks_only_the_recovery_of_secrets_and_custom_resources(kind, blocks):
+    selector = selector_for(ObjectQuery("shop"), {"secrets/shop/password": b"k8s:enc:kms:v2:data"})
+    selector.select(ObjectQuery("shop", kind))
+    assert (bool(selector.unreadable), bool(selector.unchecked)) == (blocks, not blocks)

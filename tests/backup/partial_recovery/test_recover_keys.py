@@ -75,8 +75,9 @@ def test_leased_keys_option_decides_how_a_key_with_an_expired_lease_is_recovered
     assert len({kv.lease for kv in others}) <= 1
 
 
-def test_recovery_continues_after_it_fails_to_write_an_oversized_value(target):
-    keys = [KeyValue(key=b"a", value=bytes(1_700_000)), KeyValue(key=b"b")]
+@pytest.mark.parametrize("size", [1_700_000, 3_000_000])
+def test_recovery_continues_after_it_fails_to_write_an_oversized_value(target, size):
+    keys = [KeyValue(key=b"a", value=bytes(size)), KeyValue(key=b"b")]
     assert [each.action for each in KeyRecovery(target, {}).run(keys)] == ["fail", "create"]
 
 
