@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from contextlib import ExitStack
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Self
 
 from pyetcd.testing.tls_files import TLSFiles
@@ -13,62 +14,21 @@ if TYPE_CHECKING:  # grpcio is slow to import, and most tests use their own clie
     from pyetcd.client import AsyncClient, Client
 
 
-class AnyEtcd:
-    """The base class of the test servers. Closing a server also closes the clients from its ``client()`` method.
-
-    Attributes:
-        password: Password of the ``root`` user, or "" if authentication is disabled.
-        prefix: Prefix of all keys that the test may use. The prefix is empty unless the server is shared.
-        tls_files: The files that clients need for TLS, or None if TLS is disabled.
-    """
+class ServerClients:
+    """Creates clients that are configured for a test server."""
 
     password = ""
     prefix = ""
     tls_files: TLSFiles | None = None
-
-    def __init__(self) -> None:
-        self._clients = ExitStack()
-        self._process = os.getpid()
 
     @property
     def url(self) -> str:
         """The client URL as ``http://host:port``, or a comma-separated list of URLs."""
         raise NotImplementedError
 
-    def start(self) -> Self:
-        raise NotImplementedError
-
-    def stop(self) -> None:
-        raise NotImplementedError
-
-    def close(self) -> None:
-        """Close the clients, stop the server and delete its temporary files.
-
-        In a forked child process this does nothing, because the parent still uses the server.
-        """
-        if os.getpid() == self._process:
-            self.end()
-
-    def end(self) -> None:
-        """Close the clients, stop the server and release its resources.
-
-        Subclasses override this method, but tests must call ``close``. Unlike this method, ``close`` is safe to call in
-        a forked child process, where it leaves the parent's server running.
-        """
-        self.close_clients()
-        self.stop()
-
-    def __enter__(self) -> Self:
-        return self.start()
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    async def __aenter__(self) -> Self:
-        return await asyncio.to_thread(self.start)
-
-    async def __aexit__(self, *_: object) -> None:
-        await asyncio.to_thread(self.close)
+    @cached_property
+    def _clients(self) -> ExitStack:
+        return ExitStack()
 
     def client(self, prefix: str = "", timeout: float = 5.0) -> Client:
         """Create a client with the server's address, credentials and TLS settings.
@@ -113,3 +73,51 @@ class AnyEtcd:
             "prefix": self.prefix + prefix,
             "timeout": timeout,
         }
+
+
+class AnyEtcd(ServerClients):
+    """The base class of the test servers. Closing a server also closes the clients from its ``client()`` method.
+
+    Attributes:
+        password: Password of the ``root`` user, or "" if authentication is disabled.
+        prefix: Prefix of all keys that the test may use. The prefix is empty unless the server is shared.
+        tls_files: The files that clients need for TLS, or None if TLS is disabled.
+    """
+
+    def __init__(self) -> None:
+        self._process = os.getpid()
+
+    def start(self) -> Self:
+        raise NotImplementedError
+
+    def stop(self) -> None:
+        raise NotImplementedError
+
+    def close(self) -> None:
+        """Close the clients, stop the server and delete its temporary files.
+
+        In a forked child process this does nothing, because the parent still uses the server.
+        """
+        if os.getpid() == self._process:
+            self.end()
+
+    def end(self) -> None:
+        """Close the clients, stop the server and release its resources.
+
+        Subclasses override this method, but tests must call ``close``. Unlike this method, ``close`` is safe to call in
+        a forked child process, where it leaves the parent's server running.
+        """
+        self.close_clients()
+        self.stop()
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return await asyncio.to_thread(self.start)
+
+    async def __aexit__(self, *_: object) -> None:
+        await asyncio.to_thread(self.close)

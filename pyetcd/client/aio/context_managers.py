@@ -7,6 +7,7 @@ use ``async with``. An ``async with`` statement also closes the resource on exit
 from __future__ import annotations
 
 import asyncio
+import copy
 from collections.abc import Callable, Generator
 from functools import partial
 from types import TracebackType
@@ -15,20 +16,24 @@ from typing import Protocol, Self, TypeVar
 from pyetcd.client.core.callback_validation import require_sync_function
 from pyetcd.client.core.election_observer import LeaderWatch
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
+from pyetcd.client.core.finalizers import close_when_dropped
 from pyetcd.client.core.key_codec import Text
 from pyetcd.client.core.key_value_types import Change, Item
 from pyetcd.client.core.leases import ClientLease, require_granted
+from pyetcd.client.core.lock_ownership import Acquisition, Ownership
 from pyetcd.client.core.locks import ReusableLock, resolve_timeout
 from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
 from pyetcd.client.core.service_registration import Instance, RegisteredKey
 from pyetcd.client.core.session import Namespace
-from pyetcd.client.core.transactions import Condition
+from pyetcd.client.core.transactions import Comparison
 from pyetcd.client.core.watching import ResumingWatch
 
 from .cancel_on_lock_loss import Body
 from .local_mutex import TaskMutex, running_task
+from .requesting_task import RecordsRequester, requesting_task
 
 V = TypeVar("V")
+Owner = asyncio.Task[object] | None
 
 
 class AsyncResource:
@@ -139,6 +144,7 @@ class AsyncWatch(AsyncResource):
 
     async def _open(self) -> None:
         await self._watching.open()
+        close_when_dropped(self, partial(asyncio.get_running_loop().call_soon_threadsafe, self._watching.close))
 
     async def close(self) -> None:
         """Cancel the watch and end any iteration over it."""
@@ -285,11 +291,18 @@ class AsyncLease(AsyncReusable):
         return self
 
 
-class AsyncLock:
+def _is_running(task: Owner) -> bool:
+    return task is not None and not task.done()
+
+
+class AsyncLock(RecordsRequester):
     """A distributed lock, returned by ``AsyncClient.lock``.
 
     Use the lock in an ``async with`` statement, or call ``acquire`` and ``release``. The lock can be acquired again
     after it is released, but it is not reentrant. Tasks that share this object hold the lock one at a time.
+
+    ``await lock`` also acquires the lock. The task that requested the acquisition can continue it in an ``async with``
+    block. A helper task can pass the acquisition on by returning the result of ``await lock``.
 
     If the lock is lost, the ``async with`` block is cancelled and raises ``LeaseLost``.
     """
@@ -297,17 +310,18 @@ class AsyncLock:
     def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
         self._locking = ReusableLock(space, name, value, ttl, TaskMutex(), asyncio.Event, self._cancel)
         self._wait = wait
-        self._body: Body | None = None  # the ``async with`` block that holds the lock
-        self._bodies: dict[asyncio.Task[object] | None, Body] = {}
-        self._acquiring_task: asyncio.Task[object] | None = None  # awaited the lock and may still enter it
+        self._ownership = Ownership(_is_running)
+        self._bodies: dict[Acquisition[Owner] | None, Body] = {}
+        self._handle_for: Acquisition[Owner] | None = None  # set in the copy that ``await lock`` returns
         self._creating_task = running_task()
 
     @property
     def lost(self) -> asyncio.Event:
         """An event that is set when the lock is lost.
 
-        The lock is lost if the client cannot reach any server before the lock's lease expires, or if the client is
-        closed. Reading this property before any attempt to acquire the lock issues ``LockNotAcquiredWarning``.
+        The lock is lost if the client cannot reach any server before the lock's lease expires, if the lock's key is
+        deleted, or if the client is closed. Reading this property before any attempt to acquire the lock issues
+        ``LockNotAcquiredWarning``.
         """
         return self._locking.lost
 
@@ -329,7 +343,7 @@ class AsyncLock:
             await self._locking.acquire(resolve_timeout(blocking, timeout, self._wait))
         except NotAcquired:
             return False
-        self._acquiring_task = None
+        self._ownership.current = Acquisition(running_task())
         return True
 
     async def release(self) -> None:
@@ -339,6 +353,7 @@ class AsyncLock:
             NotHeld: If the lock is not held.
             LeaseLost: If the lock was lost before this call.
         """
+        self._ownership.current = None
         await self._locking.release()
 
     def locked(self) -> bool:
@@ -357,7 +372,7 @@ class AsyncLock:
         """
         return self._locking.holder.token
 
-    def held(self) -> Condition:
+    def held(self) -> Comparison:
         """Return a condition for ``txn().when(...)`` that is true only while this object holds the lock.
 
         Raises:
@@ -372,27 +387,40 @@ class AsyncLock:
     def __await__(self) -> Generator[object, None, Self]:
         return self._acquire_once().__await__()
 
-    async def _acquire_once(self) -> Self:
-        if not self._was_awaited_by_current_task():
-            await self._locking.acquire(self._wait)
-        self._acquiring_task = asyncio.current_task()
-        return self
+    def __eq__(self, other: object) -> bool:
+        return self._locking is other._locking if isinstance(other, AsyncLock) else NotImplemented
 
-    def _was_awaited_by_current_task(self) -> bool:
-        """Return whether the current task acquired the lock with ``await lock`` and still holds the lock."""
-        acquirer, task = self._acquiring_task, asyncio.current_task()
-        if acquirer is None or not self._locking.is_acquired:
-            return False
-        # ``asyncio.gather(lock)`` awaits the lock in a helper task, and so does ``asyncio.wait_for`` in Python 3.11.
-        # The helper task ends as soon as the lock is acquired. In that case, treat the task that created the lock
-        # object as the holder.
-        return acquirer is task or (acquirer.done() and task is self._creating_task)
+    def __hash__(self) -> int:
+        return hash(self._locking)
+
+    async def _acquire_once(self) -> Self:
+        owner = requesting_task()
+        await self._acquire_unless_owned()
+        self._ownership.current = Acquisition(owner, can_be_entered=True)
+        if owner is self._creating_task:
+            return self
+        handle = copy.copy(self)  # shares all other state with this object
+        handle._handle_for = self._ownership.current
+        return handle
+
+    async def _acquire_unless_owned(self) -> None:
+        """Acquire the lock, unless the caller owns an acquisition that ``await lock`` has made."""
+        current, task = self._ownership.current, running_task()
+        if current is not None and current.can_be_entered and self._locking.is_acquired:
+            has_owner = _is_running(current.owner)
+            if current.owner is task or (not has_owner and current is self._handle_for):
+                return
+            if not has_owner and task is self._creating_task:  # waiting could be a deadlock
+                raise RuntimeError(
+                    "cannot tell who owns the lock, because the task that awaited it has ended. Return the result of "
+                    "`await lock` from that task and enter the result, or use `acquire` and `release`"
+                )
+        await self._locking.acquire(self._wait)
 
     async def __aenter__(self) -> Self:
-        if not self._was_awaited_by_current_task():
-            await self._locking.acquire(self._wait)
-        self._acquiring_task, self._locking.in_with_block = None, True
-        self._body = self._bodies[asyncio.current_task()] = body = Body()
+        await self._acquire_unless_owned()
+        self._locking.in_with_block = True
+        self._bodies[self._ownership.enter_block(running_task())] = body = Body()
         await body.enter()
         if self.lost.is_set():  # the lock was lost before the block could be cancelled
             body.cancel()
@@ -401,14 +429,18 @@ class AsyncLock:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        block = self._ownership.leave_block(running_task())
         try:
-            await self._bodies.pop(asyncio.current_task()).leave(kind, error, trace)
+            if block is not None:
+                await self._bodies.pop(block).leave(kind, error, trace)
         finally:
-            await self._locking.release_if_held()
+            if self._ownership.is_released_by(block):
+                await self._locking.release_if_held()
 
     def _cancel(self) -> None:
-        if self._body is not None:
-            self._body.cancel()
+        for block, body in self._bodies.items():
+            if block is self._ownership.current or self._ownership.is_released_by(block):
+                body.cancel()
 
 
 class AsyncOffice(AsyncLock):
@@ -440,6 +472,7 @@ class AsyncObservation(AsyncResource):
 
     async def _open(self) -> None:
         await self._observing.open()
+        close_when_dropped(self, partial(asyncio.get_running_loop().call_soon_threadsafe, self._observing.close))
 
     async def close(self) -> None:
         """Stop watching the election and end any iteration over it."""
@@ -495,10 +528,10 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
         )
 
     async def _start(self) -> None:
-        copy = self._make()
-        await copy.open()
-        self._copy = copy
-        copy.start_watching()
+        cache = self._make()
+        await cache.open()
+        self._copy = cache
+        cache.start_watching()
 
     async def _end(self) -> None:
         if self._copy is not None:

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Coroutine, Hashable
+from contextvars import ContextVar
 from functools import partial
 from random import random
 from typing import Any, Protocol, TypeVar
@@ -18,6 +19,8 @@ from pyetcd.client.core.failures import ClientClosed
 from pyetcd.client.core.transport import CANCELLED, UNAVAILABLE, CallFailed, Target, timeout_or_none
 
 A = TypeVar("A")
+# The background task that runs the current code. Tasks that a callback starts, as with ``gather``, inherit the value.
+_BACKGROUND_TASK: ContextVar[asyncio.Task[Any] | None] = ContextVar("pyetcd_background_task", default=None)
 
 
 class _ResponseStream(Protocol):
@@ -63,6 +66,17 @@ class AsyncStream:
         self._responses.cancel()
 
 
+class AsyncTask:
+    """A background task that cannot cancel itself, so that a callback continues after it closes its own mapping."""
+
+    def __init__(self, task: asyncio.Task[None]) -> None:
+        self._task = task
+
+    def cancel(self) -> None:
+        if self._task is not _BACKGROUND_TASK.get():
+            self._task.cancel()
+
+
 class AsyncTransport:
     """A transport with one connection per endpoint. Each connection is opened on first use."""
 
@@ -99,14 +113,14 @@ class AsyncTransport:
     async def pause(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    def start(self, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
+    def start(self, work: Coroutine[object, object, None]) -> AsyncTask:
         task = asyncio.create_task(until_closed(work))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(lambda _: work.close())  # a task that is cancelled early never starts ``work``
         if self._closed:
             asyncio.get_running_loop().call_soon(task.cancel)  # let the task start first, as ``close`` does
-        return task
+        return AsyncTask(task)
 
     async def run_shared(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
         if self._closed:
@@ -140,7 +154,7 @@ class AsyncTransport:
         """Cancel all background tasks and close all channels."""
         self._closed = True
         await asyncio.sleep(0)  # let every task start, so that its cleanup runs when it is cancelled
-        tasks = list(self._tasks)
+        tasks = self._tasks - {_BACKGROUND_TASK.get()}  # a callback that closes the client must not wait for itself
         for task in tasks:
             task.cancel()
         for channel in self._channels.values():
@@ -150,5 +164,6 @@ class AsyncTransport:
 
 async def until_closed(work: Coroutine[object, object, None]) -> None:
     """Run the coroutine ``work``, and suppress the ClientClosed error that it raises when the client is closed."""
+    _BACKGROUND_TASK.set(asyncio.current_task())
     with contextlib.suppress(ClientClosed):
         await work

@@ -7,6 +7,7 @@ from pyetcd import errors
 from .key_codec import Text, to_bytes
 from .key_value_types import Item
 from .pagination import RangePaginator
+from .restore_detection import fingerprint
 from .session import Namespace
 from .watching import ResumingWatch
 
@@ -47,7 +48,7 @@ class LeaderWatch:
         - ``(None,)`` if the election has no leader.
         - None if ``close`` was called.
 
-        If a compaction cancels the watch, the method recovers by reading the election's keys again. Raises EtcdError if
+        After a compaction or a restore, the method recovers by reading the election's keys again. Raises EtcdError if
         that read fails, or if the watch fails for any other reason.
         """
         if self._is_first and not self._closed:
@@ -84,7 +85,13 @@ class LeaderWatch:
         self._candidates = {}
         while page := await pages.next_page():
             self._candidates.update({item.key: item for item in page})
-        self._watching = ResumingWatch(self._space, self._space.names.prefix_range(self._prefix), after=pages.revision)
+        self._watching = ResumingWatch(
+            self._space,
+            self._space.names.prefix_range(self._prefix),
+            after=pages.revision,
+            detect_restore=True,
+            known=lambda: [fingerprint(item) for item in self._candidates.values()],
+        )
         if self._closed:  # another thread called ``close`` and closed only the previous watch
             self._watching.close()
         return self._leader()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
+from typing import Any
 
 from pyetcd.pb import kv_pb2 as kv
 
@@ -35,7 +36,7 @@ class Item:
         """The value decoded as UTF-8."""
         return self.value.decode()
 
-    def json(self) -> object:
+    def json(self) -> Any:
         """Return the value parsed as JSON.
 
         Raises:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from pyetcd import errors
@@ -42,6 +42,9 @@ class ClientLease:
         self.ttl = 0  # seconds
         self.on_lost = on_lost
         self.lost = False
+        # A key can be deleted while its lease lives. This check runs after each background renewal, with a timeout
+        # in seconds as its argument. It raises LeaseLost to give up the lease.
+        self.check_key: Callable[[float], Awaitable[None]] | None = None
         self._session = session
         self._expires_at = 0.0
         self._task: Task | None = None
@@ -98,10 +101,21 @@ class ClientLease:
                 while self.left:
                     await self._sleep(self.left / 3)
                     await self._renew_with_retries()
+                    await self._run_key_check()
             self._expires_at = 0.0
         finally:  # also runs when closing the client cancels this task
             self.lost = True
             self.on_lost()
+
+    async def _run_key_check(self) -> None:
+        if self.check_key is None or not self.left:
+            return
+        try:
+            await self.check_key(self.left / 3)
+        except (errors.LeaseNotFound, ClientClosed):
+            raise
+        except errors.EtcdError:
+            return  # the next renewal repeats the check
 
     async def _sleep(self, seconds: float) -> None:
         """Sleep for ``seconds``. Return early if a test expires the lease by advancing an in-process server's clock."""

@@ -19,14 +19,14 @@ from .key_codec import Range, Text, to_bytes
 from .leases import ClientLease
 from .rpc_methods import READ_ONLY_TXN, TXN
 from .session import Namespace
-from .transactions import Condition, create_revision
+from .transactions import Comparison, create_revision, get
 from .watching import ResumingWatch
 
 
 class Candidate:
     """One client's attempt to acquire a lock or win an election.
 
-    The callback ``on_lost`` is called if the client loses its lease while holding the lock.
+    The callback ``on_lost`` is called if the client loses its lease or its key while holding the lock.
     """
 
     def __init__(self, space: Namespace, name: Text, value: Text, on_lost: Callable[[], None]) -> None:
@@ -55,6 +55,7 @@ class Candidate:
         while not await self._try_acquire(ttl, deadline):
             pass
         self._grant.on_lost = self._on_lost
+        self._grant.check_key = self._check_key
         if self._grant.lost:  # the lease was lost before the callback was installed
             self._on_lost()
 
@@ -81,6 +82,12 @@ class Candidate:
             await self._grant.close()
             raise
         return True
+
+    async def _check_key(self, timeout: float) -> None:
+        request = rpc.TxnRequest(compare=[self.held_condition()(self._names)], success=[get(self.key)(self._names)])
+        # The read makes the transaction linearizable. Without it, a lagging member could report the key as missing.
+        if not (await self._session.call(READ_ONLY_TXN, request, timeout=timeout)).succeeded:
+            raise LeaseLost(f"the lock was lost because its key {self.key!r} was deleted")
 
     def _check_open(self) -> None:
         if self._closed:
@@ -127,7 +134,7 @@ class Candidate:
             else response.responses[0].response_range.kvs[0].create_revision
         )
 
-    def held_condition(self) -> Condition:
+    def held_condition(self) -> Comparison:
         """Return a transaction condition that is true while the caller still holds the lock.
 
         The condition checks only that the caller's lock key still exists, so the caller must have acquired the lock
@@ -170,7 +177,9 @@ class Candidate:
             EtcdError: If the watch on the key fails.
         """
         key, revision = Range(predecessor.kvs[0].key), predecessor.header.revision
-        self._watching = watching = ResumingWatch(self._space, key, after=revision, deadline=deadline)
+        self._watching = watching = ResumingWatch(
+            self._space, key, after=revision, deadline=deadline, detect_restore=True
+        )
         try:
             self._check_open()  # a concurrent ``close`` may have closed only the previous watch
             while change := await watching.next():

@@ -14,6 +14,7 @@ from .failures import NotHeld
 from .key_codec import Text, to_bytes
 from .key_value_types import Item
 from .pagination import RangePaginator
+from .restore_detection import Fingerprint, fingerprint
 from .session import Namespace
 from .transport import Task
 from .watching import ResumingWatch
@@ -57,7 +58,7 @@ class PrefixCache(Generic[V]):
         self.data: dict[str, V] = {}
         self._space, self._prefix = space, to_bytes(prefix)
         self._load, self._on_change, self._on_update = load, on_change, on_update
-        self._revisions: dict[str, int] = {}  # the mod revision of each key
+        self._fingerprints: dict[str, Fingerprint] = {}
         self._watching: ResumingWatch | None = None
         self._task: Task | None = None
         self._closed = False
@@ -75,7 +76,7 @@ class PrefixCache(Generic[V]):
                 self.data[key] = self._load(item.value)
             except SkipValue as error:
                 log.warning("skipping key %s: %s", item.key, error)
-        self._revisions = {key: item.mod_revision for key, item in found.items()}
+        self._fingerprints = {key: fingerprint(item) for key, item in found.items()}
         self._watch(revision)
 
     def start_watching(self) -> None:
@@ -104,7 +105,13 @@ class PrefixCache(Generic[V]):
             self._task.cancel()
 
     def _watch(self, revision: int) -> None:
-        self._watching = ResumingWatch(self._space, self._space.names.prefix_range(self._prefix), after=revision)
+        self._watching = ResumingWatch(
+            self._space,
+            self._space.names.prefix_range(self._prefix),
+            after=revision,
+            detect_restore=True,
+            known=self._fingerprints.values,
+        )
         if self._closed:  # another thread called ``close`` and closed only the previous watch
             self._watching.close()
 
@@ -136,7 +143,7 @@ class PrefixCache(Generic[V]):
     async def _read_again(self) -> None:
         """Read all keys from the server again, and update the cache to match.
 
-        This is necessary if a compaction removed events before the cache's watch received them.
+        This is necessary if a compaction removed events before the cache's watch received them, or after a restore.
         """
         try:
             found, revision = await self._read()
@@ -144,8 +151,8 @@ class PrefixCache(Generic[V]):
             log.warning("reading prefix %r failed; retrying: %s", self._prefix, error)
             await self._space.session.transport.pause(next(self._retries))
             return
-        deleted = [(key, Item(key, b"", 0, 0, revision, 0)) for key in self._revisions if key not in found]
-        put = [(key, item) for key, item in found.items() if self._revisions.get(key) != item.mod_revision]
+        deleted = [(key, Item(key, b"", 0, 0, revision, 0)) for key in self._fingerprints if key not in found]
+        put = [(key, item) for key, item in found.items() if self._fingerprints.get(key) != fingerprint(item)]
         await self._apply([*deleted, *put])
         self._watch(revision)
 
@@ -157,10 +164,10 @@ class PrefixCache(Generic[V]):
         for key, item in changes:
             if item.version == 0:
                 data.pop(key, None)
-                self._revisions.pop(key, None)
+                self._fingerprints.pop(key, None)
                 notifications.append((key, None))
                 continue
-            self._revisions[key] = item.mod_revision
+            self._fingerprints[key] = fingerprint(item)
             try:
                 data[key] = self._load(item.value)
             except Exception as error:  # keep the last valid value

@@ -16,7 +16,7 @@ from .failures import ClientClosed
 from .key_codec import Text, to_bytes
 from .leases import ClientLease
 from .prefix_cache import SkipValue
-from .rpc_methods import PUT
+from .rpc_methods import PUT, RANGE
 from .session import Namespace
 from .transport import Task
 
@@ -54,6 +54,7 @@ class RegisteredKey:
     """Keeps the key of one service instance in etcd for as long as this process runs.
 
     If the key's lease expires during an outage, this object writes the key again with a new lease.
+    If the key is deleted, this object writes it again after the next lease renewal.
     """
 
     def __init__(self, space: Namespace, service: Text, instance: Instance, ttl: int) -> None:
@@ -90,6 +91,7 @@ class RegisteredKey:
         Raises ClientClosed if ``close`` was called before the put.
         """
         self._grant = grant = ClientLease(self._session)
+        grant.check_key = self._restore_key
         try:
             await grant.open(self._ttl, wait_for_ready=wait_for_ready)
             if self._closed:  # ``close`` may have run before this lease was granted
@@ -100,6 +102,12 @@ class RegisteredKey:
             self._grant = ClientLease(self._session)
             await grant.close()  # the put may have been applied despite the error
             raise
+
+    async def _restore_key(self, timeout: float) -> None:
+        found = await self._session.call(RANGE, rpc.RangeRequest(key=self._key, count_only=True), timeout=timeout)
+        if not found.count and not self._closed:
+            request = rpc.PutRequest(key=self._key, value=self._value, lease=self._grant.id)
+            await self._session.call(PUT, request, idempotent=True, timeout=timeout)
 
     async def _keep_registered(self) -> None:
         """Keep the key registered until ``close`` is called. Another thread may call ``close`` at any time."""

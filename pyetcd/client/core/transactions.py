@@ -7,6 +7,7 @@ For example:
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from reprlib import repr as short
@@ -53,13 +54,51 @@ def lease_id(lease: LeaseOrId) -> int:
 Condition = Callable[[KeyCodec], rpc.Compare]
 
 
+def _warn_about_truth_value() -> bool:
+    # This is not an error, because ``if condition:`` is a valid test for an optional condition.
+    warnings.warn(
+        "a transaction condition is always true in Python, so `and`, `or`, `not`, `if` and chained comparisons "
+        "ignore it. Use `when(a, b)` or `when(a & b)` to combine conditions, `lock.locked()` to check a lock, and "
+        "`condition is not None` for an optional condition",
+        RuntimeWarning,
+        stacklevel=3,
+    )
+    return True
+
+
+class Conjunction:
+    """Conditions that must all hold, as returned by ``a & b``. Only the server can evaluate them."""
+
+    def __init__(self, *parts: Condition | Conjunction) -> None:
+        self.parts: list[Condition] = []
+        for part in parts:
+            self.parts += part.parts if isinstance(part, Conjunction) else [part]
+
+    def __and__(self, other: Condition | Conjunction) -> Conjunction:
+        if not isinstance(other, Conjunction) and not callable(other):
+            return NotImplemented
+        return Conjunction(self, other)
+
+    __rand__ = __and__
+
+    def __bool__(self) -> bool:
+        return _warn_about_truth_value()
+
+
+class Comparison(Conjunction):
+    """A single transaction condition."""
+
+    def __call__(self, names: KeyCodec) -> rpc.Compare:
+        return self.parts[0](names)
+
+
 class Field:
     """The value, version or revision of a key. Compare it with ``==``, ``!=``, ``<`` or ``>`` to get a condition."""
 
     def __init__(self, key: Text, target: rpc.Compare.CompareTarget, field: str) -> None:
         self._key, self._target, self._field = key_to_bytes(key), target, field
 
-    def _compare(self, result: rpc.Compare.CompareResult, other: Text | int) -> Condition:
+    def _compare(self, result: rpc.Compare.CompareResult, other: Text | int) -> Comparison:
         """Return the transaction condition that compares this field with ``other``.
 
         Raises TypeError if ``other`` has the wrong type. A key's value is compared with str or bytes, and every other
@@ -74,19 +113,22 @@ class Field:
             setattr(compare, self._field, operand)
             return compare
 
-        return condition
+        return Comparison(condition)
 
-    def __eq__(self, other: Text | int) -> Condition:  # type: ignore[override]
+    def __eq__(self, other: Text | int) -> Comparison:  # type: ignore[override]
         return self._compare(rpc.Compare.EQUAL, other)
 
-    def __ne__(self, other: Text | int) -> Condition:  # type: ignore[override]
+    def __ne__(self, other: Text | int) -> Comparison:  # type: ignore[override]
         return self._compare(rpc.Compare.NOT_EQUAL, other)
 
-    def __lt__(self, other: Text | int) -> Condition:
+    def __lt__(self, other: Text | int) -> Comparison:
         return self._compare(rpc.Compare.LESS, other)
 
-    def __gt__(self, other: Text | int) -> Condition:
+    def __gt__(self, other: Text | int) -> Comparison:
         return self._compare(rpc.Compare.GREATER, other)
+
+    def __bool__(self) -> bool:
+        return _warn_about_truth_value()
 
     __hash__ = None  # type: ignore[assignment]
 
@@ -320,13 +362,14 @@ class TxnBuilder:
         self._then: list[Operation] = []
         self._otherwise: list[Operation] = []
 
-    def when(self, *conditions: Condition) -> Self:
+    def when(self, *conditions: Condition | Conjunction) -> Self:
         """Add conditions, all of which must hold.
 
         A transaction without conditions always runs the operations that were passed to ``then``.
 
         Args:
             *conditions: Comparisons of ``value``, ``version``, ``create_revision`` or ``mod_revision``.
+                ``a & b`` is equivalent to ``a, b``.
 
         Returns:
             This transaction.
@@ -335,7 +378,7 @@ class TxnBuilder:
             TypeError: If an argument is not a condition.
         """
         self._when += require_callables(
-            conditions,
+            Conjunction(*conditions).parts,
             "invalid transaction condition: a condition is made by comparing the result of version(), value(), "
             "create_revision() or mod_revision(). Pass a condition such as version('a') == 0",
         )

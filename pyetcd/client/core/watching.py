@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable, Collection
 from contextlib import suppress
 
 from pyetcd import errors
@@ -12,6 +13,7 @@ from .argument_validation import validate_int, validate_seconds
 from .failures import KNOWN, TOKEN_EXPIRED, ClientClosed, to_client_error, watch_rejection
 from .key_codec import Range
 from .key_value_types import Change, to_change
+from .restore_detection import Fingerprint, history_differs
 from .rpc_methods import WATCH
 from .session import PAUSE, Namespace
 from .transport import CallFailed, Stream
@@ -26,6 +28,10 @@ class ResumingWatch:
         after: The revision after which the watch starts, or None to start with the next change.
         previous: Whether each change includes the key's previous item.
         deadline: The time at which the watch ends (see ``Transport.now``), or None for no limit.
+        detect_restore: Whether to raise Compacted if the watch connects to a server that is behind it, as after a
+            restore. The caller must then read the keys again and create a new watch.
+        known: A function that returns the caller's copy of the keys. With it, ``detect_restore`` also finds a restored
+            server whose revision has caught up.
     """
 
     def __init__(
@@ -36,6 +42,8 @@ class ResumingWatch:
         after: int | None = None,
         previous: bool = False,
         deadline: float | None = None,
+        detect_restore: bool = False,
+        known: Callable[[], Collection[Fingerprint]] | None = None,
     ) -> None:
         self._session, self._names = space
         self._keys, self._previous, self._deadline = keys, bool(previous), deadline
@@ -44,6 +52,9 @@ class ResumingWatch:
         self._stream: Stream | None = None
         self._unread: deque[Change] = deque()
         self._closed = False
+        self._detect_restore, self._known = detect_restore, known
+        self._connections = 0
+        self._server_is_behind = self._needs_restore_check = False
         self._token_may_be_expired = False  # before 3.5.5, etcd reports an expired token as "permission denied"
         self._in_background = False  # whether a background task reads, because a caller has set a timeout
 
@@ -123,6 +134,10 @@ class ResumingWatch:
         if self._stream is None:
             await self.open()
         assert self._stream is not None
+        if self._needs_restore_check and await self._was_restored():
+            self._stream.cancel()
+            raise errors.Compacted(f"the server no longer has revision {self._next - 1}. Read the keys again")
+        self._needs_restore_check = False
         try:
             return self._changes(WATCH.parse(await self._stream.read()))
         except CallFailed:
@@ -130,6 +145,13 @@ class ResumingWatch:
             if not self._is_finished():
                 await self._session.transport.pause(PAUSE)
             return []
+
+    async def _was_restored(self) -> bool:
+        if self._known is not None:
+            with suppress(errors.EtcdError):
+                space = Namespace(self._session, self._names)
+                return await history_differs(space, self._keys, self._next - 1, self._known())
+        return self._server_is_behind
 
     def _request(self) -> rpc.WatchRequest:
         key, end = self._keys
@@ -150,6 +172,9 @@ class ResumingWatch:
                 if response.compact_revision
                 else self._rejection_error(response.cancel_reason)
             )
+        self._connections += 1
+        self._server_is_behind = response.header.revision + 1 < self._next
+        self._needs_restore_check = self._detect_restore and (self._server_is_behind or self._connections > 1)
         self._next = self._next or response.header.revision + 1
 
     def _rejection_error(self, reason: str) -> CallFailed:

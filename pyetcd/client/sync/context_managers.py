@@ -10,14 +10,16 @@ from typing import Self, TypeVar
 from pyetcd.client.core.callback_validation import require_sync_function, wrap_sync_callback
 from pyetcd.client.core.election_observer import LeaderWatch
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
+from pyetcd.client.core.finalizers import close_when_dropped
 from pyetcd.client.core.key_codec import Text
 from pyetcd.client.core.key_value_types import Change, Item
 from pyetcd.client.core.leases import ClientLease, require_granted
+from pyetcd.client.core.lock_ownership import Acquisition, Ownership
 from pyetcd.client.core.locks import ReusableLock, resolve_timeout
 from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
 from pyetcd.client.core.service_registration import Instance, RegisteredKey
 from pyetcd.client.core.session import Namespace
-from pyetcd.client.core.transactions import Condition
+from pyetcd.client.core.transactions import Comparison
 from pyetcd.client.core.watching import ResumingWatch
 
 from .coroutine_runner import run
@@ -113,6 +115,7 @@ class Watch(Resource):
     def __init__(self, watching: ResumingWatch) -> None:
         self._watching = watching
         run(watching.open())
+        close_when_dropped(self, watching.close)
 
     def __enter__(self) -> Self:
         return self
@@ -254,13 +257,15 @@ class Lock(Resource):
     def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
         self._locking = ReusableLock(space, name, value, ttl, ThreadMutex(), threading.Event)
         self._wait = wait
+        self._ownership = Ownership(threading.Thread.is_alive)
 
     @property
     def lost(self) -> threading.Event:
         """An event that is set when the lock is lost.
 
-        The lock is lost if the client cannot reach any server before the lock's lease expires, or if the client is
-        closed. Reading this property before any attempt to acquire the lock issues ``LockNotAcquiredWarning``.
+        The lock is lost if the client cannot reach any server before the lock's lease expires, if the lock's key is
+        deleted, or if the client is closed. Reading this property before any attempt to acquire the lock issues
+        ``LockNotAcquiredWarning``.
         """
         return self._locking.lost
 
@@ -282,6 +287,7 @@ class Lock(Resource):
             run(self._locking.acquire(resolve_timeout(blocking, timeout, self._wait)))
         except NotAcquired:
             return False
+        self._ownership.current = Acquisition(threading.current_thread())
         return True
 
     def release(self) -> None:
@@ -291,6 +297,7 @@ class Lock(Resource):
             NotHeld: If the lock is not held.
             LeaseLost: If the lock was lost before this call.
         """
+        self._ownership.current = None
         run(self._locking.release())
 
     def locked(self) -> bool:
@@ -309,7 +316,7 @@ class Lock(Resource):
         """
         return self._locking.holder.token
 
-    def held(self) -> Condition:
+    def held(self) -> Comparison:
         """Return a condition for ``txn().when(...)`` that is true only while this object holds the lock.
 
         Raises:
@@ -323,10 +330,12 @@ class Lock(Resource):
 
     def __enter__(self) -> Self:
         run(self._locking.acquire(self._wait, in_with_block=True))
+        self._ownership.enter_block(threading.current_thread())
         return self
 
     def __exit__(self, *_: object) -> None:
-        run(self._locking.release_if_held())
+        if self._ownership.is_released_by(self._ownership.leave_block(threading.current_thread())):
+            run(self._locking.release_if_held())
 
 
 class Office(Lock):
@@ -357,6 +366,7 @@ class Observation(Resource):
     def __init__(self, space: Namespace, name: Text) -> None:
         self._observing = LeaderWatch(space, name)
         run(self._observing.open())
+        close_when_dropped(self, self._observing.close)
 
     def close(self) -> None:
         """Stop watching the election and end any iteration over it."""

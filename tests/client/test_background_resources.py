@@ -1,0 +1,118 @@
+"""Watches, mappings and registrations after a restore, a deletion, garbage collection or a close from a callback."""
+
+import asyncio
+import gc
+import re
+import shutil
+from urllib.request import ProxyHandler, build_opener
+
+import pytest
+
+from pyetcd.client import ClientClosed
+from pyetcd.client.core.restore_detection import fingerprint, history_differs
+from pyetcd.client.sync.coroutine_runner import run
+from pyetcd.testing import Etcd
+from tests.clusters.cluster import eventually
+
+TIMEOUT = 60
+
+
+@pytest.fixture
+def server():
+    with Etcd() as running:
+        yield running
+
+
+def watchers(server):
+    gc.collect()
+    with build_opener(ProxyHandler({})).open(f"{server.url}/metrics") as page:
+        return float(re.search(rb"\netcd_debugging_mvcc_watcher_total (\S+)", page.read())[1])
+
+
+def test_history_differs_only_if_the_known_keys_are_not_those_of_the_revision(client):
+    def differs(revision, known):
+        return run(history_differs(client._space, client._space.names.prefix_range(""), revision, known))
+
+    client.put("b", "1")
+    revision = client.put("a", "1")
+    newest, older = map(fingerprint, client.items())
+    client.put("c", "1")
+    assert not differs(revision, [newest, older])
+    assert differs(revision, [newest])
+    assert differs(revision, [(revision, 0), older])
+    assert differs(revision + 10**9, [newest, older])
+
+
+@pytest.mark.parametrize("writes", [1, 9], ids=["behind", "caught up"])
+def test_mapping_and_observer_reload_after_a_restore(tmp_path, writes):
+    pytest.importorskip("rocksdict")
+    with Etcd(tmp_path / "restored") as other:
+        other.client().put("app/a", "good")  # This write has the same revision as the bad value.
+        for _ in range(writes - 1):
+            other.client().put("unrelated", "")
+    with Etcd(tmp_path / "data") as server:
+        client = server.client(timeout=TIMEOUT)
+        config, leaders = client.mapping("app/"), client.observe("app")
+        client.put("app/a", "bad")
+        assert next(filter(None, leaders)).text == "bad"
+        client.put("app/ghost", "1")
+        assert config.wait_for(lambda: "ghost" in config, TIMEOUT)
+        server.stop()
+        shutil.rmtree(tmp_path / "data")
+        (tmp_path / "restored").rename(tmp_path / "data")
+        server.start()
+        assert config.wait_for(lambda: dict(config) == {"a": "good"}, TIMEOUT)
+        assert next(leaders).text == "good"
+
+
+def test_registration_restores_its_deleted_key(server):
+    client = server.client()
+    with client.register("web", "a:80", ttl=3):
+        client.delete("web/a:80")
+        eventually(lambda: client.get("web/a:80"))
+    assert client.count("web/") == 0
+
+
+def test_dropped_watch_and_observer_are_canceled(server):
+    client = server.client()
+    changes, leaders = client.watch("quiet"), client.observe("job")
+    with pytest.raises(TimeoutError):
+        changes.next(timeout=0)
+    client.put("job/1", "me")
+    next(filter(None, leaders))
+    assert watchers(server) == 2
+    del changes, leaders
+    eventually(lambda: watchers(server) == 0)
+
+
+@pytest.mark.asyncio
+async def test_dropped_async_watch_and_observer_are_canceled(server):
+    async with server.async_client() as client:
+        changes, leaders = await client.watch("quiet"), client.observe("job")
+        await anext(leaders)
+        await client.put("job/1", "me")
+        await anext(leaders)
+        assert watchers(server) == 2
+        del changes, leaders
+        await asyncio.to_thread(eventually, lambda: watchers(server) == 0)
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("closes_mapping", [False, True])
+@pytest.mark.parametrize("wrap", [lambda work: work, asyncio.gather], ids=["await", "gather"])
+async def test_callback_that_closes_its_client_runs_to_the_end(server, wrap, closes_mapping):
+    client, finished = server.async_client(), asyncio.Future()
+
+    async def on_change(key, value):
+        if closes_mapping:
+            await wrap(config.close())
+        await wrap(client.close())
+        finished.set_result(asyncio.current_task())
+
+    config = await client.mapping("app/", on_change=on_change)
+    server.client().put("app/a", "1")
+    async with asyncio.timeout(TIMEOUT):
+        background_task = await finished
+        await background_task
+    with pytest.raises(ClientClosed):
+        await client.get("a")

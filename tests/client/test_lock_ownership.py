@@ -1,0 +1,169 @@
+"""An acquisition of a shared lock or campaign belongs to the code that requested it."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, ExitStack
+
+import pytest
+import pytest_asyncio
+
+from pyetcd.client import LeaseLost, NotAcquired
+from pyetcd.testing import Etcd
+
+TIMEOUT = 60
+
+
+@pytest.fixture
+def server():
+    with Etcd() as running:
+        yield running
+
+
+@pytest_asyncio.fixture
+async def client(server):
+    async with server.async_client() as opened:
+        yield opened
+
+
+@pytest.fixture(params=["lock", "campaign"])
+def new_lock(request, client):
+    arguments = ["job"] if request.param == "lock" else ["job", "me"]
+    return lambda wait=0: getattr(client, request.param)(*arguments, wait=wait)
+
+
+async def directly(lock):
+    return await lock
+
+
+async def with_wait_for(lock):
+    return await asyncio.wait_for(lock, TIMEOUT)
+
+
+async def with_gather(lock):
+    return (await asyncio.gather(lock))[0]
+
+
+async def with_shield(lock):
+    return await asyncio.shield(lock)
+
+
+async def with_task_group(lock):
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(directly(lock))
+    return task.result()
+
+
+async def enter(lock):
+    async with lock:
+        return lock.token
+
+
+WAYS = [directly, with_wait_for, with_gather, with_shield, with_task_group]
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("take", WAYS)
+async def test_lock_awaited_by_a_worker_admits_only_that_worker(client, new_lock, take):
+    lock, steps = new_lock(), asyncio.Barrier(2)
+
+    async def work():
+        held = await take(lock)
+        await steps.wait()
+        await steps.wait()
+        assert held in {lock}
+        return await enter(held)
+
+    worker = asyncio.create_task(work())
+    await steps.wait()
+    token = lock.token
+    with pytest.raises(RuntimeError if take is with_task_group else NotAcquired):
+        await enter(lock)
+    with pytest.raises(NotAcquired):
+        await asyncio.create_task(enter(lock))
+    await steps.wait()
+    assert await worker == token
+    assert await client.count("job/") == 0
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("take", WAYS)
+async def test_awaited_acquisition_is_entered_only_once(new_lock, take):
+    held = await take(new_lock())
+    token = held.token
+    assert await enter(held) == token
+    assert await enter(held) > token
+
+
+@pytest.mark.asyncio
+async def test_canceled_request_does_not_own_a_later_acquisition(new_lock):
+    lock = new_lock()
+    asyncio.ensure_future(lock).cancel()
+    await asyncio.create_task(directly(lock))
+    with pytest.raises(RuntimeError, match="who owns"):
+        await enter(lock)
+
+
+@pytest.mark.asyncio
+async def test_canceled_holder_passes_the_lock_to_the_next_task(new_lock):
+    lock, inside = new_lock(TIMEOUT), asyncio.Event()
+
+    async def hold():
+        async with await with_wait_for(lock):
+            inside.set()
+            await asyncio.Future()
+
+    holder = asyncio.create_task(hold())
+    await inside.wait()
+    token = lock.token
+    holder.cancel()
+    assert await enter(lock) > token
+
+
+@pytest_asyncio.fixture
+async def held_by_fixture(client, new_lock):
+    async with new_lock() as lock:
+        yield lock
+    assert await client.count("job/") == 0
+
+
+@pytest.mark.asyncio
+async def test_lock_held_by_a_fixture_excludes_the_test_and_is_released_at_teardown(held_by_fixture):
+    with pytest.raises(NotAcquired):
+        await enter(held_by_fixture)
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("other_task_acquires", [False, True])
+async def test_async_block_that_released_early_releases_only_its_own_acquisition(new_lock, other_task_acquires):
+    async with AsyncExitStack() as stack:
+        async with new_lock() as lock:
+            await lock.release()
+            await (asyncio.create_task(stack.enter_async_context(lock)) if other_task_acquires else lock.acquire())
+        assert lock.locked() == other_task_acquires
+    assert not lock.locked()
+
+
+@pytest.mark.parametrize("other_thread_acquires", [False, True])
+def test_block_that_released_early_releases_only_its_own_acquisition(server, other_thread_acquires):
+    with ThreadPoolExecutor(1) as pool, ExitStack() as stack:
+        with server.client().lock("job") as lock:
+            lock.release()
+            assert pool.submit(stack.enter_context, lock).result() if other_thread_acquires else lock.acquire()
+        assert lock.locked() == other_thread_acquires
+    assert not lock.locked()
+
+
+@pytest.mark.asyncio
+async def test_leader_whose_key_is_deleted_is_canceled(client):
+    with pytest.raises(LeaseLost):
+        async with client.campaign("job", "me", ttl=3):
+            await client.delete_prefix("job/")
+            await asyncio.sleep(TIMEOUT)
+
+
+def test_lock_whose_key_is_deleted_is_lost(server):
+    client = server.client()
+    with client.lock("job", ttl=3) as lock:
+        client.delete_prefix("job/")
+        assert lock.lost.wait(TIMEOUT)
+        assert not lock.locked()
