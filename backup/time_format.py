@@ -8,14 +8,13 @@ from __future__ import annotations
 import re
 import time
 from datetime import UTC, datetime
-from itertools import pairwise
+
+from pyetcd.command_line import quantities
 
 from .errors import BackupError
 
-UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
-_DURATION = re.compile(r"(\d{1,12}(?:\.\d+)?)\s*((?i:(?:second|sec|minute|min|hour|day|week)s?|[shdw])|m)\s*")
-"""Matches one number and its unit. A capital M is not accepted, because it sometimes means months."""
 _MINUTES_OR_MONTHS = re.compile(r"(\d+)\s*[mM]")
+_SUBSECOND_UNIT = re.compile(r"[\d\s.][mnuµμ]s", re.IGNORECASE)  # As a retention period, "6ms" is a typing error.
 _STAMP = "%Y%m%dT%H%M%S"
 
 
@@ -40,17 +39,17 @@ def parse_retention(text: str) -> int:
             f"ambiguous retention period {text!r}: it could mean minutes or months. "
             f"Use {ambiguous[1]}min or {int(ambiguous[1]) * 31}d"
         )
-    if (length := parse_duration(text)) is None:
+    if (length := parse_duration(text)) is None or _SUBSECOND_UNIT.search(text):
         raise BackupError(f"invalid retention period {text!r}: expected a duration such as 30d, 12h or 90min")
     return length
 
 
 def parse_duration(text: str) -> int | None:
-    """Parse "90 minutes" or "1h30m", with the largest unit first, into milliseconds. Return None for other input."""
-    parts = [(float(number), UNITS[unit[0].lower()]) for number, unit in _DURATION.findall(text)]
-    if not parts or _DURATION.sub("", text).strip() or any(one[1] <= other[1] for one, other in pairwise(parts)):
+    """Parse a duration such as "90 minutes" or "1h30m" into milliseconds. Return None for other input."""
+    try:
+        return round(1000 * quantities.parse_duration(text))
+    except ValueError:
         return None
-    return round(1000 * sum(number * seconds for number, seconds in parts))
 
 
 def ceil_to_second(timestamp: int) -> int:

@@ -11,9 +11,10 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
+from pyetcd.command_line.option_types import Duration, Integer
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.command_line.passwords import add_credential_flags
 from pyetcd.errors import sentence
+from pyetcd.remote_cluster.connection_flags import add_connection_flags
 
 from .baseline import add_baseline_options
 
@@ -122,7 +123,7 @@ def _add_run(group: CommandParser) -> None:
         help="If the server reports version 3.5 or 3.6, also accept the responses of that version of upstream etcd.",
     )
     add_baseline_options(parser)
-    _add_connection_options(parser)
+    add_connection_flags(parser, "", "the server")
 
 
 def _add_record(group: CommandParser) -> None:
@@ -171,7 +172,7 @@ def _add_duel(group: CommandParser) -> None:
     add("--seed", type=int, default=1, metavar="N", help="Random seed for the first run (default: %(default)s).")
     add(
         "--seeds",
-        type=int,
+        type=Integer(1),
         default=1,
         metavar="N",
         help="Number of test runs (default: %(default)s). The first run uses the random seed from --seed, and each "
@@ -179,14 +180,14 @@ def _add_duel(group: CommandParser) -> None:
     )
     add(
         "--steps",
-        type=int,
+        type=Integer(1),
         default=2000,
         metavar="N",
         help="Number of steps, such as requests, in each run (default: %(default)s).",
     )
     add(
         "--members",
-        type=int,
+        type=Integer(1, 99),
         default=1,
         metavar="N",
         help="Number of members in each of the two clusters (default: %(default)s). If N is greater than 1, this "
@@ -209,7 +210,7 @@ def _add_duel(group: CommandParser) -> None:
     )
     add(
         "--shrink",
-        type=int,
+        type=Integer(),
         default=80,
         metavar="N",
         help="Maximum number of attempts to shorten a sequence of requests for which the two servers respond "
@@ -227,7 +228,7 @@ def _add_duel(group: CommandParser) -> None:
         help="Continue with the next run (see --seeds) after a difference is found, instead of exiting.",
     )
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
-    _add_connection_options(parser)
+    add_connection_flags(parser, "", "the server")
 
 
 def _add_stress(group: CommandParser) -> None:
@@ -255,18 +256,20 @@ def _add_stress(group: CommandParser) -> None:
         "to COMMAND.",
     )
     add = parser.add_argument
-    add("--seconds", type=float, default=10.0, metavar="N", help="Test duration in seconds (default: %(default)g).")
+    add(
+        "--seconds", type=Duration(), default=10.0, metavar="N", help="Test duration in seconds (default: %(default)g)."
+    )
     _add_client_options(parser)
     add(
         "--pause",
-        type=float,
+        type=Duration(),
         default=0.002,
         metavar="SECONDS",
         help="Average time that a client waits between requests, in seconds (default: %(default)g).",
     )
     add("--seed", type=int, default=1, metavar="N", help="Random seed for generating requests (default: %(default)s).")
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
-    _add_connection_options(parser)
+    add_connection_flags(parser, "", "the server")
 
 
 def _add_hunt(group: CommandParser) -> None:
@@ -305,7 +308,7 @@ def _add_hunt(group: CommandParser) -> None:
     )
     add(
         "--seconds",
-        type=float,
+        type=Duration(is_limit=True),
         default=300.0,
         metavar="N",
         help="Time limit in seconds (default: 300). The test can exceed this limit, because it finishes the fault "
@@ -338,7 +341,7 @@ def _add_hunt(group: CommandParser) -> None:
         "--repro-attempts",
         "--again",
         dest="again",
-        type=int,
+        type=Integer(),
         default=5,
         metavar="N",
         help="Number of attempts to reproduce each violation (default: 5). The command also searches for the fewest "
@@ -353,7 +356,7 @@ def _add_hunt(group: CommandParser) -> None:
         help="Directory in which to save the members' logs and data after each violation.",
     )
     # These abbreviations of --again and --known must keep working, but they also match the longer option names.
-    add("--a", dest="again", type=int, default=argparse.SUPPRESS, help=argparse.SUPPRESS)
+    add("--a", dest="again", type=Integer(), default=argparse.SUPPRESS, help=argparse.SUPPRESS)
     add("--kn", "--kno", "--know", dest="known", default=argparse.SUPPRESS, help=argparse.SUPPRESS)
     add(
         "--outages",
@@ -392,10 +395,18 @@ def _add_hunt_traffic(parser: argparse.ArgumentParser) -> None:
 
 def _add_client_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--clients", type=int, default=8, metavar="N", help="Number of concurrent key-value clients (default: 8)."
+        "--clients",
+        type=Integer(1, 10_000),
+        default=8,
+        metavar="N",
+        help="Number of concurrent key-value clients (default: 8).",
     )
     parser.add_argument(
-        "--keys", type=int, default=5, metavar="N", help="Number of keys that the clients read and write (default: 5)."
+        "--keys",
+        type=Integer(1, 1_000_000),
+        default=5,
+        metavar="N",
+        help="Number of keys that the clients read and write (default: 5).",
     )
 
 
@@ -406,6 +417,8 @@ def _add_reports(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--title", default="", help="Server name to show in reports (default: the server's command or URL)."
     )
+    # This abbreviation of --title must keep working, but it also matches --tls-server-name.
+    parser.add_argument("--t", dest="title", default=argparse.SUPPRESS, help=argparse.SUPPRESS)
 
 
 def _add_selection(parser: argparse.ArgumentParser) -> None:
@@ -428,22 +441,12 @@ def _add_selection(parser: argparse.ArgumentParser) -> None:
     add("--cases", metavar="DIR", help="Directory of test case files (default: the built-in test cases).")
     add(
         "--jobs",
-        type=int,
+        type=Integer(1),
         default=2,
         metavar="N",
         help="Number of test cases to run in parallel (default: %(default)s). This option applies only if you pass "
         "--server.",
     )
-
-
-def _add_connection_options(parser: argparse.ArgumentParser) -> None:
-    """Add the TLS and authentication options for a running server. They have the same names as in etcdctl."""
-    parser.add_argument(
-        "--cacert", metavar="FILE", help="CA bundle for verifying the TLS certificate of a running server."
-    )
-    parser.add_argument("--cert", metavar="FILE", help="Client certificate for mutual TLS with a running server.")
-    parser.add_argument("--key", metavar="FILE", help="Private key for --cert.")
-    add_credential_flags(parser, user_help="User with the root role, if the server requires authentication")
 
 
 def _command(name: str) -> Callable[[argparse.Namespace], int]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import cache
 
+from pyetcd.command_line.plurals import pluralize as pluralize
 from rich.console import Console
 
 
@@ -14,8 +15,3 @@ def terminal() -> Console:
     All output must use this console, because lines from another console would be mixed with the progress bar.
     """
     return Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
-
-
-def pluralize(number: int, noun: str) -> str:
-    """Return a count with its noun, such as ``1 key`` or ``3 keys``."""
-    return f"{number} {noun}{'' if number == 1 else 's'}"

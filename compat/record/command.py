@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import argparse
 
+from pyetcd.command_line.option_types import Duration, Size
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
-from pyetcd.go_compat.flag_values import parse_duration
 from pyetcd.remote_cluster.connection_flags import add_connection_flags
-from pyetcd.traffic_recording.parse_limits import parse_size
 
 from .console_output import print_message
 
@@ -54,14 +53,14 @@ def add_command(parent: CommandParser) -> None:
     )
     add(
         "--duration",
-        type=_seconds,
+        type=Duration(allow_zero=False, is_limit=True),
         metavar="DURATION",
         help="End the recording after this time, such as 90s or 1h30m (default: no limit). The proxy continues to "
         "forward traffic.",
     )
     add(
         "--max-size",
-        type=_bytes,
+        type=Size(),
         metavar="SIZE",
         help="Maximum total size of the recording's files, including the snapshot (default: no limit). The recording "
         "ends before it would exceed this size, and the proxy continues to forward traffic. SIZE is in bytes or has a "
@@ -126,23 +125,3 @@ def run(arguments: argparse.Namespace) -> int:
     except KeyboardInterrupt:
         print_message("interrupted before the recording started")
     return CANNOT_START
-
-
-def _seconds(text: str) -> float:
-    try:
-        seconds = parse_duration(f"{text}s" if text.isdecimal() else text)
-    except ValueError:
-        seconds = 0
-    if seconds <= 0:
-        raise argparse.ArgumentTypeError(f"invalid duration {text!r}: expected a positive time such as 90s or 1h30m")
-    return seconds
-
-
-def _bytes(text: str) -> int:
-    try:
-        size = parse_size(text)
-    except ValueError as problem:
-        raise argparse.ArgumentTypeError(str(problem)) from None
-    if not size:
-        raise argparse.ArgumentTypeError(f"invalid size {text!r}: expected at least one byte")
-    return size

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import argparse
 import os
 from collections.abc import Sequence
 from itertools import pairwise
 
+from pyetcd.command_line.option_types import Integer
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.conformance.baseline import add_baseline_options
 
@@ -28,7 +28,7 @@ def add_commands(parser: CommandParser) -> None:
     _add_recording(report)
     report.add_argument(
         "--top",
-        type=_positive,
+        type=Integer(1, 10_000),
         default=10,
         metavar="N",
         help="Number of hottest keys, largest requests and slowest requests to show (default: %(default)s).",
@@ -96,9 +96,3 @@ def with_explicit_output(argv: Sequence[str]) -> list[str]:
     options = {f"--{name}" for name in FORMATS}
     pairs = pairwise([*argv, ""])
     return [f"{word}=-" if word in options and os.path.isdir(following) else word for word, following in pairs]
-
-
-def _positive(text: str) -> int:
-    if not (text.isascii() and text.isdecimal() and 0 < int(text) <= 10_000):
-        raise argparse.ArgumentTypeError(f"expected a number from 1 to 10000, got {text!r}")
-    return int(text)

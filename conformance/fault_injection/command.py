@@ -49,11 +49,6 @@ def _plan(args: argparse.Namespace) -> Plan:
     members, faults = args.members or len(args.server), tuple(dict.fromkeys(args.only))
     if unknown := set(faults) - set(FAULTS):
         raise CannotTest(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")
-    if args.clients < 1 or args.keys < 1 or args.again < 0:
-        raise CannotTest(
-            "--clients and --keys must be at least 1, and --repro-attempts must be at least 0. The values are "
-            f"--clients={args.clients}, --keys={args.keys} and --repro-attempts={args.again}"
-        )
     _check_servers(args.server, members)
     workload = (args.load, args.clients, args.keys, args.seed, args.kubernetes)
     return Plan(tuple(args.server), members, faults, *workload, strict_leases=args.strict_leases)

@@ -17,6 +17,7 @@ from pyetcd.grpc_client.endpoints import parse_endpoints
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.program import NotReady
 from pyetcd.launch.split_command_line import split_command
+from pyetcd.remote_cluster.connection_flags import TLS_VARIABLES, connection_option
 
 from ..case_format.case import Case, Step
 from ..case_format.id_mapping import IdMapping
@@ -217,17 +218,23 @@ def remote_targets(urls: Sequence[str], arguments: argparse.Namespace) -> list[R
 
     Raises LookupError if a URL is invalid.
     """
-    found = _targets(urls, Credentials(arguments.cacert, arguments.cert, arguments.key))
+    ca, certificate, key = (connection_option(arguments, name) or None for name in TLS_VARIABLES)
+    credentials = Credentials(ca, certificate, key, server_name=arguments.tls_server_name)
+    # An environment variable alone does not turn on TLS for an address without a scheme.
+    found = _targets(urls, credentials, default_tls=bool(arguments.cacert or arguments.cert or arguments.key))
     login = cache(partial(read_credentials, arguments))  # prompts for the password only once
     return [replace(each, login=login) for each in found]
 
 
-def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget]:
+def _targets(urls: Sequence[str], credentials: Credentials, default_tls: bool) -> list[RemoteTarget]:
     try:
-        endpoints = parse_endpoints(urls, default_tls=credentials != Credentials())
+        endpoints = parse_endpoints(urls, default_tls=default_tls)
     except ValueError as error:
         raise LookupError(f"cannot use the endpoint URL: {error}") from None
-    reach = [replace(credentials, server_name=each.server_name) if each.secure else PLAIN for each in endpoints]
+    reach = [
+        replace(credentials, server_name=credentials.server_name or each.server_name) if each.secure else PLAIN
+        for each in endpoints
+    ]
     return [RemoteTarget(each.target, how, url) for each, how, url in zip(endpoints, reach, urls, strict=True)]
 
 

@@ -6,7 +6,9 @@ import http.client
 import time
 from collections.abc import Mapping
 
+from pyetcd.grpc_client.endpoints import Endpoint
 from pyetcd.grpc_client.https import https_context
+from pyetcd.grpc_client.sockets import open_socket
 
 from .client import Credentials
 
@@ -54,7 +56,10 @@ def _connection(address: str, credentials: Credentials | None, timeout: float) -
     if credentials is None or credentials.plain:
         return http.client.HTTPConnection(address, timeout=timeout)
     context = https_context(credentials.ca, credentials.certificate, credentials.key)
-    return http.client.HTTPSConnection(address, timeout=timeout, context=context)
+    connection = http.client.HTTPSConnection(address, timeout=timeout, context=context)
+    if credentials.server_name:
+        connection.sock = open_socket(Endpoint(address, True, credentials.server_name), context, timeout)
+    return connection
 
 
 def _read(response: http.client.HTTPResponse) -> bytes:

@@ -8,6 +8,7 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from pyetcd.command_line.option_types import Duration, Integer
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.remote_cluster.connection_flags import access_from_args, add_connection_flags, split_endpoints
 
@@ -87,7 +88,7 @@ def build_parser() -> CommandParser:
         "--interval",
         "--every",
         dest="every",
-        type=float,
+        type=Duration(),
         default=2.0,
         metavar="SECONDS",
         help="Refresh interval in seconds (default: %(default)g).",
@@ -101,7 +102,7 @@ def build_parser() -> CommandParser:
     )
     add(
         "--lines",
-        type=int,
+        type=Integer(),
         default=20,
         metavar="N",
         help="Maximum number of key prefixes to show (default: %(default)s).",

@@ -41,6 +41,14 @@ def add_connection_flags(parser: argparse.ArgumentParser, prefix: str, cluster: 
     )
 
 
+def connection_option(
+    args: argparse.Namespace, name: str, prefix: str = "", environ: Mapping[str, str] = os.environ
+) -> str:
+    """Return the value of an option such as ``cacert``. Without a prefix, a TLS file defaults to etcdctl's variable."""
+    value: str = getattr(args, f"{prefix}{name}".replace("-", "_"))
+    return value if value or prefix or name not in TLS_VARIABLES else environ.get(TLS_VARIABLES[name], "")
+
+
 def access_from_args(
     args: argparse.Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ
 ) -> AccessSettings:
@@ -57,8 +65,7 @@ def access_from_args(
     from pyetcd.remote_cluster.errors import ClusterError
 
     def option(name: str) -> str:
-        value: str = getattr(args, f"{prefix}{name}".replace("-", "_"))
-        return value if value or prefix or name not in TLS_VARIABLES else environ.get(TLS_VARIABLES[name], "")
+        return connection_option(args, name, prefix, environ)
 
     try:
         user, password = read_credentials(args, prefix, environ)

@@ -7,6 +7,7 @@ import sys
 from functools import partial
 from http.server import HTTPServer
 
+from pyetcd.command_line.option_types import Integer
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import ConfigError, sentence
 from pyetcd.launch.ports import free_port
@@ -56,10 +57,15 @@ def build_parser() -> CommandParser:
         """,
     )
     add = parser.add_argument
-    add("--port", type=int, default=2379, help="Port for etcd clients, or 0 for a free port (default: %(default)s).")
+    add(
+        "--port",
+        type=Integer(0, 65535),
+        default=2379,
+        help="Port for etcd clients, or 0 for a free port (default: %(default)s).",
+    )
     add(
         "--control",
-        type=int,
+        type=Integer(0, 65535),
         default=2380,
         metavar="PORT",
         help="Port for the HTTP control API, or 0 for a free port (default: %(default)s).",

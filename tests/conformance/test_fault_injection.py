@@ -100,7 +100,6 @@ def test_fault_injection_run_prints_its_report_and_removes_its_files_on_sigterm(
     [
         (["x", "--only=earthquake"], "unknown fault earthquake; choose from kill, power_cut"),
         (["x", "--members=2"], "--members is 2, but must be 1 or a number from 3 to 7"),
-        (["x", "--keys=0"], "--keys must be at least 1"),
         (["x --port {port}"], "{data} is missing"),
         (["x {port} {data}", "--members=3"], "{host} for the member's address, and {cluster}"),
         (["http://127.0.0.1:1"], "cannot use a server that is already running"),

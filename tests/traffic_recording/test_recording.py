@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.command_line.quantities import parse_size
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.traffic_recording import writer as writing
-from pyetcd.traffic_recording.parse_limits import parse_size
 from pyetcd.traffic_recording.reader import INTERRUPTED, Recording
 from pyetcd.traffic_recording.records import (
     NO_STATUS,

@@ -13,6 +13,7 @@ from typing import NoReturn
 from pyetcd.cli.backup.flags import build_backup_parser
 from pyetcd.cli.backup.partial_recovery_flags import usage_problem
 from pyetcd.command_line.parser import CommandParser
+from pyetcd.command_line.plurals import pluralize
 
 FAILED = 1
 
@@ -93,7 +94,8 @@ def _list(args: argparse.Namespace) -> int:
         print(json.dumps(as_dict(archive), indent=1))
     else:
         size = human_bytes(sum(archive.sizes.values()))
-        print(f"{as_text(archive)}\n{size} in {len(archive.sizes)} files, {len(archive.catalog.bases)} snapshots")
+        files, snapshots = pluralize(len(archive.sizes), "file"), pluralize(len(archive.catalog.bases), "snapshot")
+        print(f"{as_text(archive)}\n{size} in {files}, {snapshots}")
     for problem in archive.problems:
         print(f"Warning: {problem}. Run 'pyetcd backup check' to verify the other files.", file=sys.stderr)
     return 0

@@ -6,6 +6,7 @@ import argparse
 import shutil
 
 from pyetcd.cli.backup.partial_recovery_flags import add_recover
+from pyetcd.command_line.option_types import Integer, Size
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.remote_cluster.connection_flags import add_connection_flags
 
@@ -72,10 +73,10 @@ def _add_run(group: CommandParser) -> None:
     )
     add(
         "--spool-bytes",
-        type=_positive,
+        type=Size(),
         default=SPOOL_BYTES,
-        metavar="N",
-        help="Size limit in bytes for the changes that wait for upload in the local spool directory (default: 1 GiB). "
+        metavar="SIZE",
+        help="Size limit for the changes that wait for upload in the local spool directory (default: 1 GiB). "
         "Snapshots that wait for upload have a separate limit of the same size. To choose the spool directory, use "
         "--spool.",
     )
@@ -121,7 +122,7 @@ def _add_restore(group: CommandParser) -> None:
     )
     parser.add_argument(
         "--bump-revision",
-        type=_positive,
+        type=Integer(1, (1 << 62) - 1),
         default=0,
         metavar="N",
         help="Increase the restored revision by N, so that clients do not see the revision go backward (default: no "
@@ -295,7 +296,7 @@ def _restore_point_flags(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--timeline",
-        type=_positive,
+        type=Integer(1),
         default=0,
         metavar="N",
         help="Number of the timeline that contains the revision that you pass with --revision (default: the "
@@ -317,12 +318,6 @@ def _kubernetes_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
         help="Extra flag to pass to kube-apiserver, as in --kube-flag=--etcd-prefix=/custom. Repeat this option "
         "to pass several flags.",
     )
-
-
-def _positive(text: str) -> int:
-    if not (text.isdecimal() and 0 < int(text) < 1 << 62):
-        raise argparse.ArgumentTypeError(f"expected a positive whole number, got {text!r}")
-    return int(text)
 
 
 def _executable(name: str) -> str:

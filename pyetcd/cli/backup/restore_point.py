@@ -56,9 +56,12 @@ def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevi
     latest = _latest(archive) if args.at == LATEST else None
     timestamp = latest.timestamp if latest else parse_time(args.at, current_time)
     age = format_duration(abs(current_time - timestamp)) + (" ago" if timestamp <= current_time else " from now")
-    print(f"Restoring to {format_time(timestamp)} ({format_utc_time(timestamp)}), {age}", end=": ", file=sys.stderr)
-    resolved = latest._replace(timestamp=0) if latest else revision_at(archive, timestamp)
-    print(f"revision {resolved.revision}", file=sys.stderr, flush=True)
+    print(f"Restoring to {format_time(timestamp)} ({format_utc_time(timestamp)}), {age}", end="", file=sys.stderr)
+    try:
+        resolved = latest._replace(timestamp=0) if latest else revision_at(archive, timestamp)
+        print(f": revision {resolved.revision}", end="", file=sys.stderr)
+    finally:
+        print(file=sys.stderr, flush=True)  # An error starts on its own line.
     return resolved
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from pyetcd.command_line.option_types import Duration, Integer, Size
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.remote_cluster.connection_flags import add_connection_flags
 
@@ -358,10 +359,10 @@ def _source_flags(parser: argparse.ArgumentParser) -> None:
     add_connection_flags(parser, "", "the source")
     add(
         "--max-rate",
-        type=float,
+        type=Size(allow_zero=True),
         default=0.0,
         metavar="BYTES",
-        help="Rate limit for the initial copy, in bytes per second (default: unlimited).",
+        help="Rate limit for the initial copy, in bytes per second, such as 20MB (default: unlimited).",
     )
 
 
@@ -406,4 +407,5 @@ def _pause_and_lag_flags(parser: argparse.ArgumentParser, operation: str, primar
 
 
 def _limit(parser: argparse.ArgumentParser, flag: str, default: float, unit: str, text: str) -> None:
-    parser.add_argument(flag, type=type(default), default=default, metavar=unit, help=f"{text} (default: {default:g}).")
+    kind = Duration(is_limit=True) if unit == "SECONDS" else Integer()
+    parser.add_argument(flag, type=kind, default=default, metavar=unit, help=f"{text} (default: {default:g}).")

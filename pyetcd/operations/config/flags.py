@@ -82,7 +82,7 @@ def _read_gates(text: str, current: Value) -> Value:
 
 
 def _read_size(text: str, current: Value) -> Value:
-    from pyetcd.traffic_recording.parse_limits import parse_size
+    from pyetcd.command_line.quantities import parse_size
 
     try:
         return parse_size(text)

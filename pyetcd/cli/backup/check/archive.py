@@ -19,6 +19,7 @@ from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.backup.time_format import format_time
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.cli.backup.restore_point import check_snapshot_revision, describe_early_end, to_server_state
+from pyetcd.command_line.plurals import pluralize
 from pyetcd.pb.backup_pb2 import SourceHash
 from pyetcd.server.serve_past_revision import in_memory
 from pyetcd.state.mvcc.store import Store
@@ -50,8 +51,8 @@ def check_archive(archive: Archive, findings: Findings) -> None:
     """
     hashes: list[RecordedHash] = []
     catalog = archive.catalog
-    findings.report_step(f"{len(catalog.bases)} snapshots", _check_snapshots(archive))
-    findings.report_step(f"{len(catalog.changes)} change files", _check_change_files(archive, hashes.append))
+    findings.report_step(pluralize(len(catalog.bases), "snapshot"), _check_snapshots(archive))
+    findings.report_step(pluralize(len(catalog.changes), "change file"), _check_change_files(archive, hashes.append))
     gaps = find_gaps(catalog)
     for problem in (*archive.problems, *_check_indexes(archive), *_missing_files(archive, gaps)):
         findings.fail(problem)
