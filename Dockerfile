@@ -2,8 +2,8 @@
 FROM python:3.13-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cargo gcc libc6-dev
 COPY . /source
-# The mypyc build takes a few more minutes and uses about a third less CPU: docker build --build-arg PYETCD_COMPILED=1
-ARG PYETCD_COMPILED=
+# The mypyc build takes a few minutes. To skip it: docker build --build-arg PYETCD_COMPILED=0
+ARG PYETCD_COMPILED=1
 # The commit that `pyetcd version` prints: docker build --build-arg PYETCD_COMMIT=$(git rev-parse HEAD)
 ARG PYETCD_COMMIT=
 RUN PYETCD_ENGINE=required pip wheel --wheel-dir /wheels "/source[buckets]"

@@ -17,6 +17,7 @@
 #+  make peers               Build etcd, etcdctl and other reference binaries into .peers/bin. Requires Go.
 #+  make engine              Rebuild the Raft extension. Requires Rust.
 #+  make wheel               Build wheels with the Raft extension into dist/. Requires Rust.
+#+  make links               Link the tool packages into pyetcd/ for editors and mypy. Other targets also do this.
 #+  make clean               Delete the virtual environment and all build output.
 #+  Benchmarks:
 #+  make bench               Compare a single node with etcd (about 30 minutes).
@@ -41,6 +42,7 @@
 #+                             Example: KUBERNETES="--only script"
 #+  make operators           Run the example tests for Kubernetes operators. Builds Kubernetes first.
 #+  make oldest              Run a representative set of tests with the oldest supported version of each dependency.
+#+  make newest              Run the client and fixture tests on Python 3.14 and 3.15. Requires micromamba.
 #+  make mixed               Test clusters that mix pyetcd with etcd 3.5, 3.6 and 3.7.
 #+                             Example: MIXED="--only 3.6"
 #+  make round-trip          Move 200,000 keys from etcd to pyetcd and back, using snapshots and data directories.
@@ -93,6 +95,7 @@ GO := $(shell go version 2>/dev/null | awk -F. '$$2 + 0 >= 21')
 RUST := $(shell cargo --version 2>/dev/null | awk -F. '$$2 + 0 >= 85')
 # The package is reinstalled when one of these files changes. Other changes take effect through the editable installation.
 PACKAGING := pyproject.toml setup.py $(wildcard migrate/__init__.py backup/__init__.py conformance/__init__.py compat/__init__.py)
+LINKS := $(addprefix pyetcd/,backup compat conformance migrate)
 # Multi-node clusters need the Raft extension, which is written in Rust. A single node does not.
 ENGINE := $(if $(RUST),$(VENV)/.engine)
 
@@ -144,7 +147,7 @@ coverage: $(VENV)/.installed-test
 check: $(VENV)/.installed-dev
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check --quiet .
-	$(BIN)/python -m tools.typecheck
+	$(BIN)/python -m mypy
 	$(BIN)/python protos/generate.py --check
 	$(BIN)/python -m pytest -p no:cacheprovider \
 	  tests/repository/test_architecture.py tests/repository/test_tracked_files.py tests/repository/test_citations.py
@@ -153,6 +156,11 @@ check: $(VENV)/.installed-dev
 .PHONY: oldest
 oldest: $(VENV)/.installed $(ENGINE)
 	$(BIN)/python -m tools.check_oldest_dependencies $(PYTEST)
+
+.PHONY: newest
+newest: $(VENV)/.installed $(ENGINE) bytecode peers-if-go
+	sh tools/check_python_version.sh 3.14 $(PYTEST)
+	sh tools/check_python_version.sh 3.15 $(PYTEST)
 
 .PHONY: docs
 docs: $(VENV)/.installed-docs
@@ -247,22 +255,31 @@ migrate-kubernetes: $(VENV)/.installed-test bytecode $(PEERS)/.built
 	$(BIN)/python -m tests.migrate.kubernetes --replace $(MIGRATE)
 
 clean:
-	rm -rf $(VENV) .peers build dist raftcore/target pyetcd/consensus/raft/*.so *.egg-info .mypy_cache .ruff_cache .pytest_cache
+	rm -rf $(LINKS) $(VENV) .peers build dist raftcore/target pyetcd/consensus/raft/*.so *.egg-info .mypy_cache .ruff_cache .pytest_cache
 
 # --- The Python environment. Each stamp file records one completed installation step. -------------
 
 # Silences the warning that setuptools prints for every editable installation.
 INSTALL := PYETCD_ENGINE=without PYTHONWARNINGS=ignore $(BIN)/python -m pip install --quiet --disable-pip-version-check
 
+# Only PYTHON= on the command line replaces an existing environment. Other tools also export a variable with that name.
+.PHONY: always
+$(VENV)/pyvenv.cfg: always
+	@sh tools/environment.sh $(VENV) $(if $(and $(wildcard $@),$(filter environment,$(origin PYTHON))),,$(PYTHON))
+
+# Editors and mypy cannot follow the import hook that maps pyetcd.backup to backup/ in an editable installation.
+.PHONY: links
+links: $(LINKS)
+$(LINKS):
+	@ln -sfn ../$(@F) $@
+
 # Compiling all bytecode would take a third of the time, so each program compiles only what it imports.
-$(VENV)/.installed: $(PACKAGING)
-	@sh tools/environment.sh $(VENV) $(PYTHON)
+$(VENV)/.installed: $(PACKAGING) $(VENV)/pyvenv.cfg | links
 	@echo "Installing pyetcd and its dependencies"
 	@$(INSTALL) --no-compile --editable .
 	@touch $@
 
-$(VENV)/.test-packages: $(PACKAGING)
-	@sh tools/environment.sh $(VENV) $(PYTHON)
+$(VENV)/.test-packages: $(PACKAGING) $(VENV)/pyvenv.cfg | links
 	@echo "Installing pyetcd and the test dependencies"
 	@$(INSTALL) --no-compile --editable '.[test]'
 	@touch $(VENV)/.installed $@

@@ -210,10 +210,25 @@ def etcd_cluster(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[
     """A new three-member cluster (``pyetcd.testing.EtcdCluster``). With ``--etcd-endpoint``, the test is skipped."""
     _skip_with_existing_server(request)
     _bypass_proxy(request)
+    from pyetcd.errors import ConfigError
     from pyetcd.testing import EtcdCluster
 
-    with EtcdCluster(release=etcd_release) as cluster:
+    with ExitStack() as started:
+        try:
+            cluster = started.enter_context(EtcdCluster(release=etcd_release))
+        except ConfigError as error:  # The Raft extension is missing or out of date.
+            raise pytest.fail.Exception(str(error), pytrace=False) from None
         yield cluster
+
+
+def _require_rocksdb() -> None:
+    from pyetcd.installation import RocksDBMissing, require_rocksdb
+
+    try:
+        require_rocksdb()
+    except RocksDBMissing as error:
+        message = f"{error}. To use a server from another environment, pass its path to pytest with --etcd-command"
+        raise pytest.fail.Exception(message, pytrace=False) from None
 
 
 def _shared_process(release: str, request: pytest.FixtureRequest) -> EtcdProcess:
@@ -221,11 +236,14 @@ def _shared_process(release: str, request: pytest.FixtureRequest) -> EtcdProcess
 
     The EtcdProcess is created on first use, and is closed when the pytest session ends.
     """
-    from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
+    from pyetcd.launch.etcd_process import PYETCD
+    from pyetcd.testing import EtcdProcess
 
     processes = request.session.stash.setdefault(PROCESSES, {})
     if release not in processes:
         command = _option(request.config, "command")
+        if not command:
+            _require_rocksdb()
         etcd = EtcdProcess(command) if command else EtcdProcess(PYETCD, flags=[f"--compat-release={release}"])
         request.session.addfinalizer(etcd.close)
         processes[release] = etcd

@@ -42,7 +42,7 @@ def server_path() -> str:
 
 def source_checksum() -> str:
     """Return a checksum of the build's inputs: the Python version, the source and any built Raft extension."""
-    parts = ("pyetcd", "migrate", "backup", "conformance", "compat")
+    parts = ("pyetcd", "pyetcd_entry", "migrate", "backup", "conformance", "compat")
     paths = [path for part in parts for path in (ROOT / part).rglob("*.py")]
     engines = (ROOT / "pyetcd" / "consensus" / "raft").glob("raftcore*.so")
     digest = hashlib.sha256(sys.version.encode())

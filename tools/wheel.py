@@ -61,7 +61,8 @@ def source_copy() -> Iterator[Path]:
 
 def _not_source(directory: str, names: list[str]) -> set[str]:
     hidden = {name for name in names if name.startswith(".")} - HIDDEN_SOURCE
-    return hidden | shutil.ignore_patterns(*NOT_SOURCE)(directory, names)
+    links = {name for name in names if Path(directory, name).is_symlink()}
+    return hidden | links | shutil.ignore_patterns(*NOT_SOURCE)(directory, names)
 
 
 def build_source_archive(source: Path, directory: Path) -> Path:

@@ -89,8 +89,8 @@ jobs:
           persist-credentials: false
       - name: Build the images
         run: |
-          docker build --build-arg PYETCD_COMPILED=1 --build-arg PYETCD_COMMIT="$GITHUB_SHA" --tag pyetcd .
-          docker build --build-arg PYETCD_COMPILED=1 --build-arg PYETCD_COMMIT="$GITHUB_SHA" --target etcd --tag pyetcd-etcd .
+          docker build --build-arg PYETCD_COMMIT="$GITHUB_SHA" --tag pyetcd .
+          docker build --build-arg PYETCD_COMMIT="$GITHUB_SHA" --target etcd --tag pyetcd-etcd .
       - name: Test the images
         run: |
           docker run --rm --volume "$PWD/tools:/tools:ro" --entrypoint python pyetcd -P /tools/smoke_test.py client judge migration

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
+from pyetcd.installation import RocksDBMissing, require_rocksdb
 from pyetcd.server.datadir.check.directory import CannotCheck, check_directory
 from pyetcd.server.datadir.check.report import Part, Report
 
@@ -24,8 +25,9 @@ def main(arguments: Sequence[str]) -> int:
         return NOT_CHECKED if ending.code else 0
     bar = _ProgressLine()
     try:
+        require_rocksdb()
         report = check_directory(args.directory, args.wal_dir, original=args.original, progress=bar)
-    except (CannotCheck, OSError) as error:
+    except (CannotCheck, OSError, RocksDBMissing) as error:
         bar.clear()
         print(f"Error: {sentence(error)}", file=sys.stderr)
         return NOT_CHECKED

@@ -21,11 +21,17 @@ INTERRUPTED, BROKEN_PIPE = 130, 141  # The statuses that a shell reports after S
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the server or a subcommand, and return the exit status."""
     argv = original_arguments() if arguments is None else list(arguments)
-    if argv and argv[0] in SUB_COMMANDS:
-        return _sub_command(argv[0], argv[1:])
-    from pyetcd.cli.serve import run_server
+    try:
+        if argv and argv[0] in SUB_COMMANDS:
+            return _sub_command(argv[0], argv[1:])
+        from pyetcd.cli.serve import run_server
 
-    return run_server(sys.argv[0], argv)
+        return run_server(sys.argv[0], argv)
+    except ImportError as error:
+        if error.name != "rocksdict":
+            raise
+        print(f"pyetcd: {error}", file=sys.stderr)
+        return FAILED
 
 
 def _sub_command(name: str, arguments: list[str]) -> int:

@@ -56,9 +56,11 @@ def _start(command: Sequence[str], settings: Settings) -> int:
     # These imports are local so that `--version` stays fast. Imports and loading the database create only long-lived
     # objects, so garbage collection is disabled until server/process/serve.py has frozen those objects.
     gc.disable()
+    from pyetcd.installation import require_rocksdb
     from pyetcd.server.process.signals import exit_on_stop_signals, exit_process
 
     exit_on_stop_signals()
+    require_rocksdb()
     if is_etcd_alias(command[0]):
         settings.accepts_experimental = True
         show_as_etcd(command[1:])

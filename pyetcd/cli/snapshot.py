@@ -15,6 +15,7 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import ConfigError, DiskFailure, sentence
 from pyetcd.go_compat.flag_values import ValueSyntaxError, parse_bool, parse_uint
 from pyetcd.go_compat.sizes import human_bytes
+from pyetcd.installation import require_rocksdb
 from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.urls import parse_url, parse_urls
 from pyetcd.server.datadir.offline_reader import CannotReadMember
@@ -37,6 +38,8 @@ def main(arguments: Sequence[str]) -> int:
     except ValueSyntaxError as error:
         print(f"Error: {error}", file=sys.stderr)
         return BAD_ARGUMENTS
+    if args.verb != "status":
+        require_rocksdb()
     try:
         run: Callable[[argparse.Namespace], int] = args.run
         return run(args)

@@ -26,9 +26,8 @@ from contextlib import suppress
 from time import perf_counter
 from typing import Any, Final
 
-from rocksdict import AccessType, CompactOptions, Rdict, WriteBatch, WriteOptions
-
 from pyetcd.errors import DamagedState, DiskFailure
+from pyetcd.installation import HAS_ROCKSDB, require_rocksdb
 from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, scan_columns, take_batch
 from pyetcd.storage.bbolt_size_estimate import (
     COUNTED_BUCKETS,
@@ -44,6 +43,9 @@ from pyetcd.storage.rocksdb_file_links import LinkedDirectory, link_tables
 from pyetcd.storage.rocksdb_options import options
 from pyetcd.storage.rocksdb_reader import RocksReader, Row
 from pyetcd.storage.rocksdb_stalls import CommitTimer, writes_must_wait
+
+if HAS_ROCKSDB:
+    from rocksdict import AccessType, CompactOptions, Rdict, WriteBatch, WriteOptions
 
 _PREFIX: Final = {bucket: bytes((n,)) for n, bucket in enumerate(Bucket, start=1)}
 _AFTER: Final = {bucket: bytes((n + 1,)) for n, bucket in enumerate(Bucket, start=1)}
@@ -82,6 +84,7 @@ class RocksBackend:
             check_in_place: A function that is called before each flush. It must raise OSError if the directory no
                 longer belongs to this server.
         """
+        require_rocksdb()
         self.path = path
         self._timer = CommitTimer()
         self.commit_timings = self._timer.timings

@@ -5,7 +5,10 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from rocksdict import BlockBasedOptions, Cache, DBCompressionType, Options
+from pyetcd.installation import HAS_ROCKSDB
+
+if HAS_ROCKSDB:
+    from rocksdict import BlockBasedOptions, Cache, DBCompressionType, Options
 
 _MEMTABLE: Final = 32 << 20
 

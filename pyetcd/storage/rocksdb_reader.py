@@ -17,11 +17,13 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Any, Final
 
-from rocksdict import Rdict, ReadOptions
-
 from pyetcd.errors import DamagedState
+from pyetcd.installation import HAS_ROCKSDB
 from pyetcd.state.mvcc.backend import Batch, Rows, in_batches, take_batch
 from pyetcd.storage.directory_handle import resolve_fd_paths
+
+if HAS_ROCKSDB:
+    from rocksdict import Rdict, ReadOptions
 
 _READAHEAD: Final = 1 << 20
 

@@ -8,9 +8,11 @@ from __future__ import annotations
 from time import perf_counter
 from typing import Final
 
-from rocksdict import Rdict
-
+from pyetcd.installation import HAS_ROCKSDB
 from pyetcd.latency_histogram import Histogram
+
+if HAS_ROCKSDB:
+    from rocksdict import Rdict
 
 _MAX_PENDING_FLUSHES: Final = 2  # memtables being flushed; with one more, a write would block the event loop
 _USABLE_BYTES: Final = 8 << 20  # of the last memtable; the rest is for the commits that cannot wait

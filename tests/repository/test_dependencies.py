@@ -16,6 +16,7 @@ DISTRIBUTIONS = {
     "twisted": "Twisted", "yaml": "PyYAML", "zope": "Twisted", "dns": "dnspython", "jwt": "PyJWT",
 }  # fmt: skip
 """The distribution of each import name that differs from its distribution's name."""
+OWN_PACKAGES = {"pyetcd", "pyetcd_entry"}
 OPTIONAL = {"opentelemetry", "obstore", "pytest"}
 """pyetcd reports a missing `tracing` or `buckets` extra. The pytest plugin is imported only by pytest."""
 OTHER_ENVIRONMENTS = ("compat/clients", "compat/applications")
@@ -27,7 +28,7 @@ def third_party_imports(path: Path) -> Iterator[str]:
         names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
         if isinstance(node, ast.ImportFrom) and not node.level and node.module:
             names = [node.module]
-        yield from (name for name in names if name.split(".")[0] not in sys.stdlib_module_names | {"pyetcd"})
+        yield from (name for name in names if name.split(".")[0] not in sys.stdlib_module_names | OWN_PACKAGES)
 
 
 def distribution_name(name: str) -> str:

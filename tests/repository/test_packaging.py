@@ -29,7 +29,9 @@ PLUGIN = "twisted/plugins/pyetcd_plugin.py"
 
 def on_disk(pattern: str) -> set[str]:
     """Return the paths that the matching files have in a wheel, where the standalone tools are under pyetcd/."""
-    found = {path.relative_to(ROOT).as_posix() for path in (ROOT / "pyetcd").rglob(pattern)}
+    found = {
+        path.relative_to(ROOT).as_posix() for top in ("pyetcd", "pyetcd_entry") for path in (ROOT / top).rglob(pattern)
+    }
     for tool in TOOL_PACKAGES:
         found |= {"pyetcd/" + path.relative_to(ROOT).as_posix() for path in (ROOT / tool).rglob(pattern)}
     return found
@@ -74,9 +76,9 @@ def test_web_assets_are_in_the_wheel(wheel_files: set[str]) -> None:
     assert assets <= wheel_files
 
 
-def test_wheel_installs_only_the_pyetcd_package_and_its_twisted_plugin(wheel_files: set[str]) -> None:
+def test_wheel_installs_only_the_pyetcd_package_its_entry_points_and_its_twisted_plugin(wheel_files: set[str]) -> None:
     tops = {name.split("/")[0] for name in wheel_files}
-    assert {top for top in tops if not top.endswith(".dist-info")} == {"pyetcd", "twisted"}
+    assert {top for top in tops if not top.endswith(".dist-info")} == {"pyetcd", "pyetcd_entry", "twisted"}
     assert {name for name in wheel_files if name.startswith("twisted/")} == {PLUGIN}
 
 
@@ -85,7 +87,7 @@ def test_wheel_contains_the_pyetcd_command_and_the_license_file(
 ) -> None:
     entries = next(name for name in wheel_files if name.endswith("entry_points.txt"))
     with zipfile.ZipFile(built[1]) as wheel:
-        assert "pyetcd = pyetcd.cli.main:main" in wheel.read(entries).decode()
+        assert "pyetcd = pyetcd_entry:main" in wheel.read(entries).decode()
     assert any(name.endswith("licenses/LICENSE") for name in wheel_files)
 
 

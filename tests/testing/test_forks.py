@@ -19,6 +19,7 @@ from pyetcd.client import Client
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd, EtcdCluster, EtcdProcess
 from pyetcd.testing.existing_server import ExistingEtcd
+from tests.servers import command_under_test
 from tests.upstream_tools import require_raft_extension
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
@@ -111,7 +112,7 @@ def test_closing_the_server_in_a_forked_child_leaves_the_server_running_in_the_p
 
 def test_forked_child_does_not_delete_the_data_directories_of_its_parent_on_exit() -> None:
     """The child runs Python's exit handlers, like a worker that calls sys.exit()."""
-    process = EtcdProcess()
+    process = EtcdProcess(command_under_test())
     with Etcd(tls=True) as etcd:
         assert etcd.tls_files is not None
 

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from pyetcd.installation import HAS_ROCKSDB
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd
+from tests.servers import command_under_test
 from tests.upstream_tools import require_raft_extension
 
 TEST = """
@@ -66,6 +69,8 @@ def run(folder: Path, source: str, *options: str, plugin: tuple[str, ...] = ("-p
     """Run pytest on a file that contains ``source``, and return the output."""
     (folder / "test_file.py").write_text(source)
     command = [sys.executable, "-m", "pytest", *plugin, "-p", "no:cacheprovider", "-rs", *options]
+    if not HAS_ROCKSDB and "etcd_process" in source:
+        command.append(f"--pyetcd-command={shlex.join(command_under_test())}")
     environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     ran = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=300)
     return ran.stdout + ran.stderr

@@ -12,6 +12,7 @@ from pyetcd.cli.migrate.flags import build_migrate_parser
 from pyetcd.cli.migrate.replacement_flags import build_replace_parser
 from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.command_line.parser import CommandParser
+from pyetcd.installation import require_rocksdb
 from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
 
 FAILED = 1
@@ -55,6 +56,7 @@ def _run(args: argparse.Namespace, server_flags: list[str]) -> int:
     if args.verb == "start":
         from pyetcd.cli.migrate.start import start
 
+        require_rocksdb()
         return start(args, server_flags)
     if args.verb == "export":
         from pyetcd.cli.migrate.export import export

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.cli.migrate.replacement_flags import build_replace_parser
 from pyetcd.cli.migrate.replacement_status import connect_membership, show_status
 from pyetcd.cli.migrate.restart_member import restart
+from pyetcd.installation import require_rocksdb
 from pyetcd.launch.python_subprocess import python_module
 from pyetcd.launch.split_command_line import split_command
 
@@ -110,6 +111,7 @@ def _find_program(name: str) -> list[str]:
     """
     sibling = Path(sys.executable).parent / name
     if name == "pyetcd":
+        require_rocksdb()  # The cluster must not get a new member that cannot start.
         return [str(sibling)] if sibling.exists() else list(python_module("pyetcd.cli.main"))
     path = shutil.which(name)
     return [path] if path else []

@@ -9,6 +9,8 @@ from __future__ import annotations
 from importlib import import_module
 from typing import Final
 
+from pyetcd.installation import raft_extension_advice
+
 REQUIRED_VERSION: Final = 5
 """The value of VERSION in raftcore/src/lib.rs.  Increase both numbers with every change in raftcore/."""
 
@@ -27,6 +29,5 @@ def check_extension() -> None:
     if found != REQUIRED_VERSION:
         raise StaleExtension(
             f"the Raft extension {extension.__file__} is stale: it has version {found}, but this pyetcd requires "
-            f"version {REQUIRED_VERSION}. To rebuild the extension, install Rust 1.85 or later, and then run "
-            "`make engine` in the source directory or reinstall pyetcd with pip"
+            f"version {REQUIRED_VERSION}. {raft_extension_advice()}"
         )

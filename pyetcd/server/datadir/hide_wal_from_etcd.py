@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 
 from pyetcd.consensus.raft.rust_extension_check import StaleExtension, check_extension
+from pyetcd.installation import raft_extension_advice
 from pyetcd.server.datadir.etcd_directory import UnusableDirectory
 from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.wal_reader import list_segments
@@ -26,7 +27,7 @@ def require_raft_extension(data_dir: str) -> None:
     except ImportError:
         raise UnusableDirectory(
             f"cannot import {data_dir}: the member belongs to a multi-node cluster, and "
-            "pyetcd's Raft extension is not installed. Install Rust 1.85 or later and then reinstall pyetcd, or "
+            f"pyetcd's Raft extension is not installed. {raft_extension_advice()}, or "
             "pass --force-new-cluster to start a single-node cluster. The directory was not modified"
         ) from None
 

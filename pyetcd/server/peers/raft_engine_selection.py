@@ -13,6 +13,7 @@ from pyetcd.consensus.raft.rust_extension_check import StaleExtension
 from pyetcd.consensus.raft.single_node_engine import SingleNodeEngine
 from pyetcd.consensus.raft.wal_records import Entry, EntryType, HardState
 from pyetcd.errors import ConfigError, EtcdError
+from pyetcd.installation import raft_extension_advice
 from pyetcd.member.applier import TERM
 from pyetcd.operations.config.config import Config
 from pyetcd.state.cluster import membership_changes
@@ -136,8 +137,7 @@ def _cluster_engine() -> type[ClusterEngine]:
         raise ConfigError(str(error)) from None
     except ImportError:
         raise ConfigError(
-            "a multi-node cluster requires pyetcd's Raft extension, which is not installed. "
-            "Install Rust 1.85 or later, and then reinstall pyetcd"
+            f"a multi-node cluster requires pyetcd's Raft extension, which is not installed. {raft_extension_advice()}"
         ) from None
     return ClusterEngine
 
