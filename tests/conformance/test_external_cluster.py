@@ -319,6 +319,16 @@ def test_endpoints_are_parsed_as_etcdctl_parses_them(
         assert "a client certificate needs its key" in capsys.readouterr().err
 
 
+def test_run_uses_etcdctl_variables_and_verifies_the_tls_server_name(with_tls, capsys, monkeypatch):
+    (a,) = with_tls.members.values()
+    for flag in with_tls.tls:
+        name, _, path = flag.removeprefix("--").partition("=")
+        monkeypatch.setenv(f"ETCDCTL_{name.upper()}", path)
+    run = ["run", "--endpoint", f"https://{a.endpoint}", *only("traps/01*", "traps/27*")]
+    assert main([*run, "--tls-server-name=localhost"]) == 0, capsys.readouterr().err
+    assert main([*run, "--tls-server-name=other.invalid"]) == 2
+
+
 def test_run_works_over_unix_socket(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     cluster, path = ExternalCluster("o", tmp_path), tmp_path / "client"
     (a,) = cluster.members.values()

@@ -94,3 +94,25 @@ def test_ctrl_c_during_the_first_mypyc_build_exits_without_a_traceback(
     monkeypatch.setattr(build_mypyc, "has_compiler", lambda: True)
     monkeypatch.setattr(build_mypyc, "build_compiled", Mock(side_effect=KeyboardInterrupt))
     assert build_mypyc.main() == 130
+
+
+def python_version(minor: int) -> str:
+    """Return a script that acts as Python 3.MINOR, but only prints a line instead of creating an environment."""
+    version = f"import sys; sys.version_info = sys.version = (3, {minor})"
+    return f'[ "$1" = -c ] && exec "{sys.executable}" -Sc "{version}; $2"\necho "3.{minor} $*"'
+
+
+@pytest.mark.parametrize(
+    ("others", "chosen"), [({"python3.14": python_version(14)}, "3.14"), ({}, "3.15")], ids=["both", "one"]
+)
+def test_python_without_rocksdict_is_used_only_if_there_is_no_other(others, chosen, tmp_path):
+    assert f"{chosen} -m venv" in make_environment(tmp_path, {"python3": python_version(15), **others}).stdout
+
+
+@pytest.mark.parametrize(("minor", "is_replaced"), [(14, True), (15, False), (9, False)])
+def test_existing_venv_is_replaced_only_if_another_supported_python_is_selected(minor, is_replaced, tmp_path):
+    (environment := tmp_path / ".venv").mkdir()
+    (environment / "pyvenv.cfg").touch()
+    Path(write_programs(environment, {"python": python_version(15)})).rename(environment / "bin")
+    done = make_environment(tmp_path, {"named": python_version(minor)}, "named")
+    assert ("-m venv --clear" in done.stdout) == is_replaced
