@@ -210,6 +210,7 @@ def etcd_cluster(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[
     """A new three-member cluster (``pyetcd.testing.EtcdCluster``). With ``--etcd-endpoint``, the test is skipped."""
     _skip_with_existing_server(request)
     _bypass_proxy(request)
+    _require_rocksdb("The etcd_cluster fixture needs rocksdict in the environment that runs pytest")
     from pyetcd.errors import ConfigError
     from pyetcd.testing import EtcdCluster
 
@@ -221,13 +222,13 @@ def etcd_cluster(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[
         yield cluster
 
 
-def _require_rocksdb() -> None:
+def _require_rocksdb(advice: str) -> None:
     from pyetcd.installation import RocksDBMissing, require_rocksdb
 
     try:
         require_rocksdb()
     except RocksDBMissing as error:
-        message = f"{error}. To use a server from another environment, pass its path to pytest with --etcd-command"
+        message = f"{error}. {advice}"
         raise pytest.fail.Exception(message, pytrace=False) from None
 
 
@@ -243,7 +244,7 @@ def _shared_process(release: str, request: pytest.FixtureRequest) -> EtcdProcess
     if release not in processes:
         command = _option(request.config, "command")
         if not command:
-            _require_rocksdb()
+            _require_rocksdb("To use a server from another environment, pass its path to pytest with --etcd-command")
         etcd = EtcdProcess(command) if command else EtcdProcess(PYETCD, flags=[f"--compat-release={release}"])
         request.session.addfinalizer(etcd.close)
         processes[release] = etcd
@@ -260,6 +261,7 @@ def etcd_process(etcd_release: str, request: pytest.FixtureRequest) -> EtcdProce
     from pyetcd.client import Client
 
     etcd = _shared_process(etcd_release, request)
+    request.addfinalizer(etcd.close_clients)
     if etcd.process is None or etcd.process.poll() is not None:
         etcd.start()
     with Client(etcd.endpoint) as client:
@@ -286,6 +288,7 @@ def control_plane(
     from pyetcd.testing import ControlPlaneWarning
 
     plane = _shared_control_plane(control_plane_options, etcd_release, request)
+    request.addfinalizer(plane.etcd.close_clients)
     if (late := plane.reset()) and not plane.has_controller_manager:
         message = f"a client changed {', '.join(late[:10])} between two tests. Stop that client before its test ends"
         warnings.warn(message, ControlPlaneWarning, stacklevel=1)
