@@ -6,11 +6,14 @@ A test is skipped on a machine that lacks a tool.  With PYETCD_REQUIRE_TOOLS=1, 
 from __future__ import annotations
 
 import os
+import sys
 from importlib.util import find_spec
 from pathlib import Path
 from typing import NoReturn
 
 import pytest
+
+from pyetcd.installation import NEWEST_ROCKSDB_PYTHON
 
 ROOT = Path(__file__).resolve().parent.parent
 TOOLS_DIRECTORY = ROOT / ".peers" / "bin"
@@ -35,6 +38,13 @@ def require_raft_extension() -> None:
     """Require the Raft extension, without which a multi-node cluster cannot start."""
     if not has_raft_extension():
         skip_or_fail("the Raft extension is not built: install Rust and run `make engine`")
+
+
+def require_in_process_cluster() -> None:
+    """Require what EtcdCluster needs: the Raft extension, and a Python version that rocksdict supports."""
+    if sys.version_info[:2] > NEWEST_ROCKSDB_PYTHON:
+        pytest.skip("rocksdict is not available for this Python version", allow_module_level=True)
+    require_raft_extension()
 
 
 def require_tool(name: str) -> Path:

@@ -8,9 +8,9 @@ from pyetcd import errors
 from pyetcd.client import Client, ClientClosed, Tls
 from pyetcd.testing import EtcdCluster, NotReady, embedded_member
 from tests.testing.raw_grpc import HAS_LEADER, Raw, error_message
-from tests.upstream_tools import require_raft_extension
+from tests.upstream_tools import require_in_process_cluster
 
-require_raft_extension()
+require_in_process_cluster()
 HOUR = 3600
 
 

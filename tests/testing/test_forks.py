@@ -20,7 +20,7 @@ from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd, EtcdCluster, EtcdProcess
 from pyetcd.testing.existing_server import ExistingEtcd
 from tests.servers import command_under_test
-from tests.upstream_tools import require_raft_extension
+from tests.upstream_tools import require_in_process_cluster
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 
@@ -135,7 +135,7 @@ def test_forked_child_does_not_clean_up_the_keys_that_its_parent_wrote_to_a_shar
 
 
 def test_cluster_fails_over_while_forked_child_is_alive() -> None:
-    require_raft_extension()
+    require_in_process_cluster()
     with EtcdCluster(3) as cluster:
         client = cluster.client()
         client.put("a", "1")

@@ -16,7 +16,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd, EtcdCluster
 from tests.plugins.cleanup import after_test
 from tests.testing.raw_grpc import PATIENCE, Raw
-from tests.upstream_tools import require_raft_extension, require_tool
+from tests.upstream_tools import require_in_process_cluster, require_tool
 
 HOUR = 3600
 
@@ -114,7 +114,7 @@ def test_etcdctl_keep_alive_reports_lease_expiry_as_soon_as_the_clock_is_advance
 
 
 def test_clients_of_every_member_are_notified_when_their_lease_expires() -> None:
-    require_raft_extension()
+    require_in_process_cluster()
     with EtcdCluster(3) as cluster, ExitStack() as connections:
         raws = [connections.enter_context(Raw(member.endpoint)) for member in cluster.members]
         grant(raws[0], 1)

@@ -14,7 +14,7 @@ from pyetcd.installation import HAS_ROCKSDB
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd
 from tests.servers import command_under_test
-from tests.upstream_tools import require_raft_extension
+from tests.upstream_tools import require_in_process_cluster
 
 TEST = """
 def test_server_starts_empty_and_stores_a_key(etcd):
@@ -98,7 +98,7 @@ def test_etcd_factory_fixture_starts_several_servers_with_different_options(tmp_
 
 @pytest.mark.all
 def test_cluster_fixture_starts_a_cluster(tmp_path: Path) -> None:
-    require_raft_extension()
+    require_in_process_cluster()
     assert "1 passed" in run(tmp_path, CLUSTER)
 
 
