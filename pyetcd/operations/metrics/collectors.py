@@ -6,13 +6,12 @@ At each scrape, a collector reads the plain counters of its component.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from itertools import compress
 from typing import Protocol
 
-from prometheus_client.metrics_core import Metric
-from prometheus_client.registry import Collector
-
 from pyetcd.api.rpc.router import ServiceRouter
-from pyetcd.operations.metrics.samples import Buckets, histogram, scalar, scalars
+from pyetcd.operations.metrics.metric import Collector, Metric, series_by_label
+from pyetcd.operations.metrics.samples import Buckets, family, histogram, scalar, scalars
 from pyetcd.state.apply.kv import OperationCounters
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.store import Store
@@ -76,7 +75,9 @@ class GrpcCollector(Collector):
         versions: dict[tuple[str, str], int] = {}
         for version, of_version in self._router.by_version():
             for method in of_version:
-                sums.setdefault(method.path, (_MethodTotals(), method_labels(method)))[0].add(method)
+                if method.path not in sums:
+                    sums[method.path] = _MethodTotals(), method_labels(method)
+                sums[method.path][0].add(method)
                 kind = version, "unary" if method.kind is Kind.UNARY else "stream"
                 versions[kind] = versions.get(kind, 0) + method.started
         methods = [(m, labels) for m, labels in sums.values() if m.started or not is_hidden_until_used(labels)]
@@ -87,17 +88,20 @@ class GrpcCollector(Collector):
         yield scalars("grpc_server_started_total", ((labels, m.started) for m, labels in methods))
         yield scalars("grpc_server_msg_received_total", ((labels, m.received) for m, labels in methods))
         yield scalars("grpc_server_msg_sent_total", ((labels, m.sent) for m, labels in methods))
-        yield scalars(
-            "grpc_server_handled_total",
-            (
-                ({**labels, "grpc_code": code}, m.handled.get(number, 0))
-                for m, labels in methods
-                for number, code in enumerate(GRPC_CODES)
-                if m.handled.get(number, 0) or not is_hidden_until_used(labels)
-            ),
-        )
+        yield _handled_calls(methods)
         yield scalar("etcd_network_client_grpc_received_bytes_total", self._traffic.received)
         yield scalar("etcd_network_client_grpc_sent_bytes_total", self._traffic.sent)
+
+
+def _handled_calls(methods: list[tuple[_MethodTotals, dict[str, str]]]) -> Metric:
+    metric = family("grpc_server_handled_total")
+    for totals, labels in methods:
+        codes: tuple[str, ...] = GRPC_CODES
+        counts = [totals.handled.get(number, 0) for number in range(len(codes))]
+        if is_hidden_until_used(labels):
+            codes, counts = tuple(compress(codes, counts)), [count for count in counts if count]
+        metric.add_samples(series_by_label(metric.name, tuple(labels.items()), "grpc_code", codes), counts)
+    return metric
 
 
 def is_hidden_until_used(labels: Mapping[str, str]) -> bool:

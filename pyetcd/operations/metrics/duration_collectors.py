@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from prometheus_client.metrics_core import Metric
-from prometheus_client.registry import Collector
-
 from pyetcd.latency_histogram import Histogram
 from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.operations.metrics.call_timings import CallTimings
 from pyetcd.operations.metrics.collectors import is_hidden_until_used, method_labels
+from pyetcd.operations.metrics.metric import Collector, Metric
 from pyetcd.operations.metrics.samples import histogram, histograms, scalar
 
 

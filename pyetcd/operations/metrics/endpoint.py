@@ -5,12 +5,10 @@ from __future__ import annotations
 import gzip
 from collections.abc import Iterator
 
-from prometheus_client.metrics_core import Metric
-from prometheus_client.registry import Collector
-
 from pyetcd.api.http.response_writer import Done, Request, Response
 from pyetcd.operations.metrics.content_negotiation import PROTOBUF, format_for
 from pyetcd.operations.metrics.exposition import render
+from pyetcd.operations.metrics.metric import Collector, Metric
 from pyetcd.operations.metrics.process import ProcessCollector
 from pyetcd.operations.metrics.protobuf_exposition import render_protobuf
 from pyetcd.operations.metrics.samples import scalar, scalars

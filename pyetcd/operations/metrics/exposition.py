@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from prometheus_client.metrics_core import Metric
 from prometheus_client.utils import floatToGoString
+
+from pyetcd.operations.metrics.metric import Metric
 
 
 def render(metrics: Iterable[Metric]) -> bytes:
@@ -19,7 +20,7 @@ def render(metrics: Iterable[Metric]) -> bytes:
     """
     lines: list[str] = []
     for metric in sorted(metrics, key=lambda metric: metric.name):
-        if metric.samples:
+        if metric.values:
             lines.append(f"# HELP {metric.name} {metric.documentation}")
             lines.append(f"# TYPE {metric.name} {metric.type}")
             lines.extend(_lines(metric))
@@ -27,20 +28,9 @@ def render(metrics: Iterable[Metric]) -> bytes:
 
 
 def _lines(metric: Metric) -> list[str]:
-    lines = [f"{sample.name}{_labels(sample.labels)} {number_text(sample.value)}" for sample in metric.samples]
+    samples = zip(metric.series, metric.values, strict=True)
+    lines = [f"{series.text} {number_text(value)}" if value else series.text + " 0" for series, value in samples]
     return lines if metric.type == "histogram" else sorted(lines)
-
-
-def _labels(labels: dict[str, str]) -> str:
-    if not labels:
-        return ""
-    return "{" + ",".join(f'{name}="{_escaped(labels[name])}"' for name in sorted(labels)) + "}"
-
-
-def _escaped(text: str) -> str:
-    if "\\" in text or '"' in text or "\n" in text:
-        return text.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
-    return text
 
 
 def number_text(value: int | float) -> str:

@@ -15,9 +15,7 @@ from collections import deque
 from collections.abc import Iterator
 from functools import cache
 
-from prometheus_client.metrics_core import Metric
-from prometheus_client.registry import Collector
-
+from pyetcd.operations.metrics.metric import Collector, Metric
 from pyetcd.operations.metrics.metric_definitions import GO_RUNTIME
 from pyetcd.operations.metrics.samples import family, scalar
 

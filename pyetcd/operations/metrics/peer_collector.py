@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from prometheus_client.metrics_core import Metric
-from prometheus_client.registry import Collector
-
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus, TransferCounters
+from pyetcd.operations.metrics.metric import Collector, Metric
 from pyetcd.operations.metrics.samples import histograms, scalars
 
 

@@ -6,10 +6,9 @@ import os
 import resource
 from collections.abc import Iterator
 
-from prometheus_client.metrics_core import Metric
 from prometheus_client.process_collector import ProcessCollector as Standard
-from prometheus_client.registry import Collector
 
+from pyetcd.operations.metrics.metric import Collector, Metric
 from pyetcd.operations.metrics.samples import FAMILIES, scalar
 
 _UNLIMITED = float(2**64 - 1)

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from struct import pack
 
-from prometheus_client.metrics_core import Metric
 from prometheus_client.samples import Sample
 
+from pyetcd.operations.metrics.metric import Metric
 from pyetcd.pb.varint import varint
 
 _TYPES = {"counter": 0, "gauge": 1, "summary": 2, "unknown": 3, "histogram": 4}
@@ -22,7 +22,7 @@ _SUMMARY, _HISTOGRAM = 4, 7
 
 def render_protobuf(metrics: Iterable[Metric]) -> bytes:
     """Encode ``metrics`` in the protobuf format, sorted by name. Metrics without samples are omitted."""
-    families = [_family(each) for each in sorted(metrics, key=lambda metric: metric.name) if each.samples]
+    families = [_family(each) for each in sorted(metrics, key=lambda metric: metric.name) if each.values]
     return b"".join(varint(len(body)) + body for body in families)
 
 

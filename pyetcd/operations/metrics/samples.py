@@ -7,11 +7,13 @@ a scrape. metric_definitions.py defines the families.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
+from itertools import accumulate
 from typing import Protocol
 
-from prometheus_client.metrics_core import Metric
 from prometheus_client.utils import floatToGoString
 
+from pyetcd.operations.metrics.metric import CACHED_SERIES, Labels, Metric, Series, series, series_by_label
 from pyetcd.operations.metrics.metric_definitions import ETCD_FAMILIES, GO_RUNTIME, Family
 
 FAMILIES: dict[str, Family] = ETCD_FAMILIES | GO_RUNTIME
@@ -40,20 +42,22 @@ def bucket_bounds(name: str) -> tuple[float, ...]:
 
 def family(name: str) -> Metric:
     """Return a metric family without samples, as defined in metric_definitions.py."""
-    kind, text, *_ = FAMILIES[name]
-    return Metric(name, str(text), str(kind))
+    row = FAMILIES[name]
+    return Metric(name, row[1], row[0])
 
 
 def scalar(name: str, value: float, labels: Mapping[str, str] | None = None) -> Metric:
     """Return a metric family with one sample."""
-    return scalars(name, [(labels or {}, value)])
+    metric = family(name)
+    metric.add_sample(name, labels or {}, value)
+    return metric
 
 
 def scalars(name: str, samples: Iterable[tuple[Mapping[str, str], float]]) -> Metric:
     """Return a metric family with one sample for each set of labels."""
     metric = family(name)
     for labels, value in samples:
-        metric.add_sample(name, dict(labels), value)
+        metric.add_sample(name, labels, value)
     return metric
 
 
@@ -67,15 +71,18 @@ def histograms(name: str, rows: Iterable[tuple[Mapping[str, str], Buckets]]) -> 
 
     The buckets are cumulative, as Prometheus expects.
     """
-    metric, bounds = family(name), [*map(float, bucket_bounds(name)), float("inf")]
+    metric = family(name)
     for labels, values in sorted(rows, key=lambda row: sorted(row[0].items())):
-        seen = 0
-        for bound, count in zip(bounds, values.counts, strict=True):
-            seen += count
-            metric.add_sample(f"{name}_bucket", {**labels, "le": bound_text(bound)}, seen)
-        metric.add_sample(f"{name}_sum", dict(labels), values.total)
-        metric.add_sample(f"{name}_count", dict(labels), seen)
+        counts = list(accumulate(values.counts))
+        metric.add_samples(_histogram_series(name, tuple(labels.items())), [*counts, values.total, counts[-1]])
     return metric
+
+
+@lru_cache(CACHED_SERIES)
+def _histogram_series(name: str, labels: Labels) -> tuple[Series, ...]:
+    bounds = tuple(bound_text(bound) for bound in (*bucket_bounds(name), float("inf")))
+    buckets = series_by_label(f"{name}_bucket", labels, "le", bounds)
+    return (*buckets, series(f"{name}_sum", labels), series(f"{name}_count", labels))
 
 
 def bound_text(bound: float) -> str:

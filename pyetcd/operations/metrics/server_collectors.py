@@ -8,11 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Protocol
 
-from prometheus_client.metrics_core import Metric
-from prometheus_client.registry import Collector
-
 from pyetcd.api.http.member_status import HealthCounters
 from pyetcd.latency_histogram import Histogram
+from pyetcd.operations.metrics.metric import Collector, Metric
 from pyetcd.operations.metrics.samples import bucket_bounds, histogram, scalar, scalars
 
 

@@ -12,9 +12,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final, Protocol
 
-from prometheus_client.metrics_core import Metric
-from prometheus_client.registry import Collector
-
+from pyetcd.operations.metrics.metric import Collector, Metric
 from pyetcd.operations.metrics.samples import scalars
 
 MEMORY_SNAPSHOT_ENTRIES: Final = 100

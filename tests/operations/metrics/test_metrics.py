@@ -209,7 +209,7 @@ def test_numbers_are_formatted_as_in_go(value: float, text: str) -> None:
 def test_label_values_are_escaped_and_a_histogram_with_a_wrong_bucket_count_is_rejected() -> None:
     metric = scalars("etcd_server_id", [({"server_id": 'a"\\\n'}, 1)])
     assert b'etcd_server_id{server_id="a\\"\\\\\\n"} 1\n' in render([metric])
-    with pytest.raises(ValueError, match="zip"):
+    with pytest.raises(ValueError, match="series, but got"):
         histogram("etcd_disk_wal_fsync_duration_seconds", SimpleNamespace(counts=[1], total=0.0))
     assert render([scalar("etcd_server_has_leader", 1)]).endswith(b"etcd_server_has_leader 1\n")
 
