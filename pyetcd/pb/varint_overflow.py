@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Any, Final
 
 from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.message import DecodeError, EncodeError
 
+from pyetcd.pb.rpc_pb2 import TxnRequest
 from pyetcd.pb.varint import (
     WIRE_BYTES,
     WIRE_END_GROUP,
@@ -18,7 +20,7 @@ from pyetcd.pb.varint import (
 _HIGH: Final = bytes(128) + b"\x80" * 128
 _RUN: Final = b"\x80" * 9  # an overflowing varint starts with nine bytes that have the continuation bit
 _LONG: Final = 4096
-_FEW: Final = 300
+_FEW: Final = 24
 
 
 class _Overflow(Exception):
@@ -33,10 +35,27 @@ def overflows(body: bytes, kind: Any) -> bool:
     # A long message usually has only a few large fields, so checking each field is fastest. For any other message, it
     # is faster to search the raw bytes for a possible overflow, and to check the fields only after a match. For a
     # Kubernetes transaction, the byte search takes 1.7 µs, and checking each field takes 8.3 µs (`make micro`).
-    found = _search(body, kind, _FEW) if len(body) > _LONG else None
-    if found is None:
-        found = _RUN in body.translate(_HIGH) and _search(body, kind, len(body))
-    return bool(found)
+    if len(body) > _LONG:
+        found = _search(body, kind, _FEW)
+        if found is not None:
+            return found
+    elif _RUN not in body.translate(_HIGH):
+        return False
+    if _is_canonical(body, kind):
+        return False
+    return _RUN in body.translate(_HIGH) and bool(_search(body, kind, len(body)))
+
+
+def _is_canonical(body: bytes, kind: Any) -> bool:
+    """Return whether the protobuf library, which never writes an overflowing varint, would write the same bytes."""
+    try:
+        message = kind.FromString(body)
+        if kind is TxnRequest and any([op.HasField("request_txn") for op in (*message.success, *message.failure)]):
+            return False  # DiscardUnknownFields stops at a fixed depth.
+        message.DiscardUnknownFields()  # The library would copy unknown fields verbatim.
+        return bool(message.SerializeToString() == body)
+    except (DecodeError, EncodeError):  # The message is nested too deeply.
+        return False
 
 
 def _search(body: bytes, kind: Any, max_fields: int) -> bool | None:

@@ -30,6 +30,17 @@ def test_varint_overflow_is_detected_after_thousands_of_fields() -> None:
     assert not overflows(many + b"\x20" + LARGEST, rpc.TxnRequest)
 
 
+@pytest.mark.parametrize("depth", [0, 1, 40])
+def test_varint_overflow_is_detected_in_an_unknown_field_of_a_nested_transaction(depth):
+    request = inner = rpc.TxnRequest()
+    for _ in range(depth):
+        inner = inner.success.add().request_txn
+    inner.MergeFromString(b"\x20" + LARGEST)
+    body = request.SerializeToString()
+    assert not overflows(body, rpc.TxnRequest)
+    assert overflows(body.replace(LARGEST, TOO_LARGE), rpc.TxnRequest)
+
+
 def test_varint_overflow_check_does_not_scan_the_contents_of_a_large_bytes_field(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

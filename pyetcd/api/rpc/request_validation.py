@@ -49,43 +49,50 @@ def check_delete(r: rpc.DeleteRangeRequest) -> None:
 def check_txn(r: Txn, max_ops: int) -> None:
     """Check a TxnRequest and its nested requests: first the structure, then each branch for duplicate keys."""
     transactions = [r]
-    stack = [check_shape(r, max_ops)]
+    written: list[bytes | None] = []
+    stack = [check_shape(r, max_ops, written)]
     while stack:
         for inner, remaining_ops in stack[-1]:
             transactions.append(inner)
-            stack.append(check_shape(inner, remaining_ops))
+            stack.append(check_shape(inner, remaining_ops, written))
             if len(stack) == MAX_DEPTH:  # An etcd member could not decode this depth inside a log entry.
                 raise TooManyOps
             break
         else:
             stack.pop()
-    if len(transactions) > 1 or len(r.success) > 1 or len(r.failure) > 1:
+    may_conflict = len(written) > 1 and (None in written or len(set(written)) < len(written))
+    if may_conflict and (len(transactions) > 1 or len(r.success) > 1 or len(r.failure) > 1):
         check_duplicates(transactions)
 
 
-def check_shape(r: Txn, max_ops: int) -> Iterator[tuple[Txn, int]]:
+def check_shape(r: Txn, max_ops: int, written: list[bytes | None]) -> Iterator[tuple[Txn, int]]:
     """Check that a transaction has at most ``max_ops`` operations, and validate the arguments of each operation.
 
     The limit applies separately to the compares and to each branch. The limit for a nested transaction is ``max_ops``
     minus the length of the longest of those three lists in the parent transaction. Each nested transaction is yielded
     with its limit, and the caller must check it before continuing.
+
+    The function appends the key of each put to ``written``, and appends None for each delete.
     """
-    used = max(len(r.compare), len(r.success), len(r.failure))
+    compares, success, failure = r.compare, r.success, r.failure
+    used = max(len(compares), len(success), len(failure))
     if used > max_ops:
         raise TooManyOps
-    for c in r.compare:
+    for c in compares[:]:  # Iterating over a slice is faster, because a protobuf container ends with an IndexError.
         if not c.key:
             raise EmptyKey
-    for branch in (r.success, r.failure):
-        for op in branch:
-            kind = op.WhichOneof("request")
-            if kind == "request_range":
-                check_range(op.request_range)
-            elif kind == "request_put":
-                check_put(op.request_put)
-            elif kind == "request_delete_range":
-                check_delete(op.request_delete_range)
-            elif kind == "request_txn":
-                yield op.request_txn, max_ops - used
-            else:  # As in etcd, this is the error for an empty operation.
-                raise KeyNotFound
+    for op in (*success[:], *failure[:]):
+        kind = op.WhichOneof("request")
+        if kind == "request_put":
+            put = op.request_put
+            check_put(put)
+            written.append(put.key)
+        elif kind == "request_range":
+            check_range(op.request_range)
+        elif kind == "request_delete_range":
+            check_delete(op.request_delete_range)
+            written.append(None)
+        elif kind == "request_txn":
+            yield op.request_txn, max_ops - used
+        else:  # As in etcd, this is the error for an empty operation.
+            raise KeyNotFound

@@ -82,6 +82,8 @@ class PermissionChecks:
 
         A compare needs read permission, because its result reveals data.
         """
+        if not self.auth.enabled:
+            return
         self._compares(caller, r)
         for kind, op in all_operations(r):
             if kind == "request_range":

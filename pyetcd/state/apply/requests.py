@@ -54,7 +54,7 @@ def all_operations(r: Txn) -> Iterator[tuple[str | None, rpc.RequestOp]]:
     remaining = [r]
     while remaining:
         current = remaining.pop()
-        for op in (*current.success, *current.failure):
+        for op in (*current.success[:], *current.failure[:]):
             kind = op.WhichOneof("request")
             yield kind, op
             if kind == "request_txn":

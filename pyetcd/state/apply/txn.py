@@ -108,24 +108,28 @@ class TxnBudget:
 # -- compares ---------------------------------------------------------------------------------------------------
 
 
-def choose_path(store: Store, r: Txn, budget: TxnBudget) -> list[bool]:
-    """Evaluate the compares to choose a branch for the transaction ``r`` and for each nested transaction that runs.
+def compares_hold(store: Store, r: Txn, budget: TxnBudget) -> bool:
+    compares = r.compare
+    return not compares or all(compare(store, c, budget) for c in compares[:])
+
+
+def choose_path(store: Store, r: Txn, succeeded: bool, budget: TxnBudget) -> list[bool]:
+    """Choose a branch for each nested transaction that runs. ``succeeded`` is the result of the compares of ``r``.
 
     Return one boolean per transaction, in execution order: True for the success branch, and False for the failure
     branch. All compares see the state before the transaction.
     """
-    succeeded = all(compare(store, c, budget) for c in r.compare)
     path = [succeeded]
     for inner in nested_txns(r, succeeded):
         budget.add(_NESTED_TXN_COST)
-        path += choose_path(store, inner, budget)
+        path += choose_path(store, inner, compares_hold(store, inner, budget), budget)
     return path
 
 
 def nested_txns(r: Txn, succeeded: bool) -> list[rpc.TxnRequest]:
     """Return the nested transactions of the success branch if ``succeeded`` is true, or else of the failure branch."""
     operations = r.success if succeeded else r.failure
-    return [op.request_txn for op in operations if op.WhichOneof("request") == "request_txn"]
+    return [op.request_txn for op in operations[:] if op.WhichOneof("request") == "request_txn"]
 
 
 def compare(store: Store, c: rpc.Compare, budget: TxnBudget | None = None) -> bool:
@@ -133,7 +137,10 @@ def compare(store: Store, c: rpc.Compare, budget: TxnBudget | None = None) -> bo
 
     If ``c`` has a ``range_end``, the condition must be true for every key in the range.
     """
-    if c.range_end and budget is not None:
+    if not c.range_end:
+        newest = store.get(c.key)
+        return compare_missing_key(c) if newest is None else compare_all(c, (newest,))
+    if budget is not None:
         budget.add_range(store, c)
     found = compared_entries(store, c)
     return all(compare_all(c, chunk) for chunk in found) if found else compare_missing_key(c)
@@ -227,12 +234,15 @@ def holds(result: int, order: int) -> bool:
 
 def is_read_only(r: Txn) -> bool:
     """Return whether every operation in both branches is a Range. A nested transaction counts as a write."""
-    return all(op.WhichOneof("request") == "request_range" for branch in (r.success, r.failure) for op in branch)
+    success = r.success
+    if success and not success[0].HasField("request_range"):
+        return False
+    return all([op.HasField("request_range") for op in (*success[1:], *r.failure[:])])
 
 
 def is_serializable(r: Txn) -> bool:
     """Return whether every Range of a read-only transaction is serializable. An empty transaction is serializable."""
-    return all(op.request_range.serializable for branch in (r.success, r.failure) for op in branch)
+    return all([op.request_range.serializable for op in (*r.success[:], *r.failure[:])])
 
 
 def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
@@ -244,7 +254,7 @@ def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
     store = applier.store
     revision = store.revision
     try:
-        succeeded = choose_path(store, r, TxnBudget())[0]
+        succeeded = compares_hold(store, r, TxnBudget())
         begun = _start_ranges(applier, r, succeeded)
     except NeedsSlices:
         # Capture the compared entries and start both branches now, before another request can write.
@@ -256,8 +266,9 @@ def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
         raise begun
     ranges, results = begun
     operations = applier.operations
-    operations.ranges += len(r.compare) + len(ranges)
-    operations.txns += len(r.compare) + len(ranges) > 1
+    reads = len(r.compare) + len(ranges)
+    operations.ranges += reads
+    operations.txns += reads > 1
     header = encode_header(revision)
     pieces, size = [b"\x10\x01"] if succeeded else [], 0
     returned: list[int] = []
@@ -294,10 +305,11 @@ def _start_ranges(
         the two lists.
     """
     try:
-        requests = [op.request_range for op in (r.success if succeeded else r.failure)]
-        for each in requests:
-            check_revision(applier.store, each.revision)
-        ranges = [applier.store.range_steps(to_query(each)) for each in requests]
+        ranges: list[Steps] = []
+        for op in (r.success if succeeded else r.failure)[:]:
+            query = to_query(op.request_range)
+            check_revision(applier.store, query.revision)
+            ranges.append(applier.store.range_steps(query))
         # The first step of a generator fixes the revision that it reads, so later writes cannot affect the result.
         return ranges, [next(steps) for steps in ranges]
     except EtcdError as error:
@@ -312,15 +324,22 @@ def write(applier: KVApplier, r: Txn) -> ApplyResult:
     if type(r) is CompareAndPut:
         return r.write(applier)
     store, budget = applier.store, TxnBudget()
-    path = choose_path(store, r, budget)
-    check(applier, r, iter(path), budget)
+    succeeded = compares_hold(store, r, budget)
+    branch = r.success if succeeded else r.failure
     operations = applier.operations
-    operations.ranges += len(r.compare)
     before = operations.total
     txn = store.begin()
-    body = TxnExecutor(applier, txn).execute_branch(r, iter(path))
+    if len(branch) <= budget.left and (rows := plain_puts(branch)):
+        put_all(applier, txn, rows)
+        response = tagged(b"\x1a", tagged(b"\x12", encode_header(txn.revision)))
+        body = (b"\x10\x01" if succeeded else b"") + response * len(rows)
+    else:
+        path = choose_path(store, r, succeeded, budget)
+        check(applier, r, iter(path), budget)
+        body = TxnExecutor(applier, txn).execute_branch(r, iter(path))
     changes: list[Change] = txn.end()
     operations.txns += operations.total - before > 1
+    operations.ranges += len(r.compare)
     return ApplyResult(store.revision, body, changes)
 
 
@@ -340,7 +359,7 @@ def check(applier: KVApplier, r: Txn, path: Path, budget: TxnBudget) -> None:
     # transactions would make transactions 5% slower.
     store, operations = applier.store, next_branch(r, path)
     budget.add(len(operations))
-    for op in operations:
+    for op in operations[:]:
         kind = op.WhichOneof("request")
         if kind == "request_range":
             request = op.request_range
@@ -390,11 +409,7 @@ class TxnExecutor:
         succeeded = next(path)
         pieces = [b"\x10\x01"] if succeeded else []
         operations = r.success if succeeded else r.failure
-        if puts := plain_puts(operations):
-            put_all(self.applier, self.txn, puts)
-            pieces.append(tagged(b"\x1a", tagged(b"\x12", self.header())) * len(puts))
-            return b"".join(pieces)
-        for op in operations:
+        for op in operations[:]:
             response = self.execute_op(op, path)
             pieces.append(b"\x1a" + varint(len(response)) + response)
         return b"".join(pieces)

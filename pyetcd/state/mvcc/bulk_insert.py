@@ -37,8 +37,8 @@ def put_new(index: Index, rows: Sequence[PutRow], main: int, sub: int) -> list[C
     - The keys belong in the same tree leaf, and no existing key lies between them.
     """
     keys = [row[0] for row in rows]
-    position = index.live.insertion_point(keys[0], keys[-1])
-    if position is None or not all(map(lt, keys, keys[1:])):
+    position = index.live.insertion_point(keys[0], keys[-1]) if all(map(lt, keys, keys[1:])) else None
+    if position is None:
         return None
     history = index.history
     parts = history.revs.parts
