@@ -1,9 +1,7 @@
 """The Maintenance.Snapshot RPC, which streams a point-in-time copy of the database as a bbolt file.
 
 See docs/protocol/maintenance.md#snapshot. The server generates the file during the transfer, no faster than the client
-reads it. The server pauses every half millisecond to do other work. Writes made during the transfer are not included.
-
-A 92 MB snapshot (200,000 revisions, 300 bytes each) takes 0.7 s of CPU and 20 MB of memory. etcd takes 0.5 s of CPU.
+reads it. The server pauses about every millisecond to do other work. Writes made during the transfer are not included.
 """
 
 from __future__ import annotations
@@ -26,8 +24,8 @@ if TYPE_CHECKING:
 BLOB_BYTES: Final = 32 * 1024
 # The stream pauses while this many bytes are waiting for the client, which bounds its memory use.
 PENDING_BYTES: Final = 1024 * 1024
-SLICE_PAGES: Final = 32  # pages measured per event loop iteration
-SLICE_BYTES: Final = 64 * 1024  # bytes sent per event loop iteration
+SLICE_PAGES: Final = 64  # pages measured per event loop iteration
+SLICE_BYTES: Final = 128 * 1024  # bytes sent per event loop iteration
 
 Rows = Callable[[str], Iterable[Row]]
 
@@ -124,14 +122,19 @@ def messages(image: BboltImage, version: str) -> Iterator[bytes | None]:
 
 def blobs(pieces: Iterator[bytes]) -> Iterator[bytes]:
     """Regroup the input bytes into blobs of BLOB_BYTES each. The last blob can be shorter."""
-    buffer = bytearray()
+    waiting: list[bytes] = []
+    size = 0
     for piece in pieces:
-        buffer += piece
-        while len(buffer) >= BLOB_BYTES:
-            yield bytes(buffer[:BLOB_BYTES])
-            del buffer[:BLOB_BYTES]
-    if buffer:
-        yield bytes(buffer)
+        waiting.append(piece)
+        size += len(piece)
+        if size >= BLOB_BYTES:
+            joined = b"".join(waiting)
+            size %= BLOB_BYTES
+            for at in range(0, len(joined) - size, BLOB_BYTES):
+                yield joined[at : at + BLOB_BYTES]
+            waiting = [joined[len(joined) - size :]]
+    if size:
+        yield b"".join(waiting)
 
 
 def response(blob: bytes, remaining: int, version: str) -> bytes:

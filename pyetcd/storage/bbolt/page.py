@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import cache
-from itertools import chain
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -82,12 +81,18 @@ def encode_leaf(page: int, rows: Sequence[Row], flags: int = 0) -> bytes:
     """Encode a leaf node from rows in key order, padded to whole pages. Every element gets the flags ``flags``."""
     count = len(rows)
     elements: list[int] = []
+    pieces = [b"", b""]  # The header and the elements are filled in last.
     at = count * ELEMENT_BYTES
-    for key, value in rows:
-        key_bytes, value_bytes = len(key), len(value)
+    for row in rows:
+        key_bytes, value_bytes = len(row[0]), len(row[1])
         elements += (flags, at, key_bytes, value_bytes)
+        pieces += row
         at += key_bytes + value_bytes - ELEMENT_BYTES
-    return _page(page, LEAF, count, _leaf_elements(count).pack(*elements), chain.from_iterable(rows))
+    used = HEADER.size + count * ELEMENT_BYTES + at
+    pieces[0] = HEADER.pack(page, LEAF, count, (used - 1) // PAGE_SIZE)
+    pieces[1] = _leaf_elements(count).pack(*elements)
+    pieces.append(bytes(-used % PAGE_SIZE))
+    return b"".join(pieces)
 
 
 def encode_branch(page: int, children: Sequence[tuple[bytes, int]]) -> bytes:

@@ -51,10 +51,16 @@ class TreeBuilder:
         self._levels: list[_Level] = []
 
     def __iter__(self) -> Iterator[Node]:
+        lowest = _Level()
         for rows, used in split_into_leaves(self.rows):
-            page, pages = self._allocate_pages(used)
+            if not self._levels:
+                self._levels.append(lowest)
+            page, pages = self.next_page, page_count(used)
+            self.next_page += pages
             yield LeafNode(page, pages, rows)
-            yield from self._add_child((rows[0][0], page), 0)
+            full = lowest.add((rows[0][0], page))
+            if full is not None:
+                yield from self._finish_branch(full, 0)
         yield from self._finish()
 
     def _allocate_pages(self, used: int) -> tuple[int, int]:
