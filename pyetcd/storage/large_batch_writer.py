@@ -59,6 +59,9 @@ class RocksStagedBatch:
         found = self._rows.get(self._prefix + key) if bucket is Bucket.KEY else None
         return self._get(bucket, key) if found is None else found
 
+    def get_all(self, bucket: Bucket, keys: Sequence[bytes]) -> list[bytes | None]:
+        return [self.get(bucket, key) for key in keys]
+
     def write(self) -> bool:
         if self._failed or not self._rows:
             return True

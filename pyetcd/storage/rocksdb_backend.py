@@ -147,7 +147,8 @@ class RocksBackend:
         the estimated database size. The deletion then takes 1.4 µs instead of 0.6 µs (`make micro`).
         """
         if value is not None and bucket in COUNTED_BUCKETS:
-            self._account.bytes -= leaf_bytes(len(key) + len(value))
+            size = len(key) + len(value)
+            self._account.bytes -= LEAF_BYTES[size] if size < PRECOMPUTED_SIZES else leaf_bytes(size)
         elif bucket in COUNTED_BUCKETS:
             self._subtract_size(bucket, key)
         self._pending[_PREFIX[bucket] + key] = None
@@ -158,6 +159,12 @@ class RocksBackend:
         if full in pending:
             return pending[full]
         return self._tables.get(full)
+
+    def get_all(self, bucket: Bucket, keys: Sequence[bytes]) -> list[bytes | None]:
+        prefix, pending = _PREFIX[bucket], self._pending
+        full = [prefix + key for key in keys]
+        values = self._tables.get_all(full)
+        return [pending.get(key, value) for key, value in zip(full, values, strict=True)] if pending else values
 
     def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int = 0) -> list[tuple[bytes, bytes]]:
         low = _PREFIX[bucket] + start

@@ -55,6 +55,15 @@ class RocksReader:
             raise self.report_failure(error) from error
         return found
 
+    def get_all(self, keys: list[bytes]) -> list[bytes | None]:
+        """Return the value of each key, or None for a missing key."""
+        db: Any = self._db
+        try:
+            found: list[bytes | None] = db.get(keys)
+        except Exception as error:
+            raise self.report_failure(error) from error
+        return found
+
     def scan(self, low: bytes, high: bytes, limit: int) -> list[Row]:
         """Return up to ``limit`` rows of ``[low, high)`` in ascending order. A ``limit`` of 0 means no limit."""
         items: Any = self._db.items(from_key=low, read_opt=_bounded_options(high))
@@ -149,4 +158,5 @@ class RocksReader:
 def _bounded_options(high: bytes) -> ReadOptions:
     options = ReadOptions()
     options.set_iterate_upper_bound(high)
+    options.fill_cache(False)  # A scan reads each block once, and would only evict blocks that other reads need.
     return options

@@ -38,7 +38,7 @@ STORE_SIZES: Sizes = {
     response_chunks: {"PIECE": 40},
     range: {"BATCH_KEYS": 3, "SLICE": 2, "BATCH_OVERHEAD": 1},
     range_sorting: {"RUN": 2, "MAX_GO_SORT_ENTRIES": 0},  # the model keeps ties in key order
-    watch_history: {"BATCH": 3},
+    watch_history: {"BATCH": 3, "MAX_SKIPPED": 2},
     hashes: {"BATCH": 3},
     rebuild_index: {"BATCH": 5},
     compaction: {"INDEX_SLICE": 2, "TRIM_SLICE": 2},

@@ -25,10 +25,10 @@ class MeteredBackend(RocksBackend):
         self.bytes_read += sum(len(value) for _, value in rows)
         return rows, following
 
-    def get(self, *arguments):
-        value = super().get(*arguments)
-        self.bytes_read += len(value or b"")
-        return value
+    def get_all(self, *arguments):
+        values = super().get_all(*arguments)
+        self.bytes_read += sum(map(len, values))
+        return values
 
 
 @pytest.fixture

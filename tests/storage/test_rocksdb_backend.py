@@ -74,6 +74,10 @@ class RocksTwin(RuleBasedStateMachine):
     def get(self, bucket: Bucket, key: bytes) -> None:
         assert self.rocks.get(bucket, key) == self.twin.get(bucket, key)
 
+    @rule(bucket=buckets, wanted=st.lists(keys, max_size=5))
+    def get_all(self, bucket: Bucket, wanted: list[bytes]) -> None:
+        assert self.rocks.get_all(bucket, wanted) == self.twin.get_all(bucket, wanted)
+
     @rule(bucket=buckets, start=keys, end=st.none() | keys, limit=st.integers(0, 4))
     def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int) -> None:
         assert self.rocks.scan(bucket, start, end, limit) == self.twin.scan(bucket, start, end, limit)

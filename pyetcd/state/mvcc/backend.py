@@ -52,6 +52,9 @@ class StagedBatch(Protocol):
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
         """Return the value of ``key`` from this batch or else from the backend, or None if the key is in neither."""
 
+    def get_all(self, bucket: Bucket, keys: Sequence[bytes]) -> list[bytes | None]:
+        """Return the result of ``get`` for each key."""
+
     def write(self) -> bool:
         """Write the rows that were added since the last write. Backend reads do not see the rows yet.
 
@@ -84,6 +87,9 @@ class Backend(Protocol):
 
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
         """Return the value of a key, or None if there is none."""
+
+    def get_all(self, bucket: Bucket, keys: Sequence[bytes]) -> list[bytes | None]:
+        """Return the result of ``get`` for each key. One call is cheaper than separate reads."""
 
     def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int = 0) -> list[tuple[bytes, bytes]]:
         """Return the entries of ``[start, end)`` in ascending byte order.

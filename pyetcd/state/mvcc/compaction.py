@@ -24,7 +24,7 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction_key_set import RevisionKeySet
 from pyetcd.state.mvcc.hashes import HashCache, Hasher, HashResult, any_unchanged_since
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.revision import from_key, main_key, packed_after
+from pyetcd.state.mvcc.revision import from_key, main_key, packed_after, to_key
 
 SCHEDULED: Final = b"scheduledCompactRev"
 FINISHED: Final = b"finishedCompactRev"
@@ -141,17 +141,17 @@ class Compaction:
         """Remove the compacted revisions of the next batch of keys from the in-memory index."""
         # Only keys that have changed since the previous compaction can have revisions to remove. The history lists
         # those changes, so there is no need to visit every key.
-        history, live, revision = self._index.history, self._index.live, self.revision
+        history, revision = self._index.history, self.revision
         stop = history.position_after(revision)
         start = max(self._position, history.trimmed)
-        self._position, count = min(start + INDEX_SLICE, stop), 0
+        self._position = min(start + INDEX_SLICE, stop)
+        dropped: list[int] = []
         for at, key in enumerate(history.changed_between(start, self._position), start):
-            dropped = history.compact_key(key, live.revision_of(key), revision, DROP_SLICE)
-            self._drop.update(dropped)
-            count += len(dropped)
-            if count >= DROP_SLICE:  # this key may have more revisions to drop
+            dropped += history.compact_key(key, history.changed_revs[at - history.trimmed], revision, DROP_SLICE)
+            if len(dropped) >= DROP_SLICE:  # this key may have more revisions to drop
                 self._position = at
                 break
+        self._drop.update([to_key(rev) for rev in dropped])
         if self._position >= stop and history.trim_changes(revision, TRIM_SLICE):
             self._search = self._search or self._keeps_anything()
             try:
@@ -181,9 +181,10 @@ class Compaction:
         backend = self._index.backend
         entries, following = backend.batch(Bucket.KEY, self._cursor, main_key(self.revision + 1), batch_limit)
         drop = self._drop
-        dropped = [entry for entry in entries if entry[0] in drop]
+        dropped = drop.select(entries, present=True)
+        bucket = Bucket.KEY
         for key, value in dropped:
-            backend.delete(Bucket.KEY, key, value)
+            backend.delete(bucket, key, value)
         self.deleted += len(dropped)
         hasher.feed(entries)
         if following is None:

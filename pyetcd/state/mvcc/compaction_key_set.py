@@ -33,6 +33,11 @@ class RevisionKeySet:
         for key in keys:
             shards[key[:_SHARED_PREFIX_BYTES]][key] = None
 
+    def select(self, rows: list[tuple[bytes, bytes]], *, present: bool) -> list[tuple[bytes, bytes]]:
+        """Return the rows whose keys are in this set if ``present`` is true, and otherwise the other rows."""
+        shards = self._shards
+        return [row for row in rows if (row[0] in shards.get(row[0][:_SHARED_PREFIX_BYTES], ())) == present]
+
     def __bool__(self) -> bool:
         return bool(self._shards)
 

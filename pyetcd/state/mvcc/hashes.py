@@ -19,6 +19,7 @@ from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, main_key, packed_after, to_key
 
 BATCH: Final = 1000
+_JOINED_ROWS: Final = 64  # few enough for the joined bytes to stay in the CPU cache
 LEAVES: Final = 50  # the number of leaves searched per slice
 CACHED: Final = 10
 EMPTY_HASH: Final[int] = google_crc32c.extend(0, b"key")
@@ -93,13 +94,13 @@ class Hasher:
         This method does not filter out newer rows. To hash the store as of revision N, pass only rows up to revision N.
         """
         if entries and entries[0][0] < self._lower:
-            entries = [entry for entry in entries if self._is_included(entry[0])]
-        self.crc = google_crc32c.extend(self.crc, b"".join(chain.from_iterable(entries)))
-
-    def _is_included(self, key: bytes) -> bool:
-        if key >= self._lower:
-            return True
-        return not any(key in each for each in self._skip) and not (len(key) == 18 and key.startswith(self._compacted))
+            count = bisect_left(entries, (self._lower, b""))
+            old = [row for row in entries[:count] if len(row[0]) != 18 or not row[0].startswith(self._compacted)]
+            for each in self._skip:
+                old = each.select(old, present=False)
+            entries = old + entries[count:]
+        for at in range(0, len(entries), _JOINED_ROWS):
+            self.crc = google_crc32c.extend(self.crc, b"".join(chain.from_iterable(entries[at : at + _JOINED_ROWS])))
 
 
 def hash_steps(index: Index, cache: HashCache, revision: int) -> Iterator[HashResult | None]:

@@ -11,7 +11,7 @@ from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from typing import Final, overload
 
-from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, format_revision, packed_after, to_key
+from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, format_revision, packed_after
 from pyetcd.state.mvcc.sorted_keys import SortedKeys
 
 MAX_TUPLE_LENGTH: Final = 32  # above this many revisions, a key's tuple becomes a list that grows in place
@@ -147,7 +147,7 @@ class History:
         The history does not contain the latest change of an existing key. The caller must therefore look in the key
         tree first, and call this method only if the key is missing from the tree or has changed after ``revision``.
         """
-        revs = self.revs.get(key)
+        revs = self.revs.parts[hash(key) & MASK].get(key)
         if revs is None:
             return 0
         i = bisect_left(revs, revision + 1 << MAIN_SHIFT)
@@ -172,35 +172,36 @@ class History:
 
     # -- compaction
 
-    def compact_key(self, key: bytes, current_rev: int, revision: int, limit: int) -> list[bytes]:
-        """Remove the revisions of ``key`` that a compaction at ``revision`` discards, and return their backend keys.
+    def compact_key(self, key: bytes, change: int, revision: int, limit: int) -> Revisions:
+        """Remove the revisions of ``key`` that a compaction at ``revision`` discards, and return those revisions.
 
         The compaction keeps the key's last change at or before ``revision``, and discards all earlier changes. If that
         last change is a deletion before ``revision``, the compaction discards the deletion too. For example, if a key
         has puts at revisions 3, 5 and 9, a compaction at revision 7 discards only revision 3.
 
         Args:
-            current_rev: The key's current revision as a packed integer (revision.py), or 0 if the key is deleted.
+            change: The packed revision (revision.py) of a change to the key at or before ``revision``. Call this
+                method for each such change, because only the call for the last change is sure to remove everything.
             limit: The maximum number of revisions to remove. If the limit is reached, call this method again.
         """
-        revs = self.revs.get(key)
-        if revs is None:
-            return []
-        n = bisect_left(revs, packed_after(revision))
-        if n and not 0 < current_rev < packed_after(revision):
-            newest = revs[n - 1]
-            if not newest & TOMBSTONE or newest >> MAIN_SHIFT == revision:
+        part = self.revs.parts[hash(key) & MASK]
+        revs = part.get(key)
+        if revs is None or (change <= revs[0] and not change & TOMBSTONE):
+            return ()
+        n = len(revs)
+        is_current = change > revs[-1]
+        if not is_current:
+            n = bisect_left(revs, packed_after(revision))
+            if n and (not revs[n - 1] & TOMBSTONE or revs[n - 1] >> MAIN_SHIFT == revision):
                 n -= 1
-        if not n:
-            return []
         n = min(n, limit)
-        dropped = [to_key(rev) for rev in revs[:n]]
         if n == len(revs):
-            del self.revs[key]
-            self.deleted_keys.discard(key)
-        else:
-            self.revs[key] = revs[n:]
-        return dropped
+            del part[key]
+            if not is_current:
+                self.deleted_keys.discard(key)
+        elif n:
+            part[key] = revs[n:]
+        return revs[:n]
 
     def trim_changes(self, revision: int, limit: int) -> bool:
         """Remove up to ``limit`` changes older than ``revision`` from ``changed_revs`` and ``changed_keys``.

@@ -5,8 +5,8 @@ Every read and write uses the index. store.py builds the store on top of the ind
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import TypeVar
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, TypeVar
 
 from pyetcd.errors import Compacted, DamagedState, FutureRevision
 from pyetcd.state.mvcc.active_reads import ActiveReads
@@ -18,6 +18,9 @@ from pyetcd.state.mvcc.key_value_codec import frame
 from pyetcd.state.mvcc.revision import format_revision, to_key
 
 T = TypeVar("T")
+
+FETCH_ROWS: Final = 16  # the maximum number of rows in one backend read
+FETCH_BYTES: Final = 256 << 10  # after a larger read, rows are read one at a time
 
 
 class Index:
@@ -101,12 +104,20 @@ class Index:
             raise Compacted
         return revision
 
-    def fetch(self, rev: int) -> bytes:
-        """Read the KeyValue of revision ``rev`` from the backend, and return it as a length-delimited protobuf field.
+    def fetch_each(self, revs: Sequence[int]) -> Iterator[bytes]:
+        """Read the KeyValue of each revision from the backend, and yield it as a length-delimited protobuf field.
 
-        ``rev`` is a packed revision (revision.py). Raises DamagedState if the revision is missing.
+        ``revs`` has packed revisions (revision.py). The generator reads only a few rows ahead, so the caller can stop
+        early if the values are large. Raises DamagedState if a revision is missing.
         """
-        body = self.backend.get(Bucket.KEY, to_key(rev))
-        if body is None:
-            raise DamagedState(f"revision {format_revision(rev)} is in the key index, but is missing from the database")
-        return frame(body)
+        at, count = 0, 1
+        while at < len(revs):
+            size = 0
+            for body in self.backend.get_all(Bucket.KEY, [to_key(rev) for rev in revs[at : at + count]]):
+                if body is None:
+                    name = format_revision(revs[at])
+                    raise DamagedState(f"revision {name} is in the key index, but is missing from the database")
+                at += 1
+                size += len(body)
+                yield frame(body)
+            count = min(4 * count, FETCH_ROWS) if size < FETCH_BYTES else 1

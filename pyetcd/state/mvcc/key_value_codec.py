@@ -14,6 +14,7 @@ The field numbers are: key 1, create_revision 2, mod_revision 3, version 4, valu
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from pyetcd.pb.varint import VARINTS, read_varint, varint
@@ -177,8 +178,10 @@ def _numbers(framed: bytes) -> tuple[int, int, int, int]:
 
 
 def create_of(framed: bytes) -> int:
-    start = 2 if framed[1] < 0x80 else _body_start(framed)
-    size, at = read_varint(framed, start + 1)
+    start = 2 if framed[1] < 0x80 else 3 if framed[2] < 0x80 else _body_start(framed)
+    size, at = framed[start + 1], start + 2
+    if size > 0x7F:
+        size, at = read_varint(framed, start + 1)
     return read_varint(framed, at + size + 1)[0]
 
 
@@ -217,17 +220,37 @@ def _lease_at(data: bytes, at: int) -> int:
     return lease - (1 << 64) if lease >> 63 else lease
 
 
-def without_value(framed: bytes, *, keep_lease: bool) -> bytes:
-    """Return a length-delimited KeyValue without its value, for a keys_only response.
+def without_values(entries: Iterable[bytes], *, keep_lease: bool) -> list[bytes]:
+    """Return length-delimited KeyValues without their values, for a keys_only response.
 
-    The lease is also removed unless ``keep_lease`` is true.
+    The leases are also removed unless ``keep_lease`` is true.
     """
-    at = end = _numbers(framed)[3]
-    if keep_lease and at < len(framed) and framed[at] == _VALUE_BYTE:
-        size, end = read_varint(framed, at + 1)
-        end += size
-    body = framed[_body_start(framed) : at]
-    return frame(body + framed[end:] if keep_lease else body)
+    stripped: list[bytes] = []
+    for framed in entries:
+        start = 2 if framed[1] < 0x80 else 3 if framed[2] < 0x80 else _body_start(framed)
+        size, at = framed[start + 1], start + 2
+        if size > 0x7F:
+            size, at = read_varint(framed, start + 1)
+        # Skip the key, create_revision, mod_revision and version without decoding them.
+        at += size + 1
+        while framed[at] > 0x7F:
+            at += 1
+        at += 2
+        while framed[at] > 0x7F:
+            at += 1
+        at += 2
+        while framed[at] > 0x7F:
+            at += 1
+        at += 1
+        body = framed[start:at]
+        if keep_lease:
+            if at < len(framed) and framed[at] == _VALUE_BYTE:
+                size, at = read_varint(framed, at + 1)
+                at += size
+            body += framed[at:]
+        size = len(body)
+        stripped.append(FRAMES[size] + body if size < _FRAMES else frame(body))
+    return stripped
 
 
 def decode(framed: bytes) -> KeyValue:

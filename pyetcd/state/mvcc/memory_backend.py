@@ -75,6 +75,9 @@ class _MemoryStagedBatch:
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
         return self._rows.get(key) or self._backend.get(bucket, key)
 
+    def get_all(self, bucket: Bucket, keys: Sequence[bytes]) -> list[bytes | None]:
+        return [self.get(bucket, key) for key in keys]
+
     def write(self) -> bool:
         return True
 
@@ -113,6 +116,9 @@ class MemoryBackend:
 
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
         return self._tables[bucket].values.get(key)
+
+    def get_all(self, bucket: Bucket, keys: Sequence[bytes]) -> list[bytes | None]:
+        return [self.get(bucket, key) for key in keys]
 
     def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int = 0) -> list[tuple[bytes, bytes]]:
         return self._tables[bucket].scan(start, end, limit)

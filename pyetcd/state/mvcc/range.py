@@ -21,7 +21,7 @@ from pyetcd.errors import Compacted
 from pyetcd.state.mvcc.backend import BATCH_BYTES
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.key_tree import KeyTree
-from pyetcd.state.mvcc.key_value_codec import key_of, without_value
+from pyetcd.state.mvcc.key_value_codec import key_of, without_values
 from pyetcd.state.mvcc.range_sorting import filter_by_revision, sort_steps
 from pyetcd.state.mvcc.range_types import TARGET_KEY, TARGET_VALUE, Query, RangeResult
 from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
@@ -158,7 +158,7 @@ def _gather(
     for part in source:
         seen += len(part)
         kept = filter_by_revision(q, list(part)) if q.filtered else part
-        entries += [without_value(entry, keep_lease=keep_lease) for entry in kept] if drops_values else kept
+        entries += without_values(kept, keep_lease=keep_lease) if drops_values else kept
         if max_entries and seen >= max_entries:
             return entries[:max_entries], seen
         work += len(part) + BATCH_OVERHEAD + (sum(map(len, part)) // ENTRY_BYTES if is_fetched else 0)
@@ -178,7 +178,7 @@ def _rope(entries: list[bytes], n: int, *, drops_values: bool, keep_lease: bool)
     for at in range(0, n, SLICE):
         part = entries[at : min(at + SLICE, n)]
         if drops_values:
-            part = [without_value(entry, keep_lease=keep_lease) for entry in part]
+            part = without_values(part, keep_lease=keep_lease)
         size += sum(map(len, part))
         chunks.append(part)
         if at:
@@ -255,14 +255,16 @@ def _fetch_entries(index: Index, batches: Iterator[list[Entry]], max_entries: in
     for entries in batches:
         part: list[bytes] = []
         size = 0
-        for entry in entries[: max_entries - count] if max_entries else entries:
+        needed = entries[: max_entries - count] if max_entries else entries
+        fetched = index.fetch_each([entry for entry in needed if isinstance(entry, int)])
+        for entry in needed:
             if isinstance(entry, bytes):
                 part.append(entry)
                 continue
             if size >= BATCH_BYTES:
                 yield part
                 part, size = [], 0
-            framed = index.fetch(entry)
+            framed = next(fetched)
             part.append(framed)
             size += len(framed)
         yield part
@@ -358,7 +360,7 @@ class RangeStreamCursor:
         max_entries = limit + 1 if limit > 0 else 0
         batches = walk(self._index, self._next, self._end, self.revision, min(max_entries or BATCH_KEYS, BATCH_KEYS))
         for part in _fetch_entries(self._index, batches, max_entries):
-            entries += [without_value(entry, keep_lease=False) for entry in part] if self._keys_only else part
+            entries += without_values(part, keep_lease=False) if self._keys_only else part
         more = 0 < limit < len(entries)
         if more:
             del entries[limit:]

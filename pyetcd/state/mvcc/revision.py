@@ -6,6 +6,7 @@ collector does not track them. ``sub`` has 31 bits, which allows two billion cha
 
 from __future__ import annotations
 
+from struct import Struct
 from typing import Final
 
 MAIN_SHIFT: Final = 32
@@ -13,6 +14,7 @@ TOMBSTONE: Final = 1
 SUB_MASK: Final = 0x7FFFFFFF
 
 SUB_ZERO: Final = b"_" + bytes(8)
+_pack_key: Final = Struct(">QcQ").pack
 
 
 def pack(main: int, sub: int, tombstone: bool = False) -> int:
@@ -42,8 +44,8 @@ def to_key(packed: int) -> bytes:
 
     The key consists of the 8-byte main revision, ``_``, the 8-byte sub-revision, and ``t`` for a tombstone.
     """
-    main, sub = packed >> MAIN_SHIFT, packed >> 1 & SUB_MASK
-    return main.to_bytes(8, "big") + b"_" + sub.to_bytes(8, "big") + (b"t" if packed & TOMBSTONE else b"")
+    key = _pack_key(packed >> MAIN_SHIFT, b"_", packed >> 1 & SUB_MASK)
+    return key + b"t" if packed & TOMBSTONE else key
 
 
 def put_keys(main: int, sub: int, count: int) -> list[bytes]:

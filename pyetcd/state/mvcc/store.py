@@ -19,6 +19,7 @@ from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.bulk_insert import MAX_KEYS, PutRow, put_new
 from pyetcd.state.mvcc.compaction import Compaction, schedule
 from pyetcd.state.mvcc.hashes import HashCache, HashResult, hash_steps
+from pyetcd.state.mvcc.history import MASK
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.key_value_codec import create_of, encode_first_version, encode_next_version, frame
 from pyetcd.state.mvcc.range import RangeStreamCursor, range_at, range_steps
@@ -99,7 +100,15 @@ class Store(Index):
         return watch_history.changes(self, start, end, limit_revisions, with_prev)[0]
 
     def changes_in_parts(
-        self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, max_changes: int
+        self,
+        start: int,
+        end: int,
+        limit_revisions: int,
+        *,
+        with_prev: bool,
+        sub: int,
+        max_changes: int,
+        select: watch_history.KeyFilter | None = None,
     ) -> tuple[list[tuple[int, list[Change]]], int]:
         """Return past changes from the revision range [start, end), stopping inside a revision if necessary.
 
@@ -115,8 +124,10 @@ class Store(Index):
             with_prev: Whether to read each key's previous value into ``Change.prev``.
             sub: The first sub-revision to read in the revision ``start``.
             max_changes: The maximum number of changes to return. The read stops earlier if the values are large.
+            select: A filter for the keys. Revisions without a selected key are omitted, except that a long search
+                can end with an incomplete revision that has no changes.
         """
-        return watch_history.changes(self, start, end, limit_revisions, with_prev, sub, max_changes)
+        return watch_history.changes(self, start, end, limit_revisions, with_prev, sub, max_changes, select)
 
     # -- writing
 
@@ -167,7 +178,7 @@ class Store(Index):
             body = encode_first_version(key, main, value, lease)
             framed = frame(body)
             live.insert(i, j, key, framed, rev)
-            if key in history.revs:
+            if key in history.revs.parts[hash(key) & MASK]:
                 history.deleted_keys.discard(key)
             change = Change(False, key, framed, None, True)
         history.changed_revs.append(rev)
@@ -296,8 +307,8 @@ class WriteTxn:
             part = rows[at : at + MAX_KEYS]
             changes = put_new(store, part, main, len(self.changes))
             if changes is None:
-                for row in part:
-                    self.put(*row)
+                for key, value, lease in part:
+                    self._add(store.write(key, value, lease, main, len(self.changes)))
             else:
                 self._before.update(dict.fromkeys([change.key for change in changes]))
                 self.changes += changes

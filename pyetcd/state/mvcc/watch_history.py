@@ -2,31 +2,36 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
+from collections.abc import Callable
 from typing import Final
 
 from pyetcd.errors import Compacted
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.key_value_codec import create_of, encode_deleted, frame, key_of_body
+from pyetcd.state.mvcc.key_value_codec import create_of, encode_deleted, frame
 from pyetcd.state.mvcc.range_types import Change
-from pyetcd.state.mvcc.revision import (
-    MAIN_SHIFT,
-    TOMBSTONE,
-    from_key,
-    main_key,
-    pack,
-    packed_after,
-    sub_revision,
-    to_key,
-)
+from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, pack, sub_revision, to_key
 
-BATCH: Final = 1000
+KeyFilter = Callable[[list[bytes]], list[int]]
+"""A function that returns the ascending list indexes of the keys whose changes are needed."""
+
+BATCH: Final = 250
+MAX_SKIPPED: Final = 5000
+"""The number of changes that a KeyFilter may reject before Store.changes_in_parts stops reading."""
 PART_BYTES: Final = 8 << 20
 """The total size of changes in bytes after which Store.changes_in_parts stops reading."""
 
 
 def changes(
-    index: Index, start: int, end: int, limit: int, with_prev: bool, sub: int = 0, max_changes: int = 0
+    index: Index,
+    start: int,
+    end: int,
+    limit: int,
+    with_prev: bool,
+    sub: int = 0,
+    max_changes: int = 0,
+    select: KeyFilter | None = None,
 ) -> tuple[list[tuple[int, list[Change]]], int]:
     """Read the changes in the revision range [start, end) from the backend.
 
@@ -35,6 +40,7 @@ def changes(
         with_prev: Whether to read each key's previous value into ``Change.prev``.
         sub: The sub-revision at which to begin within the first revision.
         max_changes: The maximum number of changes to return. If it is 0, the read never stops inside a revision.
+        select: A filter for the keys. The changes of other keys are skipped without a backend read.
 
     Returns:
         ``(revisions, next_sub)``. ``revisions`` is a list of ``(revision, changes)`` pairs. If the last revision in the
@@ -43,50 +49,60 @@ def changes(
     if start < index.compact_revision:
         raise Compacted
     found: list[tuple[int, list[Change]]] = []
-    at, stop = to_key(pack(max(start, 0), sub)), main_key(max(end, 0))
-    size = min(BATCH, limit + 1)  # read no more than requested, because values may be large
-    is_partial, room = max_changes > 0, PART_BYTES
-    while True:
-        batch, following = index.backend.batch(Bucket.KEY, at, stop, size)
-        for raw, body in batch:
-            if not body:  # a restore to a higher revision leaves such a record
-                continue
-            rev = from_key(raw)
+    revs, keys = index.history.changed_revs, index.history.changed_keys
+    at, stop = bisect_left(revs, pack(max(start, 0), sub)), bisect_left(revs, end << MAIN_SHIFT)
+    is_partial, room, skipped = max_changes > 0, PART_BYTES, 0
+    while at < stop:
+        # A long search ends at a skipped change, so that ending it does not split a watcher's response.
+        is_ending = is_partial and skipped >= max(MAX_SKIPPED, max_changes)
+        following = min(at + (1 if is_ending else BATCH), stop)
+        chosen = list(range(at, following)) if select is None else [at + i for i in select(keys[at:following])]
+        if is_ending and not chosen:
+            return found, sub_revision(revs[at]) + 1 if _begin_revision(found, revs[at] >> MAIN_SHIFT, limit) else 0
+        skipped += following - at - len(chosen)
+        if revs[at] >> MAIN_SHIFT == index.compact_revision:
+            chosen = [i for i in chosen if _is_stored(index, revs[i])]
+        previous = [_previous_revision(index, keys[i], revs[i]) if with_prev else 0 for i in chosen]
+        values = index.fetch_each([revs[i] for i in chosen if not revs[i] & TOMBSTONE])
+        previous_values = index.fetch_each([rev for rev in previous if rev])
+        for i, previous_rev in zip(chosen, previous, strict=True):
+            key, rev = keys[i], revs[i]
             main = rev >> MAIN_SHIFT
-            if not found or found[-1][0] != main:
-                if len(found) == limit:
-                    return found, 0
-                found.append((main, []))
-            change = _change(index, rev, body, with_prev)
+            if not _begin_revision(found, main, limit):
+                return found, 0
+            prev = next(previous_values) if previous_rev else None
+            if rev & TOMBSTONE:
+                change = Change(True, key, frame(encode_deleted(key, main)), prev, False)
+            else:
+                framed = next(values)
+                change = Change(False, key, framed, prev, create_of(framed) == main)
             found[-1][1].append(change)
             max_changes -= 1
-            room -= len(body) + len(change.prev or b"")
+            room -= len(change.kv) + len(prev or b"")
             if is_partial and (not max_changes or room <= 0):
                 return found, sub_revision(rev) + 1
-        if following is None:
-            return found, 0
         at = following
+    return found, 0
 
 
-def _change(index: Index, rev: int, body: bytes, with_prev: bool) -> Change:
-    key, main = key_of_body(body), rev >> MAIN_SHIFT
-    prev = previous_kv(index, key, main) if with_prev else None
-    if rev & TOMBSTONE:
-        return Change(True, key, frame(encode_deleted(key, main)), prev, False)
-    framed = frame(body)
-    return Change(False, key, framed, prev, create_of(framed) == main)
+def _begin_revision(found: list[tuple[int, list[Change]]], main: int, limit: int) -> bool:
+    """Make ``main`` the last revision in ``found``. Return False if that would exceed ``limit`` revisions."""
+    if not found or found[-1][0] != main:
+        if len(found) == limit:
+            return False
+        found.append((main, []))
+    return True
 
 
-def previous_kv(index: Index, key: bytes, main: int) -> bytes | None:
-    """Return the encoded KeyValue that ``key`` had just before revision ``main``.
+def _is_stored(index: Index, rev: int) -> bool:
+    # If the compact revision changed a key twice, the history lists both changes, but the compaction removes the first.
+    return rev >> MAIN_SHIFT > index.compact_revision or index.backend.get(Bucket.KEY, to_key(rev)) is not None
 
-    The result is a length-delimited protobuf field (key_value_codec.py). Return None if the key did not exist at
-    revision ``main - 1``, or if that revision is compacted.
+
+def _previous_revision(index: Index, key: bytes, rev: int) -> int:
+    """Return the packed revision of the value that ``key`` had before the transaction of its change ``rev``.
+
+    Return 0 if the key did not exist before that transaction, or if the preceding revision is compacted.
     """
-    if main - 1 < index.compact_revision:
-        return None
-    rev = index.live.revision_of(key)
-    if 0 < rev < packed_after(main - 1):
-        return index.live.get(key)
-    rev = index.history.revision_at(key, main - 1)
-    return index.fetch(rev) if rev else None
+    before = (rev >> MAIN_SHIFT) - 1
+    return 0 if before < index.compact_revision else index.history.revision_at(key, before)

@@ -112,7 +112,13 @@ class HistoryScan:
         try:
             max_changes = max(revision_limit, SLICE_CHANGES)
             history, sub = store.changes_in_parts(
-                self._cursor, end, revision_limit, with_prev=self._with_prev, sub=self._sub, max_changes=max_changes
+                self._cursor,
+                end,
+                revision_limit,
+                with_prev=self._with_prev,
+                sub=self._sub,
+                max_changes=max_changes,
+                select=self._group.select,
             )
         except DamagedState as error:
             self._cancel_unreadable(error)
@@ -207,13 +213,13 @@ class HistoryScan:
         wanted: dict[Watcher, list[SharedEvent]] = {}
         watching = self._group.watchers_of
         for change in changes:
-            sets = watching(change.key)
-            if sets:
-                event = SharedEvent(change)
-                for watcher_set in sets:
-                    for watcher in watcher_set:
-                        if revision >= watcher.next_revision:
-                            wanted.setdefault(watcher, []).append(event)
+            event = SharedEvent(change)
+            for watcher_set in watching(change.key):
+                for watcher in watcher_set:
+                    if watcher in wanted:
+                        wanted[watcher].append(event)
+                    elif revision >= watcher.next_revision:
+                        wanted[watcher] = [event]
         return wanted
 
     def _add(self, watcher: Watcher, revision: int, events: list[bytes]) -> None:

@@ -14,6 +14,7 @@ from typing import Final, Protocol
 from pyetcd.errors import EtcdError
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.range_types import Change
+from pyetcd.state.mvcc.watch_history import KeyFilter
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.watcher import FailureCallback, ResponseStream, Watcher, WatcherState
 from pyetcd.state.watch.watcher_group import WatcherGroup
@@ -29,7 +30,15 @@ class WatchedStore(Protocol):
     compact_revision: int
 
     def changes_in_parts(
-        self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, max_changes: int
+        self,
+        start: int,
+        end: int,
+        limit_revisions: int,
+        *,
+        with_prev: bool,
+        sub: int,
+        max_changes: int,
+        select: KeyFilter,
     ) -> tuple[list[tuple[int, list[Change]]], int]:
         """Return the changes in the revision range [start, end), stopping inside a revision if necessary.
 
@@ -41,6 +50,8 @@ class WatchedStore(Protocol):
             start: The first revision to read, which must not be before the compact revision.
             limit_revisions: The maximum number of revisions to return.
             max_changes: The maximum number of changes to return.
+            select: A filter for the keys. Revisions without a selected key are omitted, except that a long search
+                can end with an incomplete revision that has no changes.
         """
 
 

@@ -214,6 +214,13 @@ class WatcherGroup:
             sets += [interval.watchers for interval in self.intervals.covering(key)]
         return sets
 
+    def select(self, keys: list[bytes]) -> list[int]:
+        """Return the list indexes of the ``keys`` that have a watcher."""
+        exact, intervals = self.keys, self.intervals
+        if not intervals.bounds:
+            return [i for i, key in enumerate(keys) if key in exact]
+        return [i for i, key in enumerate(keys) if key in exact or intervals.covering(key)]
+
     def __len__(self) -> int:
         return self._size
 

@@ -53,7 +53,7 @@ def test_stripping_the_value_from_a_record_keeps_the_lease_id_only_on_request(
     framed = key_value_codec.frame(encode_kv(key, create, mod, version, value, lease))
     for keep in (False, True):
         short = encode_kv(key, create, mod, version, b"", lease if keep else 0)
-        assert key_value_codec.without_value(framed, keep_lease=keep) == key_value_codec.frame(short)
+        assert key_value_codec.without_values([framed], keep_lease=keep) == [key_value_codec.frame(short)]
 
 
 @given(key=keys, mod=numbers)
