@@ -17,6 +17,9 @@ from pyetcd.installation import NEWEST_ROCKSDB_PYTHON
 
 ROOT = Path(__file__).resolve().parent.parent
 TOOLS_DIRECTORY = ROOT / ".peers" / "bin"
+IS_TOO_NEW_FOR_ROCKSDB = sys.version_info[:2] > NEWEST_ROCKSDB_PYTHON
+NO_ROCKSDB = "rocksdict is not available for this Python version"
+needs_rocksdb = pytest.mark.skipif(IS_TOO_NEW_FOR_ROCKSDB, reason=NO_ROCKSDB)
 
 
 def are_tools_required() -> bool:
@@ -42,8 +45,8 @@ def require_raft_extension() -> None:
 
 def require_in_process_cluster() -> None:
     """Require what EtcdCluster needs: the Raft extension, and a Python version that rocksdict supports."""
-    if sys.version_info[:2] > NEWEST_ROCKSDB_PYTHON:
-        pytest.skip("rocksdict is not available for this Python version", allow_module_level=True)
+    if IS_TOO_NEW_FOR_ROCKSDB:
+        pytest.skip(NO_ROCKSDB, allow_module_level=True)
     require_raft_extension()
 
 

@@ -17,6 +17,7 @@ import pyetcd
 from pyetcd import client as library
 from pyetcd.client import AsyncClient, AsyncObservation, Client, ClientClosed, EmptyKey, Observation
 from pyetcd.launch.etcd_process import EtcdProcess
+from tests.servers import command_under_test
 
 PACKAGE_DIRECTORY = str(Path(pyetcd.__file__).parent)
 ODD: Sequence[object] = (
@@ -91,7 +92,7 @@ async def consume_async(result: object) -> None:
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdProcess]:
-    with EtcdProcess(folder=tmp_path_factory.mktemp("arguments")) as one:
+    with EtcdProcess(command_under_test(), tmp_path_factory.mktemp("arguments")) as one:
         yield one
 
 

@@ -20,7 +20,7 @@ from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd, EtcdCluster, EtcdProcess
 from pyetcd.testing.existing_server import ExistingEtcd
 from tests.servers import command_under_test
-from tests.upstream_tools import require_in_process_cluster
+from tests.upstream_tools import needs_rocksdb, require_in_process_cluster
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 
@@ -54,7 +54,7 @@ def refuses(port: int) -> bool:
     return False
 
 
-@pytest.mark.parametrize("where", ["memory", "disk"])
+@pytest.mark.parametrize("where", ["memory", pytest.param("disk", marks=needs_rocksdb)])
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
 def test_server_can_be_restarted_on_its_port_while_a_forked_child_is_alive(
     tmp_path: Path, where: str, loop: str, monkeypatch: pytest.MonkeyPatch

@@ -19,6 +19,7 @@ from pyetcd.client import put as put_in_txn
 from pyetcd.errors import ConfigError, TooManyOps, UserEmpty
 from pyetcd.testing import Etcd, NotReady
 from tests.testing.raw_http import ask
+from tests.upstream_tools import needs_rocksdb
 
 
 def put(etcd: Etcd, key: str, value: str) -> int:
@@ -30,7 +31,7 @@ def get(etcd: Etcd, key: str) -> str | None:
     return item and item.text
 
 
-@pytest.mark.parametrize("where", ["memory", "disk"])
+@pytest.mark.parametrize("where", ["memory", pytest.param("disk", marks=needs_rocksdb)])
 def test_data_survives_a_restart(tmp_path: Path, where: str) -> None:
     with Etcd(tmp_path / "data" if where == "disk" else None) as etcd:
         endpoint = etcd.endpoint
