@@ -158,5 +158,6 @@ class RocksReader:
 def _bounded_options(high: bytes) -> ReadOptions:
     options = ReadOptions()
     options.set_iterate_upper_bound(high)
-    options.fill_cache(False)  # A scan reads each block once, and would only evict blocks that other reads need.
+    # A scan reads each block once, so caching would only evict blocks that other reads need.
+    options.fill_cache(False)  # type: ignore[call-arg]  # The type stub omits the argument.
     return options
