@@ -19,6 +19,7 @@ from functools import partial
 from typing import Any
 
 import grpc
+from pyetcd.log_interface import NO_LOG
 from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient, error_message
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, Log
@@ -58,14 +59,6 @@ FENCE_SECONDS = 1.0  # interval for removing the fence of an aborted cutover
 SYNC_SAVE_SECONDS = 30.0  # interval for saving when the mirror was last in sync
 SHUTDOWN_SECONDS = 14.0  # less than the shutdown timeout of the process
 WHILE_FOLLOWING = frozenset((State.FOLLOWING,))
-
-
-class _DiscardedLog:
-    """A log that writes nothing."""
-
-    def info(self, text: str, /, **fields: Any) -> None: ...
-
-    warn = error = info
 
 
 class Migration:
@@ -173,7 +166,7 @@ class Migration:
         Any running cutover or rollback is aborted first, which can take up to SHUTDOWN_SECONDS.
         """
         self._lock.shut_down(self.source, SHUTDOWN_SECONDS)
-        self.errors.log = _DiscardedLog()  # work that is still in progress fails only because the member stops
+        self.errors.log = NO_LOG  # work that is still in progress fails only because the member stops
         for task in self._tasks:
             task.stop()
         if self.verification is not None:
@@ -341,7 +334,7 @@ class Migration:
         """Force a cutover to pyetcd after the source cluster has been lost, and return the cutover report."""
         # Silence the error tracker. The cutover ends the errors of the background tasks that need the source, and the
         # tracker would log that as a recovery although the source is still lost.
-        log, self.errors.log = self.errors.log, _DiscardedLog()
+        log, self.errors.log = self.errors.log, NO_LOG
         try:
             return self.coordinator.forced_cutover(options)
         except Exception:

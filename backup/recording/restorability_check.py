@@ -82,6 +82,8 @@ class RestorabilityChecker:
     def verify_files(self) -> None:
         """Verify the checksums of the files that are needed to restore the newest revision.
 
+        The first call skips the snapshot, which the session verifies at startup.
+
         This method does not raise an error for a corrupt file. The next call to ``check_listing`` reports that file.
 
         Raises BackupError if the archive cannot be opened, and OSError if a file cannot be read.
@@ -89,7 +91,7 @@ class RestorabilityChecker:
         archive = Archive(self._storage)
         timeline, revision = archive.catalog.newest_position
         if plan := next(archive.catalog.plans(revision, timeline), None):
-            snapshots = [plan.base] * self._has_verified  # The session verifies its snapshot at startup.
+            snapshots = [plan.base] * self._has_verified
             files: Iterable[BaseSnapshot | ChangeFile] = [*snapshots, *filter(plan.needs, plan.changes)]
             for file in files:
                 try:

@@ -66,15 +66,6 @@ def find_unrelated_file(names: Collection[str], metadata_file: str) -> str:
     return "" if metadata_file in names else min(set(names) - {LOCK, f"{INCOMING}-{metadata_file}"}, default="")
 
 
-def read_cluster_id(storage: Storage) -> int | None:
-    """Return the ID of the archive's cluster, or None for an empty location.
-
-    Raises the same errors as ``read_metadata``.
-    """
-    metadata = read_metadata(storage)
-    return metadata.cluster_id if metadata else None
-
-
 def _parse_metadata(data: bytes, where: str) -> ArchiveMetadata:
     try:
         if (version := int(json.loads(data)["format"])) not in (PLAIN, ENCRYPTED):

@@ -22,7 +22,6 @@ from pyetcd.server.datadir.classify import classify_directory, missing_wal_messa
 from pyetcd.server.disk_storage import DiskStorage, Storage
 from pyetcd.server.joining.discovery import with_discovered_cluster
 from pyetcd.server.joining.dns_and_peer_lookups import ConcurrentResolver
-from pyetcd.server.memory_storage import MemoryStorage
 from pyetcd.server.peers.raft_engine_selection import bootstrap_engine, load_engine
 from pyetcd.server.startup_log import starting_fields
 from pyetcd.server.twisted_event_loop import ServerLoop
@@ -167,18 +166,6 @@ def _open_wal(
         raise
     log.info("kvstore restored", current_rev=state.store.revision)
     return state._replace(members_at_join=members_at_join)
-
-
-def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState:
-    """Return the state of a new member that keeps all data in memory.
-
-    Raises ConfigError if --initial-cluster is invalid, or if it lists several members and the native Raft extension is
-    missing or out of date.
-    """
-    own_id, cluster_id, members = initial_members(config)
-    storage = MemoryStorage(loop.soon)
-    init_auth_revision(storage.backend)
-    return load_state(config, own_id, cluster_id, storage, bootstrap_engine(config, own_id, members), is_new=True)
 
 
 def _create(

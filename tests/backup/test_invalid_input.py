@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.errors import ArchiveInUse, ArchiveMismatch
-from pyetcd.backup.storage.archive_metadata import lock_archive, read_cluster_id
+from pyetcd.backup.storage.archive_metadata import lock_archive, read_metadata
 from pyetcd.backup.storage.directory import DirectoryStorage
 
 from pyetcd.cli.main import main
@@ -49,7 +49,7 @@ def test_archive_can_be_created_at_the_root_of_an_empty_file_system(tmp_path: Pa
     """The root of such a file system contains only the lost+found directory."""
     (tmp_path / "lost+found").mkdir()
     with lock_archive(DirectoryStorage(tmp_path), CLUSTER):
-        assert read_cluster_id(DirectoryStorage(tmp_path)) == CLUSTER
+        assert read_metadata(DirectoryStorage(tmp_path)).cluster_id == CLUSTER
 
 
 def test_archive_of_another_cluster_is_rejected(archive: Path) -> None:

@@ -21,8 +21,9 @@ from twisted.internet.threads import deferToThreadPool
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.server.bootstrap import new_in_memory, open_member
+from pyetcd.server.bootstrap import open_member
 from pyetcd.server.server import Server, build
+from pyetcd.testing.memory_storage import MemoryDisk
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from tests.transport.net.on_reactor import run
 
@@ -40,7 +41,7 @@ def new_server(reactor: LoopReactor, folder: str, name: str, *more: str) -> Serv
         *more,
     ]
     config, log = load_config(["test"], parse_command_line(flags), {}, SILENT)
-    load = new_in_memory if folder == "memory" else open_member
+    load = MemoryDisk().load if folder == "memory" else open_member
     return build(config, log, reactor, crash=crash, load=load)
 
 

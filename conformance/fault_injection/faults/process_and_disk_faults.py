@@ -90,8 +90,8 @@ def defragment(target: FaultTarget) -> None:
 def kill_in_defragmentation(target: FaultTarget) -> None:
     """Kill the target member during or just after a defragmentation, and then restart the member.
 
-    The function starts the defragmentation, and waits until the member's data files are modified. The member is killed
-    up to 0.1 seconds later.
+    The function starts the defragmentation, and waits until it ends or the file names in the data directory change.
+    The member is killed up to 0.1 seconds later.
     """
     before, work = _files(target.node), send_in_background(target.node.defragment)
     while work.is_alive() and _files(target.node) == before:

@@ -23,7 +23,6 @@ PEER_FLAGS = frozenset(
         "peer-skip-client-san-verification",
     )
 )  # fmt: skip
-COMMON_FLAGS = frozenset(("cipher-suites", "tls-min-version", "tls-max-version"))
 
 
 def client_tls(settings: Settings) -> TLSInfo:

@@ -6,7 +6,6 @@ is either a snapshot of the source, or keys that were read from the source.
 
 from __future__ import annotations
 
-import hashlib
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -28,6 +27,7 @@ from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_key, pack, to_key
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader
+from pyetcd.storage.bbolt.snapshot_file import with_digest
 from pyetcd.storage.bbolt.writer import BboltImage
 
 RECENT_CHANGES = 8  # the number of recent changes that identify this history
@@ -157,9 +157,5 @@ def write_snapshot(path: Path, rows: Callable[[str], Iterator[Row]]) -> None:
     """Write a snapshot file followed by its SHA-256 digest, as etcd's tools do."""
     image = BboltImage(Bucket, rows)
     deque(image.measure(), 0)
-    digest = hashlib.sha256()
     with naming(path), open(path, "wb") as file:
-        for piece in image.pages():
-            digest.update(piece)
-            file.write(piece)
-        file.write(digest.digest())
+        file.writelines(with_digest(image.pages()))

@@ -6,7 +6,6 @@ to disk. A slow or full disk therefore ends the recording, but does not delay an
 
 from __future__ import annotations
 
-import hashlib
 import threading
 from collections.abc import Callable, Iterator
 from errno import ECANCELED
@@ -23,6 +22,7 @@ from pyetcd.server.traffic_capture.free_space_check import ALMOST_FULL, FreeSpac
 from pyetcd.server.traffic_capture.interceptor import CaptureInterceptor
 from pyetcd.server.traffic_capture.store_change_recorder import ChangeFeed
 from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.storage.bbolt.snapshot_file import with_digest
 from pyetcd.storage.bbolt.writer import BboltImage
 from pyetcd.traffic_recording.block_encoder import CallLog
 from pyetcd.traffic_recording.records import NO_STATUS, Origin, RecordingError
@@ -202,15 +202,14 @@ class Recorder:
             raise RecordingError(ALMOST_FULL)
         for _ in image.measure():
             self._check_not_canceled()
-        digest, chunk = hashlib.sha256(), bytearray()
-        for page in image.pages():
+        chunk = bytearray()
+        for page in with_digest(image.pages()):
             self._check_not_canceled()
-            digest.update(page)
-            chunk += page
             if len(chunk) >= SNAPSHOT_CHUNK_BYTES:
                 yield bytes(chunk)
                 chunk.clear()
-        yield bytes(chunk) + digest.digest()
+            chunk += page
+        yield bytes(chunk)
 
     def _check_not_canceled(self) -> None:
         if self._is_canceled:

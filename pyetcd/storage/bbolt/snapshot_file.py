@@ -1,4 +1,4 @@
-"""Inspects a snapshot file, which is a bbolt database that is usually followed by its SHA-256 digest.
+"""The format of a snapshot file, which is a bbolt database that is usually followed by its SHA-256 digest.
 
 See docs/protocol/files.md#snapshots-for-clients.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import chain
 from typing import Final
@@ -35,6 +36,15 @@ class SnapshotStatus:
     total_keys: int
     total_size: int
     version: str
+
+
+def with_digest(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the pieces of a bbolt database, and then the SHA-256 digest that completes a snapshot file."""
+    digest = hashlib.sha256()
+    for piece in pieces:
+        digest.update(piece)
+        yield piece
+    yield digest.digest()
 
 
 def has_digest(path: str) -> bool:

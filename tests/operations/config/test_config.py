@@ -15,7 +15,7 @@ from pyetcd.operations.config.default_host import with_default_host
 from pyetcd.operations.config.feature_gates import DEFAULTS, parse_gates, stages
 from pyetcd.operations.config.flags import FLAGS, Support
 from pyetcd.operations.config.raw_flag_values import Settings
-from pyetcd.operations.config.tls_flags import CLIENT_FLAGS, COMMON_FLAGS, PEER_FLAGS
+from pyetcd.operations.config.tls_flags import CLIENT_FLAGS, PEER_FLAGS
 from pyetcd.operations.config.urls import parse_url, parse_urls, split_host_port
 from pyetcd.server.bootstrap import minimum_ttl
 
@@ -75,7 +75,8 @@ def test_flag_is_marked_as_supported_if_and_only_if_the_server_reads_it() -> Non
     """
     read = set(Config._fields) & set(fields_read())
     assert read == set(Config._fields)
-    elsewhere = {"logger", "config-file", "version"} | CLIENT_FLAGS | PEER_FLAGS | COMMON_FLAGS | LOGGING_FLAGS
+    elsewhere = {"logger", "config-file", "version"} | CLIENT_FLAGS | PEER_FLAGS | LOGGING_FLAGS
+    elsewhere |= {"cipher-suites", "tls-min-version", "tls-max-version"}
     served = {flag.field for name, flag in FLAGS.items() if flag.support is Support.SERVED and name not in elsewhere}
     assert served == read - {"client_tls", "peer_tls", "is_snapshot_count_set"}
 

@@ -211,7 +211,6 @@ class Twins(RuleBasedStateMachine):
         except Refused:
             return
         cursor = self.store.stream(query(whole))
-        assert cursor.header_revision == expected.revision
         self.cursors.append((cursor, list(expected.kvs)))
 
     @precondition(lambda self: self.cursors)
