@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from pyetcd.launch.polling import poll
 from pyetcd.launch.temporary_process import start_process
 
 STOP_SECONDS = 40.0
@@ -26,10 +27,8 @@ def wait_until(condition: Callable[[], bool], what: str, timeout: float, interva
     Raises ScenarioFailed after ``timeout`` seconds. ``what`` describes the condition in the error message.
     """
     started_at = time.monotonic()
-    while not condition():
-        if time.monotonic() - started_at > timeout:
-            raise ScenarioFailed(f"timed out after {timeout:.0f} s waiting for this condition: {what}")
-        time.sleep(interval)
+    if not poll(condition, timeout, interval):
+        raise ScenarioFailed(f"timed out after {timeout:.0f} s waiting for this condition: {what}")
     return time.monotonic() - started_at
 
 

@@ -13,6 +13,7 @@ from contextlib import suppress
 import grpc
 from google.protobuf.message import Message
 from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.launch.polling import poll
 from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc
 
@@ -235,8 +236,5 @@ def _member_number(client: str) -> int:
 
 
 def _eventually(condition: Callable[[], bool], problem: str) -> None:
-    end = time.monotonic() + AGREE_SECONDS
-    while not condition():
-        if time.monotonic() > end:
-            raise NotReady(problem)
-        time.sleep(POLL_SECONDS)
+    if not poll(condition, AGREE_SECONDS, POLL_SECONDS):
+        raise NotReady(problem)

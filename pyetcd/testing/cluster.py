@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from typing import Self
 
+from pyetcd.launch.polling import poll
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import READY_SECONDS, NotReady
 from pyetcd.launch.temp_directory import TemporaryFolder
@@ -82,12 +82,13 @@ class EtcdCluster(AnyEtcd):
         Raises:
             NotReady: If no leader is elected within 30 seconds, for example because there is no quorum.
         """
-        deadline = time.monotonic() + READY_SECONDS
-        while time.monotonic() < deadline:
+
+        def find_leader() -> Etcd | None:
             leader = max(self.members, key=lambda member: member.leading_term)
-            if leader.leading_term:
-                return leader
-            time.sleep(POLL_SECONDS)
+            return leader if leader.leading_term else None
+
+        if leader := poll(find_leader, READY_SECONDS, POLL_SECONDS):
+            return leader
         raise NotReady(
             f"no leader was elected within {READY_SECONDS:g} s. Check that a quorum of the members is running"
         )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import subprocess
-import time
 from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
@@ -16,6 +15,7 @@ from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.storage.location import ArchiveLocation
 
 from pyetcd.launch.etcd_process import PYETCD
+from pyetcd.launch.polling import poll
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import Program
 
@@ -94,14 +94,12 @@ class BackupProcess(Program):
 
     def wait_for(self, revision: int) -> None:
         """Wait until the archive contains a revision."""
-        deadline = time.monotonic() + PATIENCE
-        while self.last_revision() < revision:
-            assert time.monotonic() < deadline, f"revision {revision} did not reach the archive: {self.log_text()}"
-            time.sleep(0.2)
+        assert poll(lambda: self.last_revision() >= revision, PATIENCE, 0.2), (
+            f"revision {revision} did not reach the archive: {self.log_text()}"
+        )
 
     def wait_until(self, moment: float) -> None:
         """Wait until the latest restorable time is after a given Unix time, in seconds."""
-        deadline = time.monotonic() + PATIENCE
-        while datetime.fromisoformat(as_dict(self.read())["safe_until"]).timestamp() <= moment:
-            assert time.monotonic() < deadline, f"the latest restorable time did not advance: {self.log_text()}"
-            time.sleep(0.2)
+        assert poll(
+            lambda: datetime.fromisoformat(as_dict(self.read())["safe_until"]).timestamp() > moment, PATIENCE, 0.2
+        ), f"the latest restorable time did not advance: {self.log_text()}"

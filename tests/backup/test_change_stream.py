@@ -21,6 +21,7 @@ from pyetcd.remote_cluster.change_stream import ChangeStream, WatchCompacted
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from tests.backup.archiver import BackupProcess, contents
 from tests.backup.load import delete, put
+from tests.clusters.cluster import eventually
 from tests.migrate.workload import KV, Client
 from tests.upstream_tools import require_tool
 
@@ -101,19 +102,12 @@ def changes_in(draft: ChangeBuffer) -> Sequence[Event]:
     return rpc.WatchResponse.FromString(found[1].changes).events
 
 
-def wait_for(is_true: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
-    while not is_true():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
-
-
 def test_backup_discards_a_watch_response_that_a_concurrent_compaction_may_have_truncated(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))
     watching = watch(Source(3, behind, Call(answer(compacted=3))))
-    wait_for(lambda: watching.fatal_error)
+    eventually(lambda: watching.fatal_error)
     assert isinstance(watching.fatal_error, WatchCompacted) and watching.buffer.last == 2
 
 
@@ -122,7 +116,7 @@ def test_backup_accepts_historical_watch_events_if_their_revisions_were_not_comp
 ) -> None:
     """A compaction can remove some events of a revision, so the backup checks for compactions first."""
     watching = watch(Source(2, Call(answer(event(2)), answer(event(3), event(4)))))
-    wait_for(lambda: watching.buffer.last == 4)
+    eventually(lambda: watching.buffer.last == 4)
 
 
 def test_revisions_that_are_split_across_watch_response_fragments_are_buffered_in_full(
@@ -134,7 +128,7 @@ def test_revisions_that_are_split_across_watch_response_fragments_are_buffered_i
         answer(event(3, b"c"), event(4), fragment=True),
     ]
     watching = watch(Source(0, Call(*parts, answer(event(4, b"z"), event(5)))))
-    wait_for(lambda: watching.buffer.last == 5)
+    eventually(lambda: watching.buffer.last == 5)
     events = changes_in(watching.buffer)
     assert [(each.kv.mod_revision, each.kv.key) for each in events] == [
         (2, b"k"), (3, b"a"), (3, b"b"), (3, b"c"), (4, b"k"), (4, b"z"), (5, b"k"),
@@ -147,7 +141,7 @@ def test_reconnect_in_the_middle_of_a_revision_duplicates_no_events(
     cut = Call(answer(event(2), event(3, b"a"), fragment=True))
     cut.is_cancelled = True  # simulates the server closing the stream
     watching = watch(Source(0, cut, Call(answer(event(2), event(3, b"a"), event(3, b"b")))))
-    wait_for(lambda: watching.buffer.last == 3)
+    eventually(lambda: watching.buffer.last == 3)
     assert len(changes_in(watching.buffer)) == 3
 
 

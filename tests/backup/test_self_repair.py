@@ -14,8 +14,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.datadir.state_at_revision import describe_snapshot
 from tests.backup.archiver import BackupProcess, backup, contents
 from tests.backup.restored_data import restore, values_in
-from tests.backup.shifted_clock import ShiftedClock
 from tests.migrate.workload import Client, until
+from tests.shifted_clock import ShiftedClock
 from tests.upstream_tools import require_tool
 
 pytestmark = pytest.mark.all

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
@@ -14,17 +13,11 @@ import pytest
 from pyetcd.client import AsyncClient, Client, LeaseLost, NotAcquired, NotHeld
 from pyetcd.client.aio.cancel_on_lock_loss import Body
 from pyetcd.launch.etcd_process import EtcdProcess
+from tests.clusters.cluster import eventually
 from tests.servers import etcdctl
 from tests.upstream_tools import require_tool
 
 TIMEOUT = 60
-
-
-def until(fact: Callable[[], object]) -> None:
-    end = time.monotonic() + TIMEOUT
-    while not fact():
-        assert time.monotonic() < end
-        time.sleep(0.01)
 
 
 def test_lock_is_acquired_again_in_each_with_block(client: Client) -> None:
@@ -89,9 +82,9 @@ def test_closing_a_lock_cancels_the_wait_of_other_threads(client: Client) -> Non
     lock = client.lock("jobs")
     with client.lock("jobs"), ThreadPoolExecutor(3) as pool:
         waiting = [pool.submit(lock.acquire) for _ in range(3)]
-        until(lambda: len(list(client.items("jobs/"))) == 2)
+        eventually(lambda: len(list(client.items("jobs/"))) == 2)
         lock.close()
-        until(lambda: all(each.done() for each in waiting))
+        eventually(lambda: all(each.done() for each in waiting))
         assert [each.result() for each in waiting] == [False] * 3
         assert len(list(client.items("jobs/"))) == 1
     assert lock.acquire(timeout=TIMEOUT)

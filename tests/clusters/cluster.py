@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, TypeVar
 
+from pyetcd.launch.polling import poll
 from tests.clusters.raw_requests import put_all
 from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, Server, command_under_test, etcdctl
 from tests.upstream_tools import require_tool
@@ -20,10 +20,8 @@ RELEASES = {"o": UPSTREAM_ETCD, "6": (f"{UPSTREAM_ETCD[0]}-3.6",), "5": (f"{UPST
 
 def eventually(condition: Callable[[], T], seconds: float = 60) -> T:
     """Call the function until it returns a true value, and return that value. Fail after ``seconds``."""
-    end = time.monotonic() + seconds
-    while not (answer := condition()):
-        assert time.monotonic() < end, f"{condition} still returned {answer!r} after {seconds} s"
-        time.sleep(0.1)
+    answer = poll(condition, seconds)
+    assert answer, f"{condition} still returned {answer!r} after {seconds} s"
     return answer
 
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +10,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.cluster import eventually
 from tests.servers import NotReady, Server, command_under_test
 
 VALUE, KEYS = 1 << 20, 40  # larger than a memtable, so that RocksDB flushes a table
@@ -47,14 +47,6 @@ def is_met(channel: grpc.Channel) -> bool:
     return False
 
 
-def wait_for(condition: Callable[[], Any]) -> Any:
-    give_up = time.monotonic() + 120
-    while not (found := condition()):
-        assert time.monotonic() < give_up
-        time.sleep(0.05)
-    return found
-
-
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[Server]:
     """Yield a server whose old values are all in a corrupt table."""
@@ -63,12 +55,12 @@ def server(tmp_path: Path) -> Iterator[Server]:
     with grpc.insecure_channel(server.endpoint) as channel:
         for number in range(KEYS):
             call(channel, KV + "Put", rpc.PutRequest(key=b"k", value=bytes((number,)) * VALUE))
-        table: Path = wait_for(lambda: whole_table(server))
+        table: Path = eventually(lambda: whole_table(server))
         with table.open("r+b") as file:
             for at in range(VALUE // 2, 20 * VALUE, VALUE):
                 file.seek(at)
                 file.write(b"damage")
-        wait_for(lambda: is_met(channel))
+        eventually(lambda: is_met(channel))
     yield server
     server.stop()
 

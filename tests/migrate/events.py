@@ -145,13 +145,13 @@ def compacted(life: MigrationLifecycle, _: Bystanders) -> None:
 
 def clock_jumps(life: MigrationLifecycle, _: Bystanders) -> None:
     """Move the clock forward by one day, and then back."""
-    life.clock.write_text(str(DAY))
+    life.clock.shift(DAY)
     if life.state == "copying":
         life.mirror.kill()
         life.start_again()
         life.state = "following"
     life.check(life.state)
-    life.clock.write_text("0")
+    life.clock.shift(0)
 
 
 def repeat_command(life: MigrationLifecycle, _: Bystanders) -> None:

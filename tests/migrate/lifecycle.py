@@ -27,8 +27,8 @@ from tests.migrate.small_disk import SmallDisk
 from tests.migrate.workload import Client, until
 from tests.migrate.write_ledger import Ledger
 from tests.servers import NotReady, Server, command_under_test
+from tests.shifted_clock import ShiftedClock
 
-CLOCK = Path(__file__).parent / "clock"
 DISK_MEGABYTES = 500  # two 61 MB WAL segments during a new copy, plus the free space that a restart requires
 TOO_SMALL = 1_000_000  # a file size limit in bytes, which is too small for a WAL segment
 RELAXED_LIMITS = {"max_pause": 600.0, "max_lag": 100_000, "max_lag_seconds": 600.0}
@@ -70,7 +70,7 @@ class MigrationLifecycle:
         self.folder = folder
         self.disk = SmallDisk(folder / "disk", DISK_MEGABYTES, or_folder=True)
         self.data_dir = self.disk.path / "data"
-        self.clock = folder / "clock"
+        self.clock = ShiftedClock(folder / "clock")
         self.state = ""
         self.source = self.mirror = Server(command_under_test(), folder)  # placeholders
         self.switch: Future[Any] | None = None  # the cutover in progress
@@ -122,7 +122,7 @@ class MigrationLifecycle:
             write_sample_data(self.there, "source", keys=20)
             self.people = people(self.there)
             self.proxy = self._proxies.enter_context(closing(Proxy(self.source.endpoint)))
-        self.clock.write_text("0")
+        self.clock.shift(0)
         self.mirror = self.command()
         self.ledger = Ledger({"source": self.source.endpoint, "mirror": self.mirror.endpoint})
         self.ledger.acknowledged[b"/source/held"] = b"1"  # exists for as long as its lease does
@@ -131,7 +131,7 @@ class MigrationLifecycle:
         """Return an unstarted ``migrate start`` process on the data directory. ``source`` overrides --from."""
         mirror = Mirror([source or self.proxy.endpoint], self.folder / "member")
         mirror.data_dir = self.data_dir
-        mirror.environment = {"PYTHONPATH": str(CLOCK), "WRONG_CLOCK": str(self.clock)}
+        mirror.environment = dict(self.clock.environment)
         return mirror
 
     def _start_endless_copy(self) -> None:

@@ -10,6 +10,7 @@ from typing import Any
 
 import grpc
 
+from pyetcd.launch.polling import poll
 from pyetcd.pb import rpc_pb2 as rpc
 
 KV = "/etcdserverpb.KV/"
@@ -247,18 +248,11 @@ class Watcher(threading.Thread):
 
     def finish(self, upto: int, seconds: float = 120.0) -> list[Event]:
         """Wait for all events up to a revision, stop watching, and return those events."""
-        deadline = time.monotonic() + seconds
-        while self.next <= upto and time.monotonic() < deadline and not self.problem:
-            time.sleep(0.02)
+        until(lambda: self.next > upto or self.problem, seconds)
         self.end()
         return [event for event in self.events if event[0] <= upto]
 
 
 def until(condition: Any, seconds: float = 120.0) -> bool:
     """Poll a condition, and return whether it became true within ``seconds``."""
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.02)
-    return True
+    return bool(poll(condition, seconds, 0.02))

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-import time
 from pathlib import Path
 
 from pyetcd.consensus.raft import SingleNodeEngine, bootstrap_entries
+from pyetcd.launch.polling import poll
 from pyetcd.pb import metadata_pb2, raft_internal_pb2
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.storage.wal_reader import list_segments, read_wal
@@ -61,9 +61,7 @@ def test_etcd_starts_on_a_pyetcd_wal_and_pyetcd_reads_the_entries_that_etcd_appe
     with open(tmp_path / "etcd.log", "wb") as output:
         server = subprocess.Popen(command, stdout=output, stderr=output)
     try:
-        until = time.monotonic() + 120
-        while "k0000" not in ask(port, "get", "k0000") and time.monotonic() < until and server.poll() is None:
-            time.sleep(0.2)
+        poll(lambda: "k0000" in ask(port, "get", "k0000") or server.poll() is not None, 120, 0.2)
         listed = ask(port, "get", "k", "--prefix", "--keys-only").split()
         assert listed == [f"k{number:04}" for number in range(KEYS)], (tmp_path / "etcd.log").read_text()
         assert "v7v7v7" in ask(port, "get", "k0007")

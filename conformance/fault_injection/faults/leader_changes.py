@@ -10,6 +10,7 @@ from functools import partial
 from itertools import islice
 
 import grpc
+from pyetcd.launch.polling import poll
 from pyetcd.pb import rpc_pb2
 
 from ..leases.checker import step_down_seconds
@@ -44,8 +45,12 @@ def refuse_leader_connections(target: FaultTarget) -> None:
     with ExitStack() as stack:
         for follower in followers:
             stack.enter_context(follower.machine.refused_by(leader.machine))
-        _poll(lambda: not leases.client.renew(leader, lease, timeout=0.3 * timeout), STEP_DOWN_TIMEOUTS * timeout)
-        _poll(lambda: leases.client.read(followers[0], lease) is False, EXPIRY_TIMEOUTS * timeout)
+        poll(
+            lambda: not leases.client.renew(leader, lease, timeout=0.3 * timeout),
+            STEP_DOWN_TIMEOUTS * timeout,
+            POLL_SECONDS,
+        )
+        poll(lambda: leases.client.read(followers[0], lease) is False, EXPIRY_TIMEOUTS * timeout, POLL_SECONDS)
 
 
 def pause_leader(target: FaultTarget) -> None:
@@ -82,7 +87,7 @@ def slow_first_commit(target: FaultTarget) -> None:
                 leader.put(b"ballast", BACKLOG_VALUE)
             for node in down:
                 node.kill()
-            _poll(lambda: _has_no_leader(leader), STEP_DOWN_TIMEOUTS * cluster.election_seconds)
+            poll(lambda: _has_no_leader(leader), STEP_DOWN_TIMEOUTS * cluster.election_seconds, POLL_SECONDS)
             _elect_over_slow_links(target, behind, [node for node in cluster.others(behind) if node not in down])
             leases.await_expiry(leader, [leases.grant_with_key(leader, SHORT_TTL)])
         finally:
@@ -161,10 +166,3 @@ def _bulk_watchers(node: Node) -> Iterator[None]:
     finally:
         requests.put(None)
         call.cancel()
-
-
-def _poll(condition: Callable[[], bool], seconds: float) -> None:
-    """Wait until ``condition`` returns true, or until ``seconds`` have passed."""
-    end = time.monotonic() + seconds
-    while not condition() and time.monotonic() < end:
-        time.sleep(POLL_SECONDS)

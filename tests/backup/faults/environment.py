@@ -17,7 +17,6 @@ from tests.backup.archiver import KEY, PATIENCE, BackupProcess
 from tests.backup.faults.certificates import RotatingCertificates
 from tests.backup.load import Load
 from tests.backup.programs import source_program
-from tests.backup.shifted_clock import ShiftedClock
 from tests.backup.storage.bad_gateway import BadGateway
 from tests.backup.storage.object_store import ObjectStore
 from tests.migrate.cluster_contents import Bystander, write_sample_data
@@ -25,6 +24,7 @@ from tests.migrate.proxy import Proxy
 from tests.migrate.source_clusters import three_member_cluster
 from tests.migrate.workload import Client
 from tests.servers import UPSTREAM_ETCD, Server
+from tests.shifted_clock import ShiftedClock
 
 PROGRAMS = ("pyetcd", "etcd", "etcd-3.6", "etcd-3.5", "etcd-3.4")
 UNRELATED_OBJECT = "changes_0001_000000000002_000000000003_20200101T000000.000Z_20200101T000001.000Z"

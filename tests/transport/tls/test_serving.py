@@ -6,7 +6,6 @@ import re
 import socket
 import ssl
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -16,6 +15,7 @@ import pytest
 from cryptography import x509
 
 from pyetcd.launch.certificates import Authority, CertKeyPair
+from pyetcd.launch.polling import poll
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.transport.tls.side_by_side import REJECTION_TIMEOUT, TLSServer, both
 
@@ -111,9 +111,8 @@ def test_client_certificate_without_an_allowed_hostname_is_rejected_and_logged_a
         for side, server in sides.items():
             assert let_in(server, authority.file, good)
             assert not let_in(server, authority.file, bad)
-            give_up = time.monotonic() + 60  # etcd closes the connection before it writes the log line
-            while not (lines := server.lines("rejected connection on client endpoint")) and time.monotonic() < give_up:
-                time.sleep(0.05)
+            # etcd closes the connection before it writes the log line
+            lines = poll(lambda: server.lines("rejected connection on client endpoint"), 60, 0.05)
             logged[side] = lines
     for lines in logged.values():
         for line in lines:
