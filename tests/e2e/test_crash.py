@@ -11,12 +11,12 @@ import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.raw_requests import KeyValueClient
 from tests.servers import NotReady, Server, command_under_test
 
 ROUNDS = 6
@@ -24,15 +24,8 @@ WRITERS = 4
 MEMBER_ID = 0xB71F75320DC06A6C  # the ID for http://127.0.0.1:2380 and the default cluster token
 
 
-class Client:
+class Client(KeyValueClient):
     """A client for unary requests that uses no etcd library."""
-
-    def __init__(self, endpoint: str) -> None:
-        self.channel = grpc.insecure_channel(endpoint)
-
-    def call(self, path: str, request: Any, kind: Any) -> Any:
-        send = self.channel.unary_unary("/etcdserverpb." + path)
-        return kind.FromString(send(request.SerializeToString(), timeout=60))
 
     def put_pair(self, name: str, number: int) -> int:
         value = b"%d" % number
@@ -40,11 +33,7 @@ class Client:
         return int(self.call("KV/Txn", rpc.TxnRequest(success=puts), rpc.TxnResponse).header.revision)
 
     def all(self, revision: int = 0) -> dict[bytes, bytes]:
-        request = rpc.RangeRequest(key=b"\0", range_end=b"\0", revision=revision)
-        return {kv.key: kv.value for kv in self.call("KV/Range", request, rpc.RangeResponse).kvs}
-
-    def close(self) -> None:
-        self.channel.close()
+        return {kv.key: kv.value for kv in self.get_all(revision).kvs}
 
 
 class Writer(threading.Thread):

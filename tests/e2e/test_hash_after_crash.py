@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import grpc
 import pytest
 
-from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.raw_requests import KeyValueClient
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test
 from tests.upstream_tools import require_tool
 
@@ -29,29 +28,15 @@ def servers(tmp_path: Path) -> Iterator[list[Server]]:
             server.kill()
 
 
-class Client:
-    """A client for the four RPCs that this test uses."""
+class Client(KeyValueClient):
+    """A client that writes a history and reads its hashes."""
 
     def __init__(self, server: Server) -> None:
-        self._channel = grpc.insecure_channel(server.endpoint)
-
-    def _call(self, method: str, request: Any, answer: Any) -> Any:
-        stub = self._channel.unary_unary(f"/etcdserverpb.{method}", type(request).SerializeToString, answer.FromString)
-        return stub(request, wait_for_ready=True, timeout=60)
-
-    def put(self, key: bytes, value: bytes) -> int:
-        return int(self._call("KV/Put", rpc.PutRequest(key=key, value=value), rpc.PutResponse).header.revision)
-
-    def delete(self, key: bytes) -> None:
-        self._call("KV/DeleteRange", rpc.DeleteRangeRequest(key=key), rpc.DeleteRangeResponse)
-
-    def compact(self, revision: int) -> None:
-        request = rpc.CompactionRequest(revision=revision, physical=True)
-        self._call("KV/Compact", request, rpc.CompactionResponse)
+        super().__init__(server.endpoint, wait_for_ready=True)
 
     def hash(self, revision: int) -> tuple[int, ...] | str:
         try:
-            found = self._call("Maintenance/HashKV", rpc.HashKVRequest(revision=revision), rpc.HashKVResponse)
+            found = self.hash_kv(revision)
         except grpc.RpcError as refused:
             return f"{refused.code()} {refused.details()}"
         return found.hash, found.compact_revision, found.hash_revision, found.header.revision

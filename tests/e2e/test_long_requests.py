@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from typing import Any, TypeVar
 
-import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.raw_requests import Connection
 from tests.servers import Server, command_under_test
 
 KEYS = 20_000
 OPERATIONS = 128
 ALIVE = 7
-
-Answer = TypeVar("Answer")
 
 
 @pytest.fixture(scope="module")
@@ -32,24 +29,11 @@ def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     server.stop()
 
 
-class Client:
-    """A client with its own connection and no limit on the message size."""
-
-    def __init__(self, server: Server) -> None:
-        unlimited = [("grpc.max_receive_message_length", -1), ("grpc.use_local_subchannel_pool", 1)]
-        self.channel = grpc.insecure_channel(server.endpoint, options=unlimited)
-
-    def begin(self, method: str, request: Any, kind: type[Answer]) -> Any:
-        """Start a request, and return a future for the response."""
-        call = self.channel.unary_unary(f"/etcdserverpb.{method}", type(request).SerializeToString, kind.FromString)  # type: ignore[attr-defined]
-        return call.future(request, timeout=300)
-
-    def call(self, method: str, request: Any, kind: type[Answer]) -> Answer:
-        answer: Answer = self.begin(method, request, kind).result()
-        return answer
+def connect(server: Server) -> Connection:
+    return Connection(server.endpoint, timeout=300)
 
 
-def fill(client: Client, lease: int) -> None:
+def fill(client: Connection, lease: int) -> None:
     """Attach KEYS keys to a lease."""
     client.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=lease, TTL=9000), rpc.LeaseGrantResponse)
     for first in range(0, KEYS, OPERATIONS):
@@ -63,7 +47,7 @@ def fill(client: Client, lease: int) -> None:
 @pytest.mark.all
 def test_renewals_are_served_while_large_lease_is_revoked(ours: Server) -> None:
     """Renewals are served between time slices. On a slow machine, a single attempt may observe none."""
-    busy, quiet = Client(ours), Client(ours)
+    busy, quiet = connect(ours), connect(ours)
     quiet.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=ALIVE, TTL=600), rpc.LeaseGrantResponse)
     quiet.call("KV/Put", rpc.PutRequest(key=b"alive", lease=ALIVE), rpc.PutResponse)
     renew = quiet.channel.stream_stream(
@@ -74,7 +58,7 @@ def test_renewals_are_served_while_large_lease_is_revoked(ours: Server) -> None:
     most = 0
     for lease in range(100, 110):
         fill(busy, lease)
-        revoked = busy.begin("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), rpc.LeaseRevokeResponse)
+        revoked = busy.start("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), rpc.LeaseRevokeResponse)
         answered = 0
         while not revoked.done():
             assert [reply.TTL for reply in renew(iter([rpc.LeaseKeepAliveRequest(ID=ALIVE)]))] == [600]
@@ -90,7 +74,7 @@ def test_renewals_are_served_while_large_lease_is_revoked(ours: Server) -> None:
 
 def test_watcher_receives_all_events_of_a_large_range_deletion_in_one_response_with_one_revision(ours: Server) -> None:
     """Both the response and the events contain the previous values."""
-    client = Client(ours)
+    client = connect(ours)
     fill(client, 200)
     watch = client.channel.stream_stream(
         "/etcdserverpb.Watch/Watch", rpc.WatchRequest.SerializeToString, rpc.WatchResponse.FromString
@@ -110,12 +94,12 @@ def test_watcher_receives_all_events_of_a_large_range_deletion_in_one_response_w
 
 def test_compaction_does_not_wait_for_canceled_reads(ours: Server) -> None:
     """A compaction keeps the data that running reads need. Here the clients cancel those reads at various points."""
-    client = Client(ours)
+    client = connect(ours)
     fill(client, 300)
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", sort_target=rpc.RangeRequest.VALUE, limit=KEYS)
     whole = client.call("KV/Range", everything, rpc.RangeResponse)
     for milliseconds in range(0, 40):
-        read = client.begin("KV/Range", everything, rpc.RangeResponse)
+        read = client.start("KV/Range", everything, rpc.RangeResponse)
         time.sleep(milliseconds / 1000)
         read.cancel()
     compaction = rpc.CompactionRequest(revision=whole.header.revision, physical=True)

@@ -17,6 +17,7 @@ import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import eventually
+from tests.clusters.raw_requests import Connection
 from tests.e2e.metrics_page import Page, scrape
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test
 from tests.upstream_tools import require_tool
@@ -33,18 +34,17 @@ NOSPACE, CORRUPT = 1, 2
 ACTIVATE, DEACTIVATE = 1, 2
 
 
-class Client:
+class Client(Connection):
     """A client whose requests may be rejected. ``learner`` is the ID of the added member."""
 
     def __init__(self, server: Server) -> None:
         self.server = server
-        self.channel = grpc.insecure_channel(server.endpoint)
+        super().__init__(server.endpoint, wait_for_ready=True)
         self.learner = 0
 
     def call(self, method: str, request: Any) -> bytes:
-        stub = self.channel.unary_unary(f"/etcdserverpb.{method}", type(request).SerializeToString, bytes)
         try:
-            return bytes(stub(request, wait_for_ready=True, timeout=60))
+            return super().call(method, request)
         except grpc.RpcError:
             return b""
 

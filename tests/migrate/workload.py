@@ -12,6 +12,7 @@ import grpc
 
 from pyetcd.launch.polling import poll
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.raw_requests import KeyValueClient
 
 KV = "/etcdserverpb.KV/"
 LEASE = "/etcdserverpb.Lease/"
@@ -23,74 +24,18 @@ PATIENCE = 60.0
 Event = tuple[int, int, bytes, bytes]  # (mod revision, type, key, value)
 
 
-class Client:
+class Client(KeyValueClient):
     """A minimal client for one endpoint at a time. ``move`` switches the endpoint, and ``credentials`` enables TLS."""
 
     def __init__(self, endpoint: str, token: str = "", credentials: grpc.ChannelCredentials | None = None) -> None:
-        self.credentials = credentials
+        options = [("grpc.initial_reconnect_backoff_ms", 100), ("grpc.min_reconnect_backoff_ms", 5000)]
+        super().__init__(endpoint, credentials=credentials, options=options)
         self.metadata = [("token", token)] if token else []
-        self.move(endpoint)
-
-    def move(self, endpoint: str) -> None:
-        options = [
-            ("grpc.enable_retries", 0),
-            ("grpc.use_local_subchannel_pool", 1),
-            ("grpc.max_receive_message_length", -1),
-        ]
-        options += [("grpc.initial_reconnect_backoff_ms", 100), ("grpc.min_reconnect_backoff_ms", 5000)]
-        self.endpoint = endpoint
-        if self.credentials is None:
-            self.channel = grpc.insecure_channel(endpoint, options)
-        else:
-            self.channel = grpc.secure_channel(endpoint, self.credentials, options)
-
-    def call(self, path: str, request: Any, answer: Any, timeout: float = PATIENCE) -> Any:
-        body = self.channel.unary_unary(path)(request.SerializeToString(), timeout=timeout, metadata=self.metadata)
-        return answer.FromString(body)
-
-    def put(self, key: bytes, value: bytes, lease: int = 0) -> int:
-        request = rpc.PutRequest(key=key, value=value, lease=lease)
-        return int(self.call(KV + "Put", request, rpc.PutResponse).header.revision)
-
-    def delete(self, key: bytes, end: bytes = b"") -> int:
-        request = rpc.DeleteRangeRequest(key=key, range_end=end)
-        return int(self.call(KV + "DeleteRange", request, rpc.DeleteRangeResponse).header.revision)
 
     def txn(self, puts: dict[bytes, bytes], deletes: list[bytes]) -> int:
         ops = [rpc.RequestOp(request_put=rpc.PutRequest(key=k, value=v)) for k, v in puts.items()]
         ops += [rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=k)) for k in deletes]
         return int(self.call(KV + "Txn", rpc.TxnRequest(success=ops), rpc.TxnResponse).header.revision)
-
-    def get_all(self, revision: int = 0) -> rpc.RangeResponse:
-        request = rpc.RangeRequest(key=b"\0", range_end=b"\0", revision=revision)
-        return self.call(KV + "Range", request, rpc.RangeResponse)
-
-    def revision(self) -> int:
-        return int(
-            self.call(KV + "Range", rpc.RangeRequest(key=b"x", count_only=True), rpc.RangeResponse).header.revision
-        )
-
-    def compact(self, revision: int) -> None:
-        self.call(KV + "Compact", rpc.CompactionRequest(revision=revision, physical=True), rpc.CompactionResponse)
-
-    def grant(self, ttl: int, lease: int = 0) -> int:
-        return int(self.call(LEASE + "LeaseGrant", rpc.LeaseGrantRequest(TTL=ttl, ID=lease), rpc.LeaseGrantResponse).ID)
-
-    def revoke(self, lease: int) -> None:
-        self.call(LEASE + "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), rpc.LeaseRevokeResponse)
-
-    def renew(self, lease: int) -> rpc.LeaseKeepAliveResponse:
-        request = rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString()
-        stream = self.channel.stream_stream(LEASE + "LeaseKeepAlive")(iter([request]), timeout=PATIENCE)
-        return rpc.LeaseKeepAliveResponse.FromString(next(stream))
-
-    def time_to_live(self, lease: int) -> rpc.LeaseTimeToLiveResponse:
-        request = rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)
-        return self.call(LEASE + "LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse)
-
-    def hash_kv(self, revision: int = 0) -> rpc.HashKVResponse:
-        request = rpc.HashKVRequest(revision=revision)
-        return self.call("/etcdserverpb.Maintenance/HashKV", request, rpc.HashKVResponse)
 
 
 class Writer(threading.Thread):

@@ -13,6 +13,7 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.storage.wal_reader import read_wal
+from tests.clusters.raw_requests import Connection
 from tests.servers import LOW_BCRYPT_COST, Server
 
 BATCH = 1000
@@ -21,32 +22,26 @@ FLAGS = (MORE_OPS, LOW_BCRYPT_COST)
 NOSPACE = 1
 
 
-class Client:
+class Client(Connection):
     """Sends requests by method name, such as ``KV/Range``, on one connection. ``user`` is also the password."""
 
     def __init__(self, server: Server, user: str = "") -> None:
-        self._channel = grpc.insecure_channel(server.endpoint, options=[("grpc.max_receive_message_length", -1)])
-        self._metadata: list[tuple[str, str]] = []
+        super().__init__(server.endpoint)
         if user:
             token = self("Auth/Authenticate", "AuthenticateRequest", name=user, password=user).token
-            self._metadata = [("token", token)]
+            self.metadata = [("token", token)]
 
     def __call__(self, method: str, request: str, **fields: Any) -> Any:
         answer = getattr(rpc, request.removesuffix("Request") + "Response")
-        call = self._channel.unary_unary(
-            f"/etcdserverpb.{method}",
-            request_serializer=lambda message: message.SerializeToString(),
-            response_deserializer=answer.FromString,
-        )
-        return call(getattr(rpc, request)(**fields), metadata=self._metadata, timeout=60)
+        return self.call(method, getattr(rpc, request)(**fields), answer)
 
     def save(self, path: Path) -> None:
         """Save a snapshot to a file."""
-        stream = self._channel.unary_stream(
+        stream = self.channel.unary_stream(
             "/etcdserverpb.Maintenance/Snapshot", response_deserializer=rpc.SnapshotResponse.FromString
         )
         with path.open("wb") as file:
-            for part in stream(b"", metadata=self._metadata):
+            for part in stream(b"", metadata=self.metadata):
                 file.write(part.blob)
 
     def put(self, key: str, value: str, lease: int = 0) -> None:
@@ -55,15 +50,6 @@ class Client:
     def get(self, key: str) -> str:
         (kv,) = self("KV/Range", "RangeRequest", key=key.encode()).kvs
         return str(kv.value.decode())
-
-    def close(self) -> None:
-        self._channel.close()
-
-    def __enter__(self) -> Client:
-        return self
-
-    def __exit__(self, *exc: object) -> None:
-        self.close()
 
 
 def fill(server: Server, keys: int, *, alarm: bool = False) -> None:

@@ -4,34 +4,22 @@ from __future__ import annotations
 
 import queue
 from collections.abc import Iterator
-from types import TracebackType
-from typing import Any, Self
+from typing import Any
 
 import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.raw_requests import Connection
 
 PATIENCE = 60
 HAS_LEADER = (("hasleader", "true"),)
-OPTIONS = (("grpc.enable_retries", 0), ("grpc.use_local_subchannel_pool", 1))  # channels never share a connection
 
 
-class Raw:
-    """A dedicated gRPC connection to a server."""
+class Raw(Connection):
+    """A connection whose requests return futures."""
 
     def __init__(self, endpoint: str) -> None:
-        self.channel = grpc.insecure_channel(endpoint, OPTIONS)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
-        self.channel.close()
-
-    def start(self, path: str, request: Any, answer: Any, metadata: Any = ()) -> Any:
-        """Send a request and return its future. An example of ``path`` is ``KV/Put``."""
-        call = self.channel.unary_unary(f"/etcdserverpb.{path}", type(request).SerializeToString, answer.FromString)
-        return call.future(request, timeout=PATIENCE, metadata=metadata, wait_for_ready=True)
+        super().__init__(endpoint, wait_for_ready=True)
 
     def put(self, key: str, value: str = "", *, lease: int = 0, metadata: Any = ()) -> Any:
         request = rpc.PutRequest(key=key.encode(), value=value.encode(), lease=lease)

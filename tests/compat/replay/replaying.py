@@ -16,6 +16,7 @@ from pyetcd.conformance.wire.client import Call
 
 from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.raw_requests import Connection
 from tests.upstream_tools import ROOT
 
 
@@ -35,13 +36,11 @@ def differing_fields(report: dict[str, Any]) -> set[str]:
     return {f"{each['rpc']} {each['field']}" for each in report["differences"]}
 
 
-class RawClient:
+class RawClient(Connection):
     """Sends requests by the short name of their RPC. A failed request raises grpc.RpcError."""
 
     def __init__(self, endpoint: str, user_agent: str = "test") -> None:
-        options = [("grpc.primary_user_agent", user_agent), ("grpc.use_local_subchannel_pool", 1)]
-        self.channel = grpc.insecure_channel(endpoint, options)
-        self.metadata: list[Any] = []
+        super().__init__(endpoint, options=[("grpc.primary_user_agent", user_agent)])
 
     def __call__(self, rpc_name: str, timeout: float = 60, **fields: Any) -> Any:
         method = RPCS[rpc_name]
@@ -62,9 +61,6 @@ class RawClient:
 
     def watch(self) -> WatchStream:
         return WatchStream(Call(self.channel, RPCS["Watch.Watch"], None, self.metadata, None, False))
-
-    def close(self) -> None:
-        self.channel.close()
 
 
 class WatchStream:

@@ -144,10 +144,10 @@ def test_model_matches_etcd_for_random_transactions(etcd: Etcd, seed: int) -> No
         except Refused as refusal:
             refused += 1
             with pytest.raises(grpc.RpcError) as caught:
-                etcd.call("KV", "Txn", message, rpc.TxnResponse)
+                etcd.call("KV/Txn", message, rpc.TxnResponse)
             assert caught.value.details() == refusal.text, message
             continue
-        answer = etcd.call("KV", "Txn", message, rpc.TxnResponse)
+        answer = etcd.call("KV/Txn", message, rpc.TxnResponse)
         answer.header.CopyFrom(rpc.ResponseHeader(revision=answer.header.revision))
         assert answer == expected, message
         if n % 100 == 99:

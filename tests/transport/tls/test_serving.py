@@ -8,6 +8,7 @@ import ssl
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import grpc
@@ -112,7 +113,7 @@ def test_client_certificate_without_an_allowed_hostname_is_rejected_and_logged_a
             assert let_in(server, authority.file, good)
             assert not let_in(server, authority.file, bad)
             # etcd closes the connection before it writes the log line
-            lines = poll(lambda: server.lines("rejected connection on client endpoint"), 60, 0.05)
+            lines = poll(partial(server.lines, "rejected connection on client endpoint"), 60, 0.05)
             logged[side] = lines
     for lines in logged.values():
         for line in lines:
