@@ -12,7 +12,7 @@ from functools import partial
 from itertools import pairwise
 from os import PathLike
 from pathlib import Path
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from pyetcd.launch.kube_apiserver import KubeAPIServer
 from pyetcd.launch.kube_controller_manager import KubeControllerManager
@@ -34,6 +34,9 @@ from pyetcd.testing.kubernetes.checkpoint import (
 from pyetcd.testing.kubernetes.late_writes import RemovedObjects
 from pyetcd.testing.kubernetes.manifests import apply_manifests, read_manifests
 from pyetcd.testing.kubernetes.resource_faults import ResourceFaults
+
+if TYPE_CHECKING:
+    from pyetcd.client import AsyncClient, Client
 
 ENVTEST_FLAGS = ("--allow-privileged=true", "--disable-admission-plugins=ServiceAccount")
 RESET_SECONDS, CHECKPOINT_SECONDS = 10.0, 30.0
@@ -154,6 +157,14 @@ class ControlPlane:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def client(self, prefix: str = "", timeout: float = 5.0) -> Client:
+        """Create an etcd client for the control plane's store. See ``Etcd.client``."""
+        return self.etcd.client(prefix, timeout)
+
+    def async_client(self, prefix: str = "", timeout: float = 5.0) -> AsyncClient:
+        """Create an asyncio etcd client for the control plane's store. See ``Etcd.async_client``."""
+        return self.etcd.async_client(prefix, timeout)
 
     def load(self, *paths: str | PathLike[str]) -> None:
         """Apply manifests, and wait until their custom resources are served. Call ``checkpoint`` to keep the objects.
