@@ -42,7 +42,7 @@ Servers that advertise the same URLs get the same member ID and cluster ID, rega
 """
 
 
-class EtcdProcess(Program):
+class SingleNodeProcess(Program):
     """A single-node server that runs as a subprocess on free ports of 127.0.0.1.
 
     The public subclass ``pyetcd.testing.EtcdProcess`` adds clients, and documents the arguments and attributes.
@@ -99,3 +99,7 @@ class EtcdProcess(Program):
             return {}
         finally:
             connection.close()
+
+
+EtcdProcess = SingleNodeProcess
+"""The name under which the tools, which must not depend on the client, import the class."""

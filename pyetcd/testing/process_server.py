@@ -1,10 +1,10 @@
 """A server subprocess with the preconfigured clients that all test servers offer."""
 
-from pyetcd.launch import etcd_process
+from pyetcd.launch.etcd_process import SingleNodeProcess
 from pyetcd.testing.base_server import ServerClients
 
 
-class EtcdProcess(etcd_process.EtcdProcess, ServerClients):
+class EtcdProcess(SingleNodeProcess, ServerClients):
     """A single-node server that runs as a subprocess on free ports of 127.0.0.1.
 
     The data is on disk and survives ``stop`` and ``kill``. For example:

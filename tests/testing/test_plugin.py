@@ -25,8 +25,7 @@ def test_server_starts_empty_and_stores_a_key(etcd):
 """
 KILL = """
 def test_{0}(etcd_process):
-    from pyetcd.client import Client
-    with Client(etcd_process.url) as client:
+    with etcd_process.client() as client:
         assert client.get("a") is None
         client.put("a", "1")
         etcd_process.kill()

@@ -6,7 +6,6 @@ reads it. The server pauses about every millisecond to do other work. Writes mad
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
@@ -16,6 +15,7 @@ from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.page import Row
+from pyetcd.storage.bbolt.snapshot_file import with_digest
 from pyetcd.storage.bbolt.writer import BboltImage
 
 if TYPE_CHECKING:
@@ -112,12 +112,9 @@ def messages(image: BboltImage, version: str) -> Iterator[bytes | None]:
             counted = 0
             yield None
     remaining = image.size
-    digest = hashlib.sha256()
-    for blob in blobs(image.pages()):
-        digest.update(blob)
-        remaining -= len(blob)
+    for blob in with_digest(blobs(image.pages())):
+        remaining = max(0, remaining - len(blob))  # the size excludes the digest
         yield response(blob, remaining, version)
-    yield response(digest.digest(), 0, version)
 
 
 def blobs(pieces: Iterator[bytes]) -> Iterator[bytes]:

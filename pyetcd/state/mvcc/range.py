@@ -335,17 +335,15 @@ class RangeStreamCursor:
 
     Attributes:
         revision: The revision that the cursor reads.
-        header_revision: The store's current revision at the time when the cursor was created.
     """
 
-    __slots__ = ("_end", "_index", "_keys_only", "_next", "header_revision", "revision")
+    __slots__ = ("_end", "_index", "_keys_only", "_next", "revision")
 
     def __init__(self, index: Index, q: Query) -> None:
         self._index = index
         self._next = q.key
         self._end = exclusive_end(q.key, q.end)
         self._keys_only = q.keys_only
-        self.header_revision = index.revision
         self.revision = index.resolve(q.revision, index.revision)
 
     def next(self, limit: int) -> tuple[list[bytes], bool]:

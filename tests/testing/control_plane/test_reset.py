@@ -15,6 +15,15 @@ ADMISSION = "admissionregistration.k8s.io/v1"
 RULES = [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}]
 
 
+@pytest.mark.asyncio
+async def test_clients_of_the_control_plane_read_its_store(plane):
+    key = "/registry/namespaces/default"
+    with plane.client() as client:
+        assert client.get(key)
+    async with plane.async_client() as client:
+        assert await client.get(key)
+
+
 def test_names_addresses_and_ports_can_be_used_again_and_revisions_increase(plane, api):
     versions = []
     for _ in range(3):
