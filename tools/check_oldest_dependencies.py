@@ -39,6 +39,7 @@ TESTS = (
     "tests/backup/storage/test_bucket.py::test_large_file_round_trips_through_object_storage",  # obstore
     "tests/backup/storage/test_bucket.py::test_lock_is_acquired_even_if_the_first_write_to_the_bucket_fails",
     "tests/backup/storage/test_encryption.py",
+    "tests/backup/partial_recovery/test_secretbox.py",  # PyNaCl
     "tests/cli/test_help.py",  # shtab
     "tests/conformance/test_report.py",  # rich
 )

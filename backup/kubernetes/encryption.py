@@ -5,14 +5,13 @@ from __future__ import annotations
 from base64 import b64decode
 from pathlib import Path
 
-from cryptography.exceptions import InvalidSignature, InvalidTag
+from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.padding import PKCS7
 from pyetcd.go_compat.yaml import parse_yaml
 
 from ..errors import BackupError
-from .secretbox import open_secretbox
 
 ENCRYPTED = b"k8s:enc:"
 """An encrypted value has the form ``k8s:enc:PROVIDER:v1:KEY_NAME:DATA``."""
@@ -66,14 +65,25 @@ def decrypt(key: bytes, value: bytes, encryption_keys: EncryptionKeys) -> bytes:
             data = value[len(prefix) :]
             try:
                 if provider == "secretbox":
-                    return open_secretbox(secret, data)
+                    return _secretbox(secret, data)
                 return AESGCM(secret).decrypt(data[:12], data[12:], key) if provider == "aesgcm" else _cbc(secret, data)
-            except (InvalidSignature, InvalidTag, ValueError):
+            except (InvalidTag, ValueError):
                 continue  # Another resource may use another key with the same name.
     raise ValueError(
         "no key in the --encryption-provider-config file decrypts the object. If the keys were rotated, pass the "
         "EncryptionConfiguration file that was in use when the object was written"
     )
+
+
+def _secretbox(secret: bytes, data: bytes) -> bytes:
+    # Few clusters use this provider, so other commands do not load libsodium.
+    from nacl.exceptions import CryptoError
+    from nacl.secret import SecretBox
+
+    try:
+        return SecretBox(secret).decrypt(data)
+    except CryptoError as error:
+        raise ValueError(str(error)) from error
 
 
 def _cbc(secret: bytes, data: bytes) -> bytes:

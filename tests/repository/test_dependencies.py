@@ -13,7 +13,7 @@ from tests.repository.source_files import ROOT, modules
 
 DISTRIBUTIONS = {
     "google_crc32c": "google-crc32c", "google": "protobuf", "grpc": "grpcio", "prometheus_client": "prometheus-client",
-    "twisted": "Twisted", "yaml": "PyYAML", "zope": "Twisted", "dns": "dnspython", "jwt": "PyJWT",
+    "twisted": "Twisted", "yaml": "PyYAML", "zope": "Twisted", "dns": "dnspython", "jwt": "PyJWT", "nacl": "PyNaCl",
 }  # fmt: skip
 """The distribution of each import name that differs from its distribution's name."""
 OWN_PACKAGES = {"pyetcd", "pyetcd_entry"}
@@ -49,7 +49,7 @@ def test_every_imported_package_is_a_declared_dependency() -> None:
 
 
 def test_server_does_not_import_dependencies_of_other_commands() -> None:
-    unwanted = ("grpc", "rich", "pyetcd.migrate")
+    unwanted = ("grpc", "nacl", "rich", "pyetcd.migrate")
     script = f"import sys, pyetcd.server.process.serve; print([name for name in {unwanted} if name in sys.modules])"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert done.stdout.strip() == "[]"
