@@ -8,7 +8,7 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from pyetcd.client import ClientClosed
+from pyetcd.client import ClientClosed, put
 from pyetcd.client.core.restore_detection import fingerprint, history_differs
 from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.testing import Etcd
@@ -116,3 +116,47 @@ async def test_callback_that_closes_its_client_runs_to_the_end(server, wrap, clo
         await background_task
     with pytest.raises(ClientClosed):
         await client.get("a")
+
+
+@pytest.mark.asyncio
+async def test_callback_that_closes_its_mapping_is_not_called_again(server):
+    seen, background_task = [], asyncio.Future()
+
+    async def on_change(key, value):
+        seen.append(key)
+        await config.close()
+        background_task.set_result(asyncio.current_task())
+
+    async with server.async_client() as client, asyncio.timeout(TIMEOUT):
+        config = await client.mapping("app/", on_change=on_change)
+        await client.txn().then(put("app/a", ""), put("app/b", "")).commit()
+        await (await background_task)
+    assert seen == ["a"]
+
+
+@pytest.mark.asyncio
+async def test_dropped_mappings_are_canceled_unless_they_have_callbacks(server):
+    client, seen = server.client(), []
+    async with server.async_client() as aio:
+        kept = [client.mapping("app/"), client.services("web"), await aio.mapping("app/"), await aio.services("web")]
+        for callback in ({"load": seen.append}, {"on_change": lambda key, value: seen.append(key)}):
+            client.mapping("app/", **callback)
+            await aio.mapping("app/", **callback)
+        await asyncio.to_thread(eventually, lambda: watchers(server) == 8)
+        kept.clear()
+        await asyncio.to_thread(eventually, lambda: watchers(server) == 4)
+        client.put("app/a", "1")
+        await asyncio.to_thread(eventually, lambda: len(seen) == 4)
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize(("method", "arguments"), [("lock", []), ("campaign", ["me"]), ("register", ["a:80"])])
+async def test_task_canceled_while_it_leaves_a_block_still_deletes_its_key(server, method, arguments):
+    async def work():
+        async with getattr(client, method)("job", *arguments, ttl=3600):
+            asyncio.current_task().cancel()
+
+    async with server.async_client() as client, client.watch("job/") as changes:
+        with pytest.raises(asyncio.CancelledError):
+            await asyncio.create_task(work())
+        assert [(await changes.next(TIMEOUT)).deleted for _ in range(2)] == [False, True]

@@ -143,6 +143,21 @@ async def test_async_block_that_released_early_releases_only_its_own_acquisition
     assert not lock.locked()
 
 
+@pytest.mark.asyncio
+@pytest.mark.parametrize("worker_acquires", [False, True])
+async def test_block_that_released_early_releases_only_what_its_own_helper_acquired(new_lock, worker_acquires):
+    lock = new_lock(TIMEOUT)
+
+    async def acquire_in_helper():
+        await asyncio.gather(lock.acquire())
+
+    async with lock:
+        acquisition = asyncio.create_task(acquire_in_helper()) if worker_acquires else acquire_in_helper()
+        await lock.release()
+        await acquisition
+    assert lock.locked() == worker_acquires
+
+
 @pytest.mark.parametrize("other_thread_acquires", [False, True])
 def test_block_that_released_early_releases_only_its_own_acquisition(server, other_thread_acquires):
     with ThreadPoolExecutor(1) as pool, ExitStack() as stack:

@@ -16,7 +16,7 @@ from typing import Protocol, Self, TypeVar
 from pyetcd.client.core.callback_validation import require_sync_function
 from pyetcd.client.core.election_observer import LeaderWatch
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
-from pyetcd.client.core.finalizers import close_when_dropped
+from pyetcd.client.core.finalizers import close_when_dropped, has_user_callbacks
 from pyetcd.client.core.key_codec import Text
 from pyetcd.client.core.key_value_types import Change, Item
 from pyetcd.client.core.leases import ClientLease, require_granted
@@ -353,7 +353,7 @@ class AsyncLock(RecordsRequester):
             NotHeld: If the lock is not held.
             LeaseLost: If the lock was lost before this call.
         """
-        self._ownership.current = None
+        self._ownership.release_in_task(running_task())
         await self._locking.release()
 
     def locked(self) -> bool:
@@ -523,23 +523,27 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
     def __init__(self, space: Namespace, prefix: Text, load: Callable[[bytes], V], on_change: OnChange[V]) -> None:
         self._changed = asyncio.Event()
         super().__init__(space)
-        self._make = partial(
-            PrefixCache[V], space, prefix, require_sync_function(load, "load"), on_change, self._notify
-        )
+        notify = partial(self._notify, self._changed)
+        self._make = partial(PrefixCache[V], space, prefix, require_sync_function(load, "load"), on_change, notify)
+        self._has_user_callbacks = has_user_callbacks(load, on_change)
 
     async def _start(self) -> None:
         cache = self._make()
         await cache.open()
         self._copy = cache
+        if not self._has_user_callbacks:
+            stop = partial(asyncio.get_running_loop().call_soon_threadsafe, cache.stop_watching)
+            cache.cancel_finalizer = close_when_dropped(self, stop)
         cache.start_watching()
 
     async def _end(self) -> None:
         if self._copy is not None:
             await self._copy.close()
 
-    def _notify(self) -> None:
-        self._changed.set()
-        self._changed = asyncio.Event()
+    @staticmethod
+    def _notify(changed: asyncio.Event) -> None:  # a bound method would keep a dropped mapping alive
+        changed.set()
+        changed.clear()
 
     async def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
         """Wait until a condition is true.

@@ -1,13 +1,19 @@
-"""Release a watch that the program has dropped without closing it."""
+"""Release a watch or mapping that the program has dropped without closing it."""
 
 import os
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
 
+from .prefix_cache import ignore
+from .service_registration import parse_instance
 
-def close_when_dropped(owner: object, close: Callable[[], object]) -> None:
-    """Call ``close`` when ``owner`` is garbage-collected, except in a forked child process."""
+
+def close_when_dropped(owner: object, close: Callable[[], object]) -> Callable[[], object]:
+    """Call ``close`` when ``owner`` is garbage-collected, except in a forked child process.
+
+    Return a function that cancels this arrangement.
+    """
     process = os.getpid()
 
     def finalize() -> None:
@@ -15,4 +21,11 @@ def close_when_dropped(owner: object, close: Callable[[], object]) -> None:
             with suppress(RuntimeError):  # the event loop is already closed
                 close()
 
-    weakref.finalize(owner, finalize).atexit = False
+    finalizer = weakref.finalize(owner, finalize)
+    finalizer.atexit = False
+    return finalizer.detach
+
+
+def has_user_callbacks(load: object, on_change: object) -> bool:
+    """Return whether a mapping calls the program's functions, and must therefore keep running after it is dropped."""
+    return on_change is not ignore or load not in (bytes.decode, parse_instance)

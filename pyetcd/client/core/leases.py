@@ -149,6 +149,16 @@ class ClientLease:
         if self._task is not None:
             self._task.cancel()
         left, self._expires_at = self.left, 0.0
-        if left:
-            with suppress(errors.Unavailable, errors.LeaseNotFound, ClientClosed):
-                await self._session.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.id), timeout=min(left, REVOKE_TIMEOUT))
+        if not left:
+            return
+        try:
+            await self._revoke(left)
+        except (Exception, GeneratorExit):
+            raise
+        except BaseException:  # a cancellation would otherwise leave a lock held until its lease expires
+            self._session.transport.start(self._revoke(left))
+            raise
+
+    async def _revoke(self, left: float) -> None:
+        with suppress(errors.Unavailable, errors.LeaseNotFound, ClientClosed):
+            await self._session.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.id), timeout=min(left, REVOKE_TIMEOUT))

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import Generic, TypeVar
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
 
 T = TypeVar("T")
+_RELEASED_BLOCKS: ContextVar[tuple[Acquisition[Any], ...]] = ContextVar("pyetcd_released_blocks", default=())
+"""The open blocks in which this task has called ``release``. Helper tasks that it starts later inherit the value."""
 
 
 @dataclass(eq=False)
@@ -15,6 +18,9 @@ class Acquisition(Generic[T]):
 
     owner: T
     can_be_entered: bool = False  # true from ``await lock`` until an ``async with`` block takes over
+    released_early: bool = False  # whether the block's own task has called ``release``
+    has_ended: bool = False
+    follows: tuple[Acquisition[T], ...] = field(default_factory=_RELEASED_BLOCKS.get)
 
 
 class Ownership(Generic[T]):
@@ -29,9 +35,16 @@ class Ownership(Generic[T]):
         self._is_running = is_running
 
     def enter_block(self, owner: T) -> Acquisition[T]:
-        self.current = block = Acquisition(owner)
+        self.current = block = Acquisition(owner, follows=())
         self._blocks.append(block)
         return block
+
+    def release_in_task(self, task: T) -> None:
+        """End the current acquisition. If it is the task's block, mark the helper tasks that may reacquire for it."""
+        block, self.current = self.current, None
+        if block is not None and block in self._blocks and block.owner is task:
+            block.released_early = True
+            _RELEASED_BLOCKS.set((*(each for each in _RELEASED_BLOCKS.get() if not each.has_ended), block))
 
     def leave_block(self, caller: T) -> Acquisition[T] | None:
         """Remove and return the caller's innermost block.
@@ -44,6 +57,7 @@ class Ownership(Generic[T]):
             return None
         block = next((each for each in reversed(blocks) if each.owner is caller), blocks[0])
         self._blocks.remove(block)
+        block.has_ended = True
         return block
 
     def is_released_by(self, block: Acquisition[T] | None) -> bool:
@@ -51,4 +65,6 @@ class Ownership(Generic[T]):
         current = self.current
         if current is None or current in self._blocks:
             return False
-        return block is None or current.owner is block.owner or not self._is_running(current.owner)
+        if block is None or current.owner is block.owner:
+            return True
+        return not self._is_running(current.owner) and (block in current.follows or not block.released_early)

@@ -56,6 +56,7 @@ class PrefixCache(Generic[V]):
         on_update: Callable[[], None],
     ) -> None:
         self.data: dict[str, V] = {}
+        self.cancel_finalizer: Callable[[], object] = lambda: None
         self._space, self._prefix = space, to_bytes(prefix)
         self._load, self._on_change, self._on_update = load, on_change, on_update
         self._fingerprints: dict[str, Fingerprint] = {}
@@ -98,11 +99,16 @@ class PrefixCache(Generic[V]):
         """Stop updating the cache. The last contents remain readable."""
         if self._space.session.is_inherited:  # the parent process owns this resource
             return
+        self.cancel_finalizer()
+        self.stop_watching()
+        if self._task is not None:
+            self._task.cancel()
+
+    def stop_watching(self) -> None:
+        """Cancel the watch, which ends the background task."""
         self._closed = True
         if self._watching is not None:
             self._watching.close()
-        if self._task is not None:
-            self._task.cancel()
 
     def _watch(self, revision: int) -> None:
         self._watching = ResumingWatch(
@@ -189,6 +195,8 @@ class PrefixCache(Generic[V]):
                 result = self._on_change(key, value)
                 if isawaitable(result):
                     await result
+                    if self._closed:  # a callback that closes the cache is not canceled
+                        return
             except Exception:
                 log.exception("the on_change callback failed for key %s", key)
 

@@ -10,7 +10,7 @@ from typing import Self, TypeVar
 from pyetcd.client.core.callback_validation import require_sync_function, wrap_sync_callback
 from pyetcd.client.core.election_observer import LeaderWatch
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
-from pyetcd.client.core.finalizers import close_when_dropped
+from pyetcd.client.core.finalizers import close_when_dropped, has_user_callbacks
 from pyetcd.client.core.key_codec import Text
 from pyetcd.client.core.key_value_types import Change, Item
 from pyetcd.client.core.leases import ClientLease, require_granted
@@ -424,23 +424,27 @@ class LiveMapping(Readable[V], Reusable):
             prefix,
             require_sync_function(load, "load"),
             wrap_sync_callback(on_change),
-            self._notify,
+            partial(self._notify, self._changed),
         )
+        self._has_user_callbacks = has_user_callbacks(load, on_change)
         self.open()
 
     def _start(self) -> None:
         copy = self._make()
         run(copy.open())
         self._copy = copy
+        if not self._has_user_callbacks:
+            copy.cancel_finalizer = close_when_dropped(self, copy.stop_watching)
         copy.start_watching()
 
     def _end(self) -> None:
         if self._copy is not None:
             run(self._copy.close())
 
-    def _notify(self) -> None:
-        with self._changed:
-            self._changed.notify_all()
+    @staticmethod
+    def _notify(changed: threading.Condition) -> None:  # a bound method would keep a dropped mapping alive
+        with changed:
+            changed.notify_all()
 
     def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
         """Wait until a condition is true.
