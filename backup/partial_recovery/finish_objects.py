@@ -9,6 +9,7 @@ from ..kubernetes.protobuf_objects import Object
 from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID
 from .kubernetes_manifests import UNFINISHED, Selected, is_recovered, marker_of, uid_labels, with_generation
 from .object_selection import ArchivedObject
+from .workload_state import has_running_deployment, restore_workload_status
 
 
 def owner_id(archived: ArchivedObject, reference: Object) -> ObjectID:
@@ -27,8 +28,12 @@ def finish_object(api: KubernetesAPI, archived: ArchivedObject, selected: Select
     owners = _new_references(api, archived, selected)
     current = api.get(archived.id)
     if current is None:
+        if has_running_deployment(api, archived, selected):
+            return  # The Deployment has applied its revisionHistoryLimit.
         raise APIRequestRejected(HTTPStatus.NOT_FOUND, "another client deleted the object during the recovery")
-    # Kubernetes recomputes the status of built-in kinds. An overwritten object keeps its status.
+    if marker_of(current) == archived.uid:
+        current = restore_workload_status(api, archived, current)
+    # Kubernetes recomputes the rest of the status of built-in kinds. An overwritten object keeps its status.
     restores_status = archived.is_custom and marker_of(current) == archived.uid and archived.fields.get("status")
     if restores_status and api.has_status_subresource(archived.id):
         old, new = (fields["metadata"].get("generation", 1) for fields in (archived.fields, current))
@@ -42,7 +47,7 @@ def finish_object(api: KubernetesAPI, archived: ArchivedObject, selected: Select
     if references != present or new_labels != labels:
         # This is a separate write, because the API server makes the writer the manager of each field that it sets.
         current["metadata"].update(ownerReferences=references, labels=new_labels)
-        current = api.replace(current)
+        current = _write_metadata(api, current)
 
     metadata = current["metadata"]
     managers = archived.fields["metadata"].get("managedFields") or []
@@ -54,7 +59,18 @@ def finish_object(api: KubernetesAPI, archived: ArchivedObject, selected: Select
         text = text.replace(f'\\"{uid}\\"', f'\\"{reference["uid"]}\\"')  # The keys look like k:{"uid":"..."}.
     metadata["managedFields"] = json.loads(text)
     metadata.get("labels", {}).pop(UNFINISHED, None)
-    api.replace(current)
+    _write_metadata(api, current)
+
+
+def _write_metadata(api: KubernetesAPI, fields: Object) -> Object:
+    try:
+        return api.replace(fields)
+    except APIRequestRejected as error:
+        if error.status != HTTPStatus.FORBIDDEN:
+            raise
+    # A role for 'kubectl apply' has the verb patch, but not necessarily the verb update.
+    labels = {UNFINISHED: None, **fields["metadata"].get("labels", {})}
+    return api.patch(ObjectID.of(fields), {"metadata": {**fields["metadata"], "labels": labels}})
 
 
 def _new_references(api: KubernetesAPI, archived: ArchivedObject, selected: Selected) -> dict[str, Object]:

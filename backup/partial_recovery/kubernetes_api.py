@@ -22,6 +22,7 @@ from .proxy_tunnel import open_tunnel
 TIMEOUT_SECONDS = 60.0
 ATTEMPTS = 5
 CONFLICT_ATTEMPTS = 20
+MAX_REQUEST_BYTES = 3 << 20
 
 T = TypeVar("T")
 
@@ -94,6 +95,7 @@ class KubernetesAPI:
             ) from None
         self._resources: dict[str, list[Object]] = {}
         self._strict_kinds: set[tuple[str, str]] = set()
+        self._may_modify: dict[tuple[str, str, str], bool] = {}
 
     def close(self) -> None:
         self._connection.close()
@@ -107,11 +109,21 @@ class KubernetesAPI:
                 raise
             return None
 
-    def create(self, fields: Object) -> Object:
-        return self._request("POST", self._path(ObjectID.of(fields)).rpartition("/")[0] + self._query(fields), fields)
+    def create(self, fields: Object, *, dry_run: bool = False) -> Object:
+        collection = self._path(ObjectID.of(fields)).rpartition("/")[0]
+        return self._request("POST", collection + self._query(fields, dry_run=dry_run), fields)
 
-    def replace(self, fields: Object, *, dry_run: bool = False) -> Object:
-        return self._request("PUT", self._path(ObjectID.of(fields)) + self._query(fields, dry_run=dry_run), fields)
+    def may_modify(self, missing: ObjectID) -> bool:
+        """Return whether the user may patch or update objects with the kind and namespace of a missing object."""
+        if missing[:3] not in self._may_modify:
+            # The API server checks permissions before it looks for the object.
+            statuses = (self._exchange(verb, f"{self._path(missing)}?dryRun=All", {})[0] for verb in ("PATCH", "PUT"))
+            self._may_modify[missing[:3]] = any(status != HTTPStatus.FORBIDDEN for status in statuses)
+        return self._may_modify[missing[:3]]
+
+    def replace(self, fields: Object, *, dry_run: bool = False, subresource: str = "") -> Object:
+        path = self._path(ObjectID.of(fields)) + (subresource and f"/{subresource}")
+        return self._request("PUT", path + self._query(fields, dry_run=dry_run), fields)
 
     def reject_unknown_fields(self, object_id: ObjectID) -> None:
         """Make later writes of the object's kind fail if the API server would otherwise drop a field."""
@@ -210,6 +222,8 @@ class KubernetesAPI:
         more = [each for each in self._access.headers if self._url.scheme == "https" or each[0] != "Authorization"]
         # The API server compares ControllerRevision.data byte for byte with Go's encoding.
         data = b"" if body is None else go_json(body)
+        if len(data) > MAX_REQUEST_BYTES:  # Go's encoding uses six bytes for each <, > and &.
+            data = json.dumps(body, separators=(",", ":"), ensure_ascii=False).encode()
         try:
             if self._connection.sock is None:
                 self._connect()

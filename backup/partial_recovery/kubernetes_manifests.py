@@ -29,6 +29,11 @@ POLICIES = (
 CREATED_FIRST = (
     CRD,
     NAMESPACE,
+    ("storage.k8s.io", "StorageClass"),
+    ("scheduling.k8s.io", "PriorityClass"),
+    ("node.k8s.io", "RuntimeClass"),
+    ("rbac.authorization.k8s.io", "ClusterRole"),
+    ("rbac.authorization.k8s.io", "ClusterRoleBinding"),
     VOLUME,
     CLAIM,
     ("", "ServiceAccount"),
@@ -107,7 +112,8 @@ def skip_reason(archived: ArchivedObject, selected: Selected) -> str:
     if kind == ("", "Pod") and status.get("phase") in ("Succeeded", "Failed"):
         return "the Pod had finished, and would run again if it were recovered"
     if kind == ("batch", "Job") and any(
-        each.get("type") in ("Complete", "Failed") and each.get("status") == "True"
+        each.get("type") in ("Complete", "Failed", "SuccessCriteriaMet", "FailureTarget")
+        and each.get("status") == "True"
         for each in status.get("conditions", ())
     ):
         return "the Job had finished, and would run again if it were recovered"
@@ -194,6 +200,24 @@ def _prepare_pod(manifest: Object) -> None:
     managers = manifest["metadata"].get("managedFields") or ()
     if not any("f:nodeName" in each.get("fieldsV1", {}).get("f:spec", ()) for each in managers):
         _remove(manifest["spec"], "nodeName")  # The scheduler chose the node.
+    terms = list(manifest["spec"].get("topologySpreadConstraints", ()))
+    for name in ("podAffinity", "podAntiAffinity"):
+        affinity = manifest["spec"].get("affinity", {}).get(name, {})
+        terms += affinity.get("requiredDuringSchedulingIgnoredDuringExecution", ())
+        terms += [
+            each["podAffinityTerm"] for each in affinity.get("preferredDuringSchedulingIgnoredDuringExecution", ())
+        ]
+    for term in terms:
+        _remove_generated_expressions(term)
+
+
+def _remove_generated_expressions(term: Object) -> None:
+    """Remove the selector expressions that the API server appends for label keys whenever it creates a Pod."""
+    expressions = term.get("labelSelector", {}).get("matchExpressions", [])
+    for name, operator in (("mismatchLabelKeys", "NotIn"), ("matchLabelKeys", "In")):
+        for key in reversed(term.get(name, ())):
+            if expressions and (expressions[-1]["key"], expressions[-1]["operator"]) == (key, operator):
+                expressions.pop()
 
 
 def _job_labels(job: Object) -> Object:

@@ -39,6 +39,8 @@ def find_changes(archived: ArchivedObject, current: Object, *, with_status: bool
     ignored: list[tuple[str, ...]] = [] if with_status else [("status",)]
     if kind == CLAIM:
         ignored.append(("spec", "volumeName"))
+        if "storageClassName" not in old["spec"]:  # Kubernetes or the recovery assigns the class later.
+            ignored.append(("spec", "storageClassName"))
     elif kind == ("", "Pod"):
         ignored.append(("spec", "nodeName"))
     elif kind == ("rbac.authorization.k8s.io", "ClusterRole") and "aggregationRule" in old:
@@ -97,5 +99,14 @@ def _differences(
     if isinstance(old, dict) and isinstance(new, dict):
         for name in old | new:
             yield from _differences(old.get(name, ABSENT), new.get(name, ABSENT), (*path, name), ignored)
-    elif old != new:
+    elif not _is_equal(old, new):
         yield path, old
+
+
+def _is_equal(old: Any, new: Any) -> bool:
+    """Compare JSON values. Python's own comparison treats true as 1 and false as 0."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        return old.keys() == new.keys() and all(_is_equal(old[name], new[name]) for name in old)
+    if isinstance(old, list) and isinstance(new, list):
+        return len(old) == len(new) and all(map(_is_equal, old, new))
+    return bool(old == new) and isinstance(old, bool) == isinstance(new, bool)

@@ -118,12 +118,19 @@ class ObjectSelector:
         The result also includes any Namespaces, CustomResourceDefinitions and PersistentVolumes that the returned
         objects need. ``discovered`` is the result of API discovery, which provides plural and short names.
 
-        Raises BackupError if ``query`` has a kind and a name, and more than one object matches.
+        Raises BackupError if ``query`` has a kind and a name, and more than one object matches. Also raises
+        BackupError if only some kinds in a list are known.
         """
         if query.kind:
             specs = (self._decoded[path].fields["spec"] for path in self._definition_paths.values())
             aliases = aliases_of([*discovered, *((spec["group"], spec["names"]) for spec in specs)])
             selected = self._with_dependents(self._matching(query, aliases))
+            known = {*aliases, *(each.id.key[:2] for each in selected)}
+            for name in query.kind.split(",") if selected else ():
+                if name.strip() and not any(names_kind(name, *kind, aliases) for kind in known):
+                    raise BackupError(
+                        f"--kind contains the unknown kind {name!r}. To list the kinds, run 'kubectl api-resources'"
+                    )
         else:
             selected = list(self._in_namespace(query.namespace))
             namespace = self._prerequisite(NAMESPACES + query.namespace.encode())

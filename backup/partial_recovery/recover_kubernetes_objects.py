@@ -42,10 +42,12 @@ from .kubernetes_manifests import (
 )
 from .object_comparison import Changes, find_changes, revert
 from .object_selection import ArchivedObject
+from .overwrite_object import overwrite_object
 from .results import RecoveryAction as Action
 from .results import RecoveryOutcome, Result
 from .service_addresses import release_rejected_address
 from .volume_binding import VolumeBinding
+from .workload_state import has_running_deployment, is_past_run, needs_old_revision
 
 OVERWRITTEN = "overwritten"
 """The value of the label UNFINISHED on an overwritten object. A created object has its archived UID instead."""
@@ -151,7 +153,8 @@ class ObjectRecovery:
                 )
 
     def _recover(self, archived: ArchivedObject) -> Result:
-        if reason := skip_reason(archived, self._selected):
+        reason = skip_reason(archived, self._selected)
+        if reason and not needs_old_revision(self._api, archived, self._selected):
             return Action.SKIP, reason
         archived = self._in_served_version(archived)
         try:
@@ -190,6 +193,13 @@ class ObjectRecovery:
         manifest, kind = to_manifest(archived), group_kind(archived)
         if kind not in self._new_kinds and not self._api.serves(archived.id):
             return Action.FAIL, f"the API server does not serve {archived.id.kind} in {archived.id.api_version}"
+        if is_past_run(self._api, archived, self._selected):
+            return Action.SKIP, (
+                "the Job's CronJob still exists, so the Job has probably finished; to run the Job again, pass "
+                f"--kind job/{archived.id.name}"
+            )
+        if has_running_deployment(self._api, archived, self._selected):
+            manifest["spec"]["replicas"] = 0  # The Deployment decides whether this revision runs.
         if kind in WORKLOADS and (policy := self._missing_policies.get(archived.id.namespace)):
             return Action.FAIL, (
                 f"the workload was not started, because {policy} is missing; fix that failure and run the command "
@@ -204,15 +214,21 @@ class ObjectRecovery:
         if lost := ", ".join(f"{each['kind']} {each['name']}" for each in self._lost_owners(archived)):
             notes.append(f"the recovered object omits the ownerReferences to these deleted owners: {lost}")
         notes.append(_describe_unknown_fields(archived))
+        # A user who may only create objects could never remove the label UNFINISHED.
+        needs_second_pass = archived.owners or (archived.is_custom and archived.fields.get("status"))
+        is_marked = bool(self._dry_run or needs_second_pass or self._api.may_modify(archived.id))
+        if not is_marked:
+            notes.append("the field managers were not restored, because the user may not update the object")
         if not self._dry_run:
             if kind in WORKLOADS or archived.is_custom:
                 notes += self._wait_for_quotas()
-            notes += self._post(_marked(manifest, archived.uid))
-        self._note_created(archived)
+            notes += self._write(self._api.create, _marked(manifest, archived.uid) if is_marked else manifest)
+        self._note_created(archived, is_marked=is_marked)
         return Action.CREATE, "; ".join(filter(None, notes))
 
-    def _note_created(self, archived: ArchivedObject) -> None:
-        self._unfinished.append(archived)
+    def _note_created(self, archived: ArchivedObject, *, is_marked: bool = True) -> None:
+        if is_marked:
+            self._unfinished.append(archived)
         if group_kind(archived) == CRD:
             self._expect_kind(archived.fields)
         elif group_kind(archived) == NAMESPACE:
@@ -235,12 +251,12 @@ class ObjectRecovery:
             f"{each} is not enforced yet, so check kube-controller-manager" for each in quotas if not is_enforced(each)
         ]
 
-    def _post(self, manifest: Object) -> list[str]:
-        """Create an object from ``manifest``. Return a note for each address of a Service that had to be replaced."""
+    def _write(self, send: Callable[[Object], Object], manifest: Object) -> list[str]:
+        """Create or replace an object. Return a note for each address of a Service that had to be replaced."""
         notes: list[str] = []
         while True:
             try:
-                self._api.create(manifest)
+                send(manifest)
                 return notes
             except APIRequestRejected as error:
                 if "status unknown for quota" in str(error):
@@ -272,10 +288,16 @@ class ObjectRecovery:
         changes = {} if archived.is_prerequisite else self._find_changes(archived, current)
         paths = ", ".join(".".join(path) for path in list(changes)[:10]) + (" and more" if len(changes) > 10 else "")
         is_written = changes and (is_generated or self._overwrite)
+        notes = [paths and f"the object differed in {paths}", _describe_unknown_fields(archived)]
         if is_written:
             marker = archived.uid if is_generated or marker == archived.uid else OVERWRITTEN
-            if not self._dry_run:
-                self._api.replace(_marked(revert(current, changes), marker))
+            send = partial(overwrite_object, self._api, current, dry_run=self._dry_run)
+            try:
+                notes += self._write(send, _marked(revert(current, changes), marker))
+            except APIRequestRejected as error:
+                # A preview also works for a read-only user, and with webhooks that reject dry runs.
+                if not self._dry_run or error.status in (HTTPStatus.UNPROCESSABLE_ENTITY, HTTPStatus.CONFLICT):
+                    raise
         if is_generated and not (changes or marker):
             return Action.CREATE, ""
         if marker == archived.uid:
@@ -283,7 +305,6 @@ class ObjectRecovery:
             return Action.CREATE, "" if is_generated else "an earlier, interrupted recovery already created the object"
         if is_written or (marker == OVERWRITTEN and not changes):
             self._unfinished.append(archived)
-            notes = (paths and f"the object differed in {paths}", _describe_unknown_fields(archived))
             return Action.OVERWRITE, "; ".join(filter(None, notes))
         if changes:
             return Action.SKIP, (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from http import HTTPStatus
 
 from ..kubernetes.protobuf_objects import Object
@@ -78,6 +79,11 @@ class VolumeBinding:
                 HTTPStatus.FAILED_DEPENDENCY,
                 f"volume {name} is being deleted or belongs to another PersistentVolumeClaim",
             )
+        if "storageClassName" not in manifest["spec"] and not self._dry_run:
+            # A claim that receives the default class can never bind to its volume, which has no class.
+            with suppress(APIRequestRejected):  # The actual request reports the error.
+                if self._api.create(manifest, dry_run=True)["spec"].get("storageClassName"):
+                    manifest["spec"]["storageClassName"] = ""
         return f"the claim reuses its original PersistentVolume {name}"
 
 

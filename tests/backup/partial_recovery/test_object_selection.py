@@ -125,3 +125,22 @@ def test_unreadable_secret_blocks_only_the_recovery_of_secrets_and_custom_resour
     selector = selector_for(ObjectQuery("shop"), {"secrets/shop/password": b"k8s:enc:kms:v2:data"})
     selector.select(ObjectQuery("shop", kind))
     assert (bool(selector.unreadable), bool(selector.unchecked)) == (blocks, not blocks)
+
+
+def test_misspelled_kind_in_a_list_is_rejected():
+    with pytest.raises(BackupError, match="unknown kind 'secrts'"):
+        select(ObjectQuery("shop", "deployments,secrts"))
+
+
+@pytest.mark.parametrize("condition", ["SuccessCriteriaMet", "FailureTarget"])
+def test_job_whose_result_is_decided_is_skipped_while_its_pods_terminate(condition):
+    job = as_json("batch/v1", "Job", "j", "shop", status={"conditions": [{"type": condition, "status": "True"}]})
+    assert "had finished" in skip_reason(select(ObjectQuery("shop"), more={"jobs/shop/j": job})["j"], {})
+
+
+@pytest.mark.parametrize(
+    ("group", "kind"), [("rbac.authorization.k8s.io", "ClusterRoleBinding"), ("scheduling.k8s.io", "PriorityClass")]
+)
+def test_selected_cluster_wide_policy_is_created_before_workloads(group, kind):
+    more = {f"{kind.lower()}/policy": as_json(f"{group}/v1", kind, "policy")}
+    assert list(select(ObjectQuery("", f"deployments,{kind}"), more=more))[:2] == ["shop", "policy"]

@@ -1,0 +1,82 @@
+"""Keep the state of workloads that their controllers cannot compute again, such as a partly finished rollout."""
+
+from __future__ import annotations
+
+import time
+from http import HTTPStatus
+
+from ..kubernetes.protobuf_objects import Object
+from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID
+from .kubernetes_manifests import Selected, group_kind, marker_of
+from .object_selection import ArchivedObject
+
+CRON_JOB = ("batch", "CronJob")
+STATEFUL_SET = ("apps", "StatefulSet")
+DEPLOYMENT = ("apps", "Deployment")
+STATUS_ATTEMPTS = 5
+STATUS_SECONDS = 0.5
+
+
+def is_past_run(api: KubernetesAPI, job: ArchivedObject, selected: Selected) -> bool:
+    """Return whether a missing Job belongs to a CronJob that was never deleted, and that removes its finished Jobs."""
+    owner = _selected_controller(job, CRON_JOB, selected)
+    if owner is None or group_kind(job) != ("batch", "Job"):
+        return False
+    current = api.get(owner.id)
+    return current is not None and current["metadata"]["uid"] == owner.uid
+
+
+def has_running_deployment(api: KubernetesAPI, replica_set: ArchivedObject, selected: Selected) -> bool:
+    owner = _selected_controller(replica_set, DEPLOYMENT, selected)
+    return owner is not None and group_kind(replica_set) == ("apps", "ReplicaSet") and api.get(owner.id) is not None
+
+
+def needs_old_revision(api: KubernetesAPI, pod: ArchivedObject, selected: Selected) -> bool:
+    """Return whether a Pod must be recovered, because a new StatefulSet would update it despite its partition."""
+    owner, metadata = _selected_controller(pod, STATEFUL_SET, selected), pod.fields["metadata"]
+    if owner is None or group_kind(pod) != ("", "Pod") or metadata.get("deletionTimestamp"):
+        return False
+    ordinal, start = pod.id.name.rpartition("-")[2], owner.fields["spec"].get("ordinals", {}).get("start", 0)
+    if not ordinal.isdecimal() or int(ordinal) not in range(start, start + _held_back_pods(owner)):
+        return False
+    current = api.get(pod.id)
+    return api.get(owner.id) is None if current is None else marker_of(current) == pod.uid
+
+
+def restore_workload_status(api: KubernetesAPI, archived: ArchivedObject, current: Object) -> Object:
+    """Restore a new CronJob's active Jobs or a new StatefulSet's current revision. Return the updated object."""
+    status = archived.fields.get("status") or {}
+    try:
+        if group_kind(archived) == CRON_JOB and status.get("active"):
+            current = api.patch(archived.id, {"status": {"active": _existing_jobs(api, status["active"])}}, "status")
+        elif group_kind(archived) == STATEFUL_SET and _held_back_pods(archived):
+            for _ in range(STATUS_ATTEMPTS):
+                if current.get("status", {}).get("currentRevision") == status["currentRevision"]:
+                    break
+                api.patch(archived.id, {"status": {"currentRevision": status["currentRevision"]}}, "status")
+                time.sleep(STATUS_SECONDS)  # A controller pass that began earlier overwrites the status.
+                current = api.get(archived.id) or current
+    except APIRequestRejected as error:
+        if error.status != HTTPStatus.FORBIDDEN:  # The built-in admin role may not write a status.
+            raise
+    return current
+
+
+def _existing_jobs(api: KubernetesAPI, references: list[Object]) -> list[Object]:
+    jobs = ((each, api.get(ObjectID("batch/v1", "Job", each["namespace"], each["name"]))) for each in references)
+    return [each | {name: job["metadata"][name] for name in ("uid", "resourceVersion")} for each, job in jobs if job]
+
+
+def _held_back_pods(stateful_set: ArchivedObject) -> int:
+    spec, status = stateful_set.fields["spec"], stateful_set.fields.get("status") or {}
+    if status.get("currentRevision") in (None, status.get("updateRevision")):
+        return 0
+    return int(min(spec["replicas"], spec["updateStrategy"].get("rollingUpdate", {}).get("partition", 0)))
+
+
+def _selected_controller(archived: ArchivedObject, kind: tuple[str, str], selected: Selected) -> ArchivedObject | None:
+    for reference in archived.owners:
+        owner = selected.get((*kind, archived.id.namespace, reference["name"]))
+        if owner is not None and owner.uid == reference["uid"] and reference.get("controller"):
+            return None if owner.fields["metadata"].get("deletionTimestamp") else owner
+    return None

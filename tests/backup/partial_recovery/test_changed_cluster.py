@@ -1,0 +1,225 @@
+"""Recovery of objects that admission, controllers or users have changed, through a real API server."""
+
+import json
+from contextlib import closing
+from itertools import count
+from pathlib import Path
+
+import pytest
+from pyetcd.backup.partial_recovery.kubeconfig import read_kubeconfig
+from pyetcd.backup.partial_recovery.kubernetes_api import KubernetesAPI, ObjectID
+from pyetcd.backup.partial_recovery.object_selection import ObjectQuery, ObjectSelector
+from pyetcd.backup.partial_recovery.recover_kubernetes_objects import ObjectRecovery
+
+from tests.backup.programs import kubectl
+from tests.migrate.workload import Client, until
+from tests.testing.control_plane.planes import new_plane
+
+pytestmark = pytest.mark.all
+NUMBERS = count()
+POD = {"containers": [{"name": "app", "image": "old"}]}
+LABELS = {"labels": {"app": "a"}}
+WORKLOAD = {"selector": {"matchLabels": {"app": "a"}}, "template": {"metadata": LABELS, "spec": POD}}
+JOB = {"template": {"spec": POD | {"restartPolicy": "Never"}}}
+CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+
+
+class Namespace:
+    def __init__(self, plane, api):
+        self.plane, self.api, self.name = plane, api, f"test-{next(NUMBERS)}"
+        self.create("v1", "Namespace", self.name)
+        assert until(lambda: self.list("serviceaccounts"))
+
+    def kubectl(self, argv):
+        return kubectl(self.plane.kubeconfig, f"-n {self.name} {argv}", "")
+
+    def create(self, version, kind, name="a", metadata=None, **fields):
+        metadata = {"name": name, "namespace": self.name, **(metadata or {})}
+        return ObjectID.of(self.api.create({"apiVersion": version, "kind": kind, "metadata": metadata, **fields}))
+
+    def list(self, resource, group="api/v1"):
+        return self.api._request("GET", f"/{group}/namespaces/{self.name}/{resource}")["items"]
+
+    def images(self):
+        return [pod["spec"]["containers"][0]["image"] for pod in self.list("pods")]
+
+    def back_up(self):
+        self.stored = {kv.key: kv.value for kv in Client(self.plane.etcd.endpoint).get_all().kvs}
+
+    def recover(self, kind="", api=None, **options):
+        """Return the action for each kind of which an object was written, failed or differs."""
+        objects = ObjectSelector(self.stored, "", []).select(ObjectQuery(self.name, kind), self.api.discover())
+        outcomes = list(ObjectRecovery(api or self.api, objects, **options).run())
+        print(*outcomes, sep="\n")  # pytest shows the details if a test fails.
+        return {
+            each.name.split()[0]: each.action
+            for each in outcomes
+            if each.action not in ("skip", "unchanged") or "differ" in each.detail
+        }
+
+
+@pytest.fixture(scope="module")
+def plane():
+    with new_plane(
+        manifests=Path(__file__).with_name("definition.yaml"),
+        controller_manager=True,
+        controller_manager_flags=["--pvclaimbinder-sync-period=1s"],
+    ) as plane:
+        yield plane
+
+
+@pytest.fixture
+def namespace(plane):
+    with closing(KubernetesAPI(read_kubeconfig(plane.kubeconfig))) as api:
+        yield Namespace(plane, api)
+
+
+TERM = {"topologyKey": "zone", "labelSelector": {}, "matchLabelKeys": ["app", "absent"]}
+WEIGHTED = {"weight": 1, "podAffinityTerm": {"topologyKey": "zone", "labelSelector": {}, "mismatchLabelKeys": ["app"]}}
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"affinity": {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [TERM]}}},
+        {"affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [WEIGHTED]}}},
+        {"topologySpreadConstraints": [TERM | {"maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}]},
+    ],
+)
+def test_pod_with_generated_selector_expressions_is_recovered_unchanged(namespace, spec):
+    pod = namespace.create("v1", "Pod", metadata=LABELS, spec=POD | spec)
+    original = namespace.api.get(pod)["spec"]
+    namespace.back_up()
+    namespace.kubectl("delete pod a")
+    assert namespace.recover() == {"Pod": "create"}
+    assert namespace.api.get(pod)["spec"] == original
+    namespace.kubectl("label pod a app-")
+    assert namespace.recover(overwrite=True) == {"Pod": "overwrite"}
+
+
+def test_claim_without_a_class_binds_to_its_volume_after_a_default_class_was_added(namespace):
+    volume = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}}
+    namespace.create("v1", "PersistentVolume", spec=volume)
+    claim = namespace.create("v1", "PersistentVolumeClaim", spec=CLAIM)
+    assert until(lambda: namespace.api.get(claim)["status"]["phase"] == "Bound")
+    default = {"annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
+    namespace.create("storage.k8s.io/v1", "StorageClass", metadata=default, provisioner="example.com/disk")
+    namespace.back_up()
+    namespace.kubectl("delete pvc a")
+    namespace.recover()
+    namespace.kubectl("delete storageclass a")
+    assert not namespace.api.get(claim)["spec"].get("storageClassName")
+    assert until(lambda: namespace.api.get(claim)["status"]["phase"] == "Bound")
+    assert not namespace.recover()
+
+
+@pytest.mark.parametrize("verbs", ["get,create", "get,create,patch", "get,create,update"])
+def test_user_with_few_permissions_recovers_an_object_without_leaving_a_label(namespace, verbs):
+    namespace.kubectl(f"create role limited --verb={verbs} --resource=configmaps")
+    namespace.kubectl("create rolebinding limited --role=limited --user=limited")
+    settings = namespace.create("v1", "ConfigMap", data={"a": "b"})
+    namespace.back_up()
+    namespace.kubectl("delete configmap a")
+    access = read_kubeconfig(namespace.plane.kubeconfig)._replace(headers=(("Impersonate-User", "limited"),))
+    with closing(KubernetesAPI(access)) as api:
+        assert namespace.recover("cm", api) == {"ConfigMap": "create"}
+    assert "labels" not in namespace.api.get(settings)["metadata"]
+
+
+@pytest.mark.parametrize("history", [0, 10])
+def test_old_replica_set_starts_no_pods_beside_a_redeployed_deployment(namespace, history):
+    deployment = namespace.create("apps/v1", "Deployment", spec=WORKLOAD)
+    assert until(namespace.images)
+    namespace.back_up()
+    namespace.kubectl("delete deployment a --cascade=foreground")
+    namespace.kubectl("create deployment a --image=new")
+    namespace.api.patch(deployment, {"spec": {"revisionHistoryLimit": history}})
+    assert until(lambda: namespace.images() == ["new"])
+    assert namespace.recover() == {"Deployment": "skip", "ReplicaSet": "create"}
+    assert sum(each["spec"]["replicas"] for each in namespace.list("replicasets", "apis/apps/v1")) == 1
+    assert namespace.recover(overwrite=True)["Deployment"] == "overwrite"
+    assert until(lambda: "old" in namespace.images())
+
+
+def test_job_that_an_existing_cron_job_no_longer_has_runs_again_only_on_request(namespace):
+    namespace.create("batch/v1", "CronJob", spec={"schedule": "@yearly", "jobTemplate": {"spec": JOB}})
+    namespace.kubectl("create job run --from=cronjob/a")
+    namespace.back_up()
+    namespace.kubectl("delete job run")
+    assert not namespace.recover(overwrite=True)
+    assert namespace.recover("job") == {"Job": "create"}
+
+
+def test_recovered_cron_job_lists_its_running_job_as_active(namespace):
+    spec = {"schedule": "@yearly", "concurrencyPolicy": "Forbid", "jobTemplate": {"spec": JOB}}
+    cron = namespace.create("batch/v1", "CronJob", spec=spec)
+    # The controller starts a Job immediately if it has missed a scheduled time.
+    namespace.api.patch(cron, {"status": {"lastScheduleTime": "2020-01-01T00:00:00Z"}}, "status")
+    assert until(lambda: namespace.api.get(cron)["status"].get("active"))
+    namespace.back_up()
+    namespace.kubectl("delete cronjob a --cascade=foreground")
+    assert namespace.recover() == {"CronJob": "create", "Job": "create"}
+    (job,) = namespace.list("jobs", "apis/batch/v1")
+    assert [each["uid"] for each in namespace.api.get(cron)["status"].get("active", ())] == [job["metadata"]["uid"]]
+
+
+def test_partitioned_stateful_set_keeps_the_old_revision_below_its_partition(namespace):
+    canary = {"replicas": 2, "podManagementPolicy": "Parallel", "updateStrategy": {"rollingUpdate": {"partition": 1}}}
+    namespace.create("apps/v1", "StatefulSet", spec=WORKLOAD | canary)
+    assert until(lambda: namespace.images() == ["old", "old"])
+    namespace.kubectl("set image statefulset/a app=new")
+    assert until(lambda: namespace.images() == ["old", "new"])
+    namespace.back_up()
+    namespace.kubectl("delete statefulset a --cascade=foreground")
+    assert set(namespace.recover().values()) == {"create"}
+    assert until(lambda: namespace.images() == ["old", "new"]), namespace.images()
+    namespace.kubectl("delete pod a-0")
+    assert until(lambda: namespace.images() == ["old", "new"]), namespace.images()
+    assert not namespace.recover()
+
+
+def test_dry_run_reports_that_an_immutable_object_cannot_be_overwritten(namespace):
+    settings = namespace.create("v1", "ConfigMap", data={"a": "old"})
+    namespace.back_up()
+    namespace.api.patch(settings, {"data": {"a": "new"}, "immutable": True})
+    assert namespace.recover() == {"ConfigMap": "skip"}
+    assert namespace.recover(overwrite=True, dry_run=True) == namespace.recover(overwrite=True) == {"ConfigMap": "fail"}
+
+
+@pytest.mark.parametrize(("old", "new"), [(1, True), ([{"a": False}], [{"a": 0}])])
+def test_change_between_a_number_and_a_boolean_is_reverted(namespace, old, new):
+    database = namespace.create("example.com/v1", "Database", spec={"value": old})
+    namespace.back_up()
+    namespace.api.patch(database, {"spec": {"value": new}})
+    assert namespace.recover(overwrite=True) == {"Database": "overwrite"}
+    assert json.dumps(namespace.api.get(database)["spec"]["value"]) == json.dumps(old)
+
+
+def test_large_config_map_with_markup_is_recovered(namespace, tmp_path):
+    (tmp_path / "page").write_text("<td></td>" * 115_000)
+    namespace.kubectl(f"create configmap a --from-file={tmp_path}/page")
+    namespace.back_up()
+    namespace.kubectl("delete configmap a")
+    assert namespace.recover() == {"ConfigMap": "create"}
+
+
+def test_overwritten_service_gets_a_new_node_port_if_its_old_port_is_taken(namespace):
+    spec = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30002}]}
+    service = namespace.create("v1", "Service", spec=spec)
+    namespace.back_up()
+    namespace.api.patch(service, {"spec": {"type": "ClusterIP"}})
+    namespace.create("v1", "Service", "other", spec=spec)
+    assert namespace.recover(overwrite=True, dry_run=True) == {"Service": "overwrite"}
+    assert namespace.recover(overwrite=True) == {"Service": "overwrite"}
+    assert namespace.api.get(service)["spec"]["type"] == "NodePort"
+    assert not namespace.recover()
+
+
+def test_overwrite_reverts_a_pod_that_was_resized_in_place(namespace):
+    small, large = ({"name": "app", "image": "old", "resources": {"requests": {"cpu": cpu}}} for cpu in "12")
+    pod = namespace.create("v1", "Pod", spec={"containers": [small]})
+    namespace.back_up()
+    namespace.api.patch(pod, {"spec": {"containers": [large]}}, "resize")
+    namespace.kubectl("set image pod/a app=new")
+    assert namespace.recover(overwrite=True, dry_run=True) == namespace.recover(overwrite=True) == {"Pod": "overwrite"}
+    assert not namespace.recover()
