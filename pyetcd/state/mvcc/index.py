@@ -19,7 +19,7 @@ from pyetcd.state.mvcc.revision import format_revision, to_key
 
 T = TypeVar("T")
 
-FETCH_ROWS: Final = 16  # the maximum number of rows in one backend read
+FETCH_ROWS: Final = 8  # the maximum number of rows in one backend read; more are no faster, and each may be large
 FETCH_BYTES: Final = 256 << 10  # after a larger read, rows are read one at a time
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from pyetcd.errors import Compacted
@@ -52,10 +52,11 @@ def changes(
     revs, keys = index.history.changed_revs, index.history.changed_keys
     at, stop = bisect_left(revs, pack(max(start, 0), sub)), bisect_left(revs, end << MAIN_SHIFT)
     is_partial, room, skipped = max_changes > 0, PART_BYTES, 0
+    current, window = -1, min(limit + 1, BATCH)  # The first window is often enough to reach the limit.
     while at < stop:
         # A long search ends at a skipped change, so that ending it does not split a watcher's response.
         is_ending = is_partial and skipped >= max(MAX_SKIPPED, max_changes)
-        following = min(at + (1 if is_ending else BATCH), stop)
+        following = min(at + (1 if is_ending else window), stop)
         chosen = list(range(at, following)) if select is None else [at + i for i in select(keys[at:following])]
         if is_ending and not chosen:
             return found, sub_revision(revs[at]) + 1 if _begin_revision(found, revs[at] >> MAIN_SHIFT, limit) else 0
@@ -63,13 +64,17 @@ def changes(
         if revs[at] >> MAIN_SHIFT == index.compact_revision:
             chosen = [i for i in chosen if _is_stored(index, revs[i])]
         previous = [_previous_revision(index, keys[i], revs[i]) if with_prev else 0 for i in chosen]
-        values = index.fetch_each([revs[i] for i in chosen if not revs[i] & TOMBSTONE])
+        puts = [revs[i] for i in chosen if not revs[i] & TOMBSTONE]
+        is_consecutive = len(puts) > 1 and chosen[-1] - chosen[0] < len(chosen)
+        values = _scan_values(index, puts, limit) if is_consecutive else index.fetch_each(puts)
         previous_values = index.fetch_each([rev for rev in previous if rev])
         for i, previous_rev in zip(chosen, previous, strict=True):
             key, rev = keys[i], revs[i]
             main = rev >> MAIN_SHIFT
-            if not _begin_revision(found, main, limit):
-                return found, 0
+            if main != current:
+                if not _begin_revision(found, main, limit):
+                    return found, 0
+                current = main
             prev = next(previous_values) if previous_rev else None
             if rev & TOMBSTONE:
                 change = Change(True, key, frame(encode_deleted(key, main)), prev, False)
@@ -81,8 +86,28 @@ def changes(
             room -= len(change.kv) + len(prev or b"")
             if is_partial and (not max_changes or room <= 0):
                 return found, sub_revision(rev) + 1
-        at = following
+        at, window = following, BATCH
     return found, 0
+
+
+def _scan_values(index: Index, puts: list[int], limit: int) -> Iterator[bytes]:
+    """Yield the result of ``index.fetch_each(puts)`` with scans, which are cheaper than separate reads.
+
+    Only tombstones may lie between the ``puts``. Each scan covers at most ``limit`` revisions.
+    """
+    at = 0
+    while at < len(puts):
+        last = bisect_left(puts, (puts[at] >> MAIN_SHIFT) + limit << MAIN_SHIFT) - 1
+        first_key = to_key(puts[at])
+        rows = index.backend.batch(Bucket.KEY, first_key, to_key(puts[last]) + b"\0", BATCH)[0]
+        size = len(first_key)  # The key of a tombstone is longer.
+        rows = [row for row in rows if len(row[0]) == size and row[1]]
+        if not rows or rows[-1][0] != to_key(puts[at + len(rows) - 1]):
+            break
+        at += len(rows)
+        for _, body in rows:
+            yield frame(body)
+    yield from index.fetch_each(puts[at:])  # This call reports a missing row.
 
 
 def _begin_revision(found: list[tuple[int, list[Change]]], main: int, limit: int) -> bool:

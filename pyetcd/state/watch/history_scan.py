@@ -127,7 +127,8 @@ class HistoryScan:
         work, following = 0, history[-1][0] + 1 if history else self._cursor
         if self._sub:
             self._continue_large_revision(history, sub)
-        if sub and history:
+        starts_large = bool(sub and history)
+        if starts_large:
             self._cursor, changes = history.pop()
             self._sub = sub
             self._add_to_large(self._cursor, changes)
@@ -135,6 +136,9 @@ class HistoryScan:
             work += self._buffer_events(revision, changes) + sum(len(change.kv) for change in changes) // 512
             if self._size > BATCH_BYTES:
                 self._send_all()
+        if starts_large:  # Detect full streams now, because the next read would be wasted on their watchers.
+            for watcher, response in list(self._large.items()):
+                self._prepare_large_response(watcher, response)
         self._adjust_slice(work)
         if caught_up:
             self._finish()
@@ -175,15 +179,23 @@ class HistoryScan:
         self._sub = 0
         large, self._large = self._large, {}
         for watcher, response in large.items():
-            self._send(watcher)
-            if watcher not in self._batches or not response.count:
-                continue
-            if watcher.stream.full:
-                self.remove(watcher)
-                self._registry.mark_victim(watcher, self._cursor)
-            else:
+            if self._prepare_large_response(watcher, response):
                 self._registry.event_count += response.count
                 watcher.stream.send_large(watcher, self._registry.header(self._registry.store.revision), response)
+
+    def _prepare_large_response(self, watcher: Watcher, response: LargeResponse) -> bool:
+        """Send the events that precede ``response``, and return whether it can follow.
+
+        If the stream is full, pause the watcher.
+        """
+        self._send(watcher)
+        if watcher not in self._batches or not response.count:
+            return False
+        if watcher.stream.full:
+            self.remove(watcher)
+            self._registry.mark_victim(watcher, self._cursor)
+            return False
+        return True
 
     def _add_to_large(self, revision: int, changes: Sequence[Change]) -> None:
         for watcher, events in self._events_by_watcher(revision, changes).items():

@@ -219,6 +219,10 @@ class WatcherGroup:
         exact, intervals = self.keys, self.intervals
         if not intervals.bounds:
             return [i for i, key in enumerate(keys) if key in exact]
+        if keys and (lowest := intervals.covering(min(keys))):
+            end = lowest[0].end
+            if end is None or max(keys) < end:
+                return list(range(len(keys)))
         return [i for i, key in enumerate(keys) if key in exact or intervals.covering(key)]
 
     def __len__(self) -> int:

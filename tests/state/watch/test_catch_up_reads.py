@@ -1,17 +1,40 @@
 """A watcher that is catching up reads only the changes of its own keys from the backend."""
 
+from collections import Counter
+from contextlib import contextmanager
 from random import Random
 from unittest.mock import patch
 
 import pytest
 
+from pyetcd.errors import DamagedState
 from pyetcd.state.mvcc import watch_history
+from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
-from pyetcd.state.watch import history_scan
+from pyetcd.state.mvcc.revision import main_key, pack
+from pyetcd.state.watch import history_scan, watcher
 from tests.state.small_slices import small_slices
 from tests.state.watch.store_with_hub import World
 
 SIZES = {watch_history: {"BATCH": 3, "MAX_SKIPPED": 4}, history_scan: {"SLICE_CHANGES": 4, "SLICE_REVISIONS": 3}}
+
+
+@contextmanager
+def counted_reads():
+    """Count the rows that the backend returns from point reads and from scans."""
+    reads, get, scan = Counter(), MemoryBackend.get, MemoryBackend.scan
+
+    def counted_get(*arguments):
+        reads["get"] += 1
+        return get(*arguments)
+
+    def counted_scan(*arguments):
+        rows = scan(*arguments)
+        reads["scan"] += len(rows)
+        return rows
+
+    with patch.multiple(MemoryBackend, get=counted_get, scan=counted_scan):
+        yield reads
 
 
 @pytest.mark.parametrize("end", [b"", b"08"], ids=["key", "range"])
@@ -26,12 +49,12 @@ def test_lagging_watcher_receives_whole_revisions_and_reads_no_other_keys(end, p
                 expected.append((txn.revision, key))
         txn.end()
     world.stream.create(b"05", end, start_revision=1)
-    with small_slices(SIZES), patch.object(MemoryBackend, "get", wraps=world.store.backend.get) as get:
+    with small_slices(SIZES), counted_reads() as reads:
         world.sync()
     responses = [[(event.kv.mod_revision, event.kv.key) for event in r.events] for r in world.sink.take()]
     assert [event for events in responses for event in events] == expected
     assert sum(len(dict(events)) for events in responses) == len(dict(expected))
-    assert len(expected) <= get.call_count <= 2 * len(expected)
+    assert len(expected) <= reads.total() <= 2 * len(expected)
 
 
 def test_events_that_are_far_apart_are_found_in_several_steps_and_sent_in_one_response():
@@ -56,3 +79,61 @@ def test_watch_from_the_compact_revision_omits_a_change_that_the_compaction_remo
     world.stream.create(b"k", b"", start_revision=2)
     world.sync()
     assert world.said() == [(0, "created", 2), (0, "2", 2)]
+
+
+def test_consecutive_puts_and_deletes_are_read_without_point_reads():
+    world = World()
+    for number in range(10):
+        world.put(value=b"%d" % number)
+        world.delete()
+    world.stream.create(b"k", b"", start_revision=1)
+    with counted_reads() as reads:
+        world.sync()
+    assert b",".join(event.kv.value for event in world.sink.take()[1].events) == b"0,,1,,2,,3,,4,,5,,6,,7,,8,,9,"
+    assert not reads["get"]
+
+
+@pytest.mark.parametrize("missing", [2, 4, 6])
+def test_row_that_is_missing_from_a_scan_is_reported(missing):
+    store = World(puts=5).store
+    store.backend.delete(Bucket.KEY, main_key(missing))
+    with pytest.raises(DamagedState, match=f"revision {missing}.0 "):
+        watch_history.changes(store, 1, 7, 100, False)
+
+
+def test_read_of_two_revisions_examines_only_three_changes():
+    examined = []
+
+    def select(keys):
+        examined.extend(keys)
+        return list(range(len(keys)))
+
+    watch_history.changes(World(puts=50).store, 1, 52, 2, True, select=select)
+    assert len(examined) == 3
+
+
+def test_fetch_after_small_values_reads_at_most_eight_rows_at_once():
+    store = World(puts=50).store
+    with counted_reads() as reads:
+        for consumed, _ in enumerate(store.fetch_each([pack(main, 0) for main in range(2, 52)])):
+            assert reads.total() <= consumed + 8
+
+
+def test_stream_that_fills_before_a_partly_read_revision_pauses_without_another_read():
+    world = World()
+    for _ in range(10):
+        txn = world.store.begin()
+        for key in (b"a", b"b", b"c"):
+            txn.put(key, bytes(100))
+        txn.end()
+    world.stream.create(b"a", b"z", start_revision=1)
+    world.sink.reading = False
+    with small_slices(SIZES, {watcher: {"HIGH_WATER": 100}}):
+        world.hub.sync_step(0.0)
+        with counted_reads() as reads:
+            world.sync()
+        assert not reads.total()
+        world.sink.reading, world.sink.pending = True, 0
+        world.stream.drained()
+        world.sync()
+    assert [event.kv.mod_revision for r in world.sink.take() for event in r.events] == sorted([*range(2, 12)] * 3)
