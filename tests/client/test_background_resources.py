@@ -4,6 +4,7 @@ import asyncio
 import gc
 import re
 import shutil
+import weakref
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
@@ -160,3 +161,12 @@ async def test_task_canceled_while_it_leaves_a_block_still_deletes_its_key(serve
         with pytest.raises(asyncio.CancelledError):
             await asyncio.create_task(work())
         assert [(await changes.next(TIMEOUT)).deleted for _ in range(2)] == [False, True]
+
+
+@pytest.mark.asyncio
+async def test_closed_async_client_frees_its_channel(server):
+    async with server.async_client() as client:
+        await client.get("a")
+        [channel] = map(weakref.ref, client._space.session.transport._channels.values())
+    gc.collect()
+    assert channel() is None

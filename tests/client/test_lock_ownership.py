@@ -58,7 +58,22 @@ async def enter(lock):
         return lock.token
 
 
-WAYS = [directly, with_wait_for, with_gather, with_shield, with_task_group]
+def in_own_helper(take):
+    return lambda lock: take(asyncio.create_task(directly(lock)))
+
+
+HELPERS = [with_task_group, *map(in_own_helper, [directly, with_wait_for, with_gather, with_shield, with_task_group])]
+WAYS = [directly, with_wait_for, with_gather, with_shield, *HELPERS]
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("take", HELPERS)
+async def test_creator_continues_the_acquisition_of_its_own_helper_with_a_warning(new_lock, take):
+    lock = new_lock()
+    token = (await take(lock)).token
+    with pytest.warns(RuntimeWarning, match="enter the result") as seen:
+        assert await enter(lock) == token
+    assert seen.pop(RuntimeWarning).filename == __file__ and not lock.locked()
 
 
 @pytest.mark.asyncio
@@ -76,7 +91,7 @@ async def test_lock_awaited_by_a_worker_admits_only_that_worker(client, new_lock
     worker = asyncio.create_task(work())
     await steps.wait()
     token = lock.token
-    with pytest.raises(RuntimeError if take is with_task_group else NotAcquired):
+    with pytest.raises(NotAcquired):
         await enter(lock)
     with pytest.raises(NotAcquired):
         await asyncio.create_task(enter(lock))
@@ -99,7 +114,7 @@ async def test_canceled_request_does_not_own_a_later_acquisition(new_lock):
     lock = new_lock()
     asyncio.ensure_future(lock).cancel()
     await asyncio.create_task(directly(lock))
-    with pytest.raises(RuntimeError, match="who owns"):
+    with pytest.warns(RuntimeWarning, match="takes it over"):
         await enter(lock)
 
 

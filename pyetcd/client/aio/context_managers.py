@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import warnings
 from collections.abc import Callable, Generator
 from functools import partial
 from types import TracebackType
@@ -30,7 +31,7 @@ from pyetcd.client.core.watching import ResumingWatch
 
 from .cancel_on_lock_loss import Body
 from .local_mutex import TaskMutex, running_task
-from .requesting_task import RecordsRequester, requesting_task
+from .requesting_task import RecordsRequester, requesting_task, waiting_tasks
 
 V = TypeVar("V")
 Owner = asyncio.Task[object] | None
@@ -396,7 +397,7 @@ class AsyncLock(RecordsRequester):
     async def _acquire_once(self) -> Self:
         owner = requesting_task()
         await self._acquire_unless_owned()
-        self._ownership.current = Acquisition(owner, can_be_entered=True)
+        self._ownership.current = Acquisition(owner, can_be_entered=True, waiters=waiting_tasks(owner))
         if owner is self._creating_task:
             return self
         handle = copy.copy(self)  # shares all other state with this object
@@ -410,11 +411,16 @@ class AsyncLock(RecordsRequester):
             has_owner = _is_running(current.owner)
             if current.owner is task or (not has_owner and current is self._handle_for):
                 return
-            if not has_owner and task is self._creating_task:  # waiting could be a deadlock
-                raise RuntimeError(
-                    "cannot tell who owns the lock, because the task that awaited it has ended. Return the result of "
-                    "`await lock` from that task and enter the result, or use `acquire` and `release`"
+            requester = next(filter(_is_running, current.waiters), task)
+            if not has_owner and task is requester is self._creating_task:  # waiting would be a deadlock
+                warnings.warn(
+                    "the task that awaited this lock has ended, so the task that created the lock takes it over. This "
+                    "is unsafe if another task relies on the lock. Return the result of `await lock` from the helper "
+                    "task and enter the result, or use `acquire` and `release`",
+                    RuntimeWarning,
+                    stacklevel=3,
                 )
+                return
         await self._locking.acquire(self._wait)
 
     async def __aenter__(self) -> Self:

@@ -157,8 +157,9 @@ class AsyncTransport:
         tasks = self._tasks - {_BACKGROUND_TASK.get()}  # a callback that closes the client must not wait for itself
         for task in tasks:
             task.cancel()
-        for channel in self._channels.values():
+        for channel in list(self._channels.values()):
             await channel.close()
+        self._channels.clear()  # gRPC keeps its polling thread for as long as a channel object exists
         await asyncio.gather(*tasks, return_exceptions=True)
 
 

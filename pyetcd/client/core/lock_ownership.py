@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
@@ -18,6 +18,7 @@ class Acquisition(Generic[T]):
 
     owner: T
     can_be_entered: bool = False  # true from ``await lock`` until an ``async with`` block takes over
+    waiters: Sequence[T] = ()  # the tasks that were waiting for the owner, with the nearest one first
     released_early: bool = False  # whether the block's own task has called ``release``
     has_ended: bool = False
     follows: tuple[Acquisition[T], ...] = field(default_factory=_RELEASED_BLOCKS.get)
