@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from pyetcd.command_line.option_types import Duration, Integer
+from pyetcd.command_line.option_types import Clamped, Duration, Integer
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
 from pyetcd.remote_cluster.connection_flags import add_connection_flags
@@ -172,7 +172,7 @@ def _add_duel(group: CommandParser) -> None:
     add("--seed", type=int, default=1, metavar="N", help="Random seed for the first run (default: %(default)s).")
     add(
         "--seeds",
-        type=Integer(1),
+        type=Clamped(Integer()),
         default=1,
         metavar="N",
         help="Number of test runs (default: %(default)s). The first run uses the random seed from --seed, and each "
@@ -180,7 +180,7 @@ def _add_duel(group: CommandParser) -> None:
     )
     add(
         "--steps",
-        type=Integer(1),
+        type=Clamped(Integer()),
         default=2000,
         metavar="N",
         help="Number of steps, such as requests, in each run (default: %(default)s).",
@@ -210,7 +210,7 @@ def _add_duel(group: CommandParser) -> None:
     )
     add(
         "--shrink",
-        type=Integer(),
+        type=Clamped(Integer()),
         default=80,
         metavar="N",
         help="Maximum number of attempts to shorten a sequence of requests for which the two servers respond "
@@ -308,7 +308,7 @@ def _add_hunt(group: CommandParser) -> None:
     )
     add(
         "--seconds",
-        type=Duration(is_limit=True),
+        type=Clamped(Duration(is_limit=True)),
         default=300.0,
         metavar="N",
         help="Time limit in seconds (default: 300). The test can exceed this limit, because it finishes the fault "
@@ -441,7 +441,7 @@ def _add_selection(parser: argparse.ArgumentParser) -> None:
     add("--cases", metavar="DIR", help="Directory of test case files (default: the built-in test cases).")
     add(
         "--jobs",
-        type=Integer(1),
+        type=Clamped(Integer(1), 1),
         default=2,
         metavar="N",
         help="Number of test cases to run in parallel (default: %(default)s). This option applies only if you pass "

@@ -211,13 +211,13 @@ def etcd_cluster(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[
     _skip_with_existing_server(request)
     _bypass_proxy(request)
     _require_rocksdb("The etcd_cluster fixture needs rocksdict in the environment that runs pytest")
-    from pyetcd.errors import ConfigError
+    from pyetcd.launch.program import NotReady
     from pyetcd.testing import EtcdCluster
 
     with ExitStack() as started:
         try:
             cluster = started.enter_context(EtcdCluster(release=etcd_release))
-        except ConfigError as error:  # The Raft extension is missing or out of date.
+        except NotReady as error:  # For example, the Raft extension is missing or out of date.
             raise pytest.fail.Exception(str(error), pytrace=False) from None
         yield cluster
 

@@ -8,7 +8,7 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pyetcd.command_line.option_types import Duration, Integer
+from pyetcd.command_line.option_types import Duration
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.remote_cluster.connection_flags import access_from_args, add_connection_flags, split_endpoints
 
@@ -102,7 +102,7 @@ def build_parser() -> CommandParser:
     )
     add(
         "--lines",
-        type=Integer(),
+        type=int,
         default=20,
         metavar="N",
         help="Maximum number of key prefixes to show (default: %(default)s).",

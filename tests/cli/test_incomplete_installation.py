@@ -88,3 +88,19 @@ def test_overwritten_package_fails_only_the_tests_that_use_a_server_fixture(over
 def test_use_of_the_other_package_explains_the_conflict_if_pyetcd_was_installed_last(code, overwritten):
     shutil.copy(ROOT / "pyetcd" / "__init__.py", overwritten / "pyetcd")
     assert "etcd-sdk-python" in python(overwritten, "-c", code).stderr
+
+
+def test_overwritten_package_still_accepts_the_plugins_options(overwritten):
+    shutil.copy(ROOT / "pyetcd" / "pytest_plugin.py", overwritten / "pyetcd")
+    (overwritten / "test_app.py").write_text("def test_unrelated(): pass")
+    options = ["-p", "pyetcd_entry.pytest_plugin", "--etcd-command=etcd", "--pyetcd-release=3.6"]
+    assert "1 passed" in python(overwritten, "-m", "pytest", *options, "test_app.py").stdout
+
+
+@pytest.mark.all
+def test_cluster_fixture_without_the_raft_extension_fails_without_a_traceback(tmp_path):
+    (tmp_path / "test_app.py").write_text(
+        "import sys\nsys.modules['pyetcd.consensus.raft.raftcore'] = None\ndef test_cluster(etcd_cluster): pass"
+    )
+    output = python(tmp_path, "-m", "pytest", "-p", "pyetcd_entry.pytest_plugin", "test_app.py").stdout
+    assert "Install Rust" in output and "bootstrap.py" not in output
