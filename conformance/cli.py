@@ -187,7 +187,7 @@ def _add_duel(group: CommandParser) -> None:
     )
     add(
         "--members",
-        type=Integer(1, 99),
+        type=Clamped(Integer(1, 99), 1),
         default=1,
         metavar="N",
         help="Number of members in each of the two clusters (default: %(default)s). If N is greater than 1, this "

@@ -55,6 +55,7 @@ def test_negative_value_is_rejected_and_zero_or_huge_value_is_rejected_or_bounde
         ("top --lines", -1),
         ("migrate start --max-rate", 0),
         ("conformance run --jobs", 1),
+        ("conformance duel --members", 1),
         ("conformance hunt --seconds", 0),
         *((f"conformance duel --{option}", 0) for option in ("seeds", "steps", "shrink")),
     ],
