@@ -11,7 +11,8 @@ from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.change_stream import ChangeStream
 from pyetcd.remote_cluster.errors import ClusterError
-from tests.backup.test_change_stream import CLUSTER, Call, Source, answer, event, wait_for
+from tests.backup.test_change_stream import CLUSTER, Call, Source, answer, event
+from tests.clusters.cluster import eventually
 
 
 def response(*revisions, head=0, **fields):
@@ -24,7 +25,7 @@ def backed_up(source, responses):
     source.batched_stream.side_effect = [Call(*responses), Call(response(compacted=9))]
     buffer = Mock(last=1)
     stream = ChangeStream(source, CLUSTER, buffer, lambda: 0, Mock(), Mock())
-    wait_for(lambda: stream.fatal_error)
+    eventually(lambda: stream.fatal_error)
     stream.stop()
     return [rpc.WatchResponse.FromString(each.args[2]) for each in buffer.add.call_args_list]
 
