@@ -210,6 +210,9 @@ def _peer_pidfd(connection: socket.socket) -> Iterator[int]:
 
     Yield 0 if no such descriptor is available.
     """
+    if not hasattr(socket, "SO_PEERCRED") or not hasattr(os, "pidfd_open"):
+        yield 0
+        return
     id, _, _ = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
     try:
         descriptor = os.pidfd_open(id)

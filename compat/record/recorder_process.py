@@ -36,8 +36,9 @@ TRAFFIC = 0  # standard input
 def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # This process writes to the terminal from a background group.
-    with suppress(AttributeError, OSError):  # On Linux, this process keeps its CPU share but never preempts the proxy.
-        os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+    if sys.platform == "linux":
+        with suppress(OSError):  # This process keeps its CPU share but never preempts the proxy.
+            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
     warnings = Warnings()
     try:
         writer, observer = _start(pickle.load(sys.stdin.buffer), warnings)

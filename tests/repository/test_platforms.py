@@ -17,5 +17,5 @@ def test_server_uses_only_functions_that_are_available_on_macos(tmp_path: Path) 
     pytest.importorskip("mypy")
     command = [sys.executable, "-m", "mypy", "--platform=darwin", f"--cache-dir={tmp_path}", "pyetcd"]
     found = subprocess.run(command, cwd=ROOT, capture_output=True, text=True).stdout
-    assert "checked" in found.splitlines()[-1]
+    assert "source files" in found.splitlines()[-1]
     assert [line for line in found.splitlines() if "Module has no attribute" in line] == []
