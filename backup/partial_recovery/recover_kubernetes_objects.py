@@ -19,6 +19,8 @@ from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
 
+from pyetcd.launch.polling import poll
+
 from ..errors import BackupError
 from ..kubernetes.protobuf_objects import Object
 from .finish_objects import find_owner, finish_object, owner_id
@@ -173,7 +175,7 @@ class ObjectRecovery:
         """Convert an object to a version that the API server serves, if its stored version is not served."""
         if group_kind(archived) in self._new_kinds and not self._dry_run:
             self._new_kinds.discard(group_kind(archived))
-            _wait_until(partial(self._api.in_served_version, archived.id), NEW_KIND_SECONDS)
+            poll(partial(self._api.in_served_version, archived.id), NEW_KIND_SECONDS)
         served = self._api.in_served_version(archived.id)
         if served is None or self._api.serves(archived.id):
             return archived
@@ -245,7 +247,7 @@ class ObjectRecovery:
             return not current.get("spec", {}).get("hard") or bool(current.get("status", {}).get("hard"))
 
         quotas, self._quotas = self._quotas, []
-        if _wait_until(lambda: all(map(is_enforced, quotas)), QUOTA_SECONDS):
+        if poll(lambda: all(map(is_enforced, quotas)), QUOTA_SECONDS):
             return []
         return [
             f"{each} is not enforced yet, so check kube-controller-manager" for each in quotas if not is_enforced(each)
@@ -348,12 +350,3 @@ def _marked(manifest: Object, marker: str) -> Object:
 def _describe_unknown_fields(archived: ArchivedObject) -> str:
     names = ", ".join(archived.unknown_fields)
     return names and f"the recovered object omits fields that this version of pyetcd cannot decode: {names}"
-
-
-def _wait_until(condition: Callable[[], object], seconds: float) -> bool:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.1)
-    return True
