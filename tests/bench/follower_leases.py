@@ -80,6 +80,10 @@ def main():
     parser.add_argument("--streams", type=int, help="Number of keep-alive streams (default: one for each lease).")
     parser.add_argument("--leader", help="Measure only pyetcd followers, and start the leader with this command.")
     options = parser.parse_args()
+    asyncio.run(compare(options))  # gRPC delivers late callbacks to the first event loop, so that loop must stay open.
+
+
+async def compare(options):
     for name, kinds in [("pyetcd", "ppp"), ("etcd", "ooo")][: 1 if options.leader else 2]:
         with TemporaryDirectory() as folder:
             cluster = Cluster(kinds, Path(folder), certified(Authority(Path(folder))), scheme="https")
@@ -87,7 +91,7 @@ def main():
                 cluster.members["a"].command = shlex.split(options.leader)
             with cluster:
                 cluster.move_leader("a")
-                print(f"{name}: {asyncio.run(measure(cluster, options.leases, options.streams or options.leases))}")
+                print(f"{name}: {await measure(cluster, options.leases, options.streams or options.leases)}")
 
 
 if __name__ == "__main__":
