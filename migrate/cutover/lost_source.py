@@ -2,11 +2,13 @@
 
 Every known client URL and peer URL is asked. An address that accepts a connection counts as a working member, even if
 the TLS handshake or the request fails. The only exceptions are a server that proves to be a different cluster, and
-members that report no leader and are too few to elect one.
+members that report no leader and are too few to elect one. An address that cannot be asked also counts as working.
 """
 
 from __future__ import annotations
 
+import errno
+import socket
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
@@ -30,6 +32,8 @@ from .preconditions import Precondition
 
 CONNECT_SECONDS = 3.0
 MAX_PROBES = 32
+SHORTAGES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+UNKNOWN_NAME = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 ADVICE = (
     "Cut over without --force, or stop the members of the source first. If you are sure that no client can write to "
     "the source, add --assume-source-lost"
@@ -44,6 +48,11 @@ class Answer(Enum):
     NO_LEADER = "has no quorum"
     LISTENING = "is still listening, and the state of that server is unknown"
     WORKING = "is still available"
+    LOOKUP_FAILED = "could not be asked, because the DNS server gave no answer for that name"
+    NO_SOCKET = "could not be asked, because this process is out of file descriptors or memory"
+
+
+CANNOT_WRITE = (Answer.SILENT, Answer.OTHER_CLUSTER, Answer.NO_LEADER)
 
 
 class Probe(NamedTuple):
@@ -97,7 +106,7 @@ def source_condition(
 def judge(probes: Mapping[str, Probe], members: Sequence[SourceMember]) -> Precondition:
     """Decide from the answer of each address whether the source is lost."""
     texts = {address: f"{address} {probe.answer.value}" for address, probe in sorted(probes.items())}
-    alive = [text for address, text in texts.items() if probes[address].answer in (Answer.WORKING, Answer.LISTENING)]
+    alive = [text for address, text in texts.items() if probes[address].answer not in CANNOT_WRITE]
     survivors = [each for each in probes.values() if each.answer is Answer.NO_LEADER]
     for survivor in survivors:  # A candidate counts votes by its own member list.
         voters = {each["id"] for each in survivor.members or members if not each["is_learner"]}
@@ -136,14 +145,16 @@ def _connect(url: str) -> Probe:
         open_socket(read_endpoints([url])[0], None, CONNECT_SECONDS).close()
     except (ConnectionResetError, PermissionError):  # Neither error shows that the server is gone.
         pass
-    except OSError:
-        return Probe(Answer.SILENT)
+    except socket.gaierror as error:
+        return Probe(Answer.SILENT if error.errno in UNKNOWN_NAME else Answer.LOOKUP_FAILED)
+    except OSError as error:
+        return Probe(Answer.NO_SOCKET if error.errno in SHORTAGES else Answer.SILENT)
     return Probe(Answer.LISTENING)
 
 
 def _query(source: ClusterClient, state_file: StateFile, url: str) -> Probe:
     found = _connect(url)
-    if found.answer is Answer.SILENT:
+    if found.answer is not Answer.LISTENING:
         return found
     with ExitStack() as stack, suppress(grpc.RpcError, MigrateError, OSError):
         if url in source.endpoints:

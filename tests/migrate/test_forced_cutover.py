@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import socket
 from collections.abc import Iterator
 from contextlib import closing
@@ -60,6 +61,26 @@ def test_last_sync_time_advances_only_when_the_replica_catches_up_to_a_source_cl
     ):
         health._track_sync(now, source_revision)
         assert health.synced_at == synced_at
+
+
+@pytest.mark.parametrize("has_client", [False, True])
+@pytest.mark.parametrize(
+    ("error", "is_lost"),
+    [
+        (ConnectionRefusedError(), True),
+        (TimeoutError(), True),
+        (socket.gaierror(socket.EAI_NONAME, ""), True),
+        (socket.gaierror(socket.EAI_AGAIN, ""), False),
+        (socket.gaierror(socket.EAI_FAIL, ""), False),
+        (OSError(errno.EMFILE, ""), False),
+    ],
+)
+def test_source_is_not_lost_if_the_connection_fails_for_a_local_reason(
+    tmp_path, monkeypatch, has_client, error, is_lost
+):
+    monkeypatch.setattr("pyetcd.migrate.cutover.lost_source.open_socket", Mock(side_effect=error))
+    monkeypatch.setattr("pyetcd.migrate.cutover.lost_source.known_endpoints", lambda _: ["http://etcd.test:2379"])
+    assert source_condition(StateFile(tmp_path), Mock(endpoints=[]) if has_client else None).met is is_lost
 
 
 def force(mirror: Mirror, *flags: str, check: bool = True) -> dict[str, Any]:
