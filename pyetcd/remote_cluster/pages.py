@@ -14,7 +14,7 @@ FIRST_PAGE_KEYS = 4
 CAUTIOUS_PAGE_KEYS = 16
 """The limit for values of unknown size, because large values can follow small values."""
 MAX_CAUTIOUS_PAGES = 200
-"""Larger ranges get proportionally larger pages, because a member counts all remaining keys for every page."""
+"""The limit grows in proportion to the remaining keys, because a member counts all of them for every page."""
 
 
 def read_pages(
@@ -25,13 +25,12 @@ def read_pages(
     revision: Callable[[], int] = lambda: 0,
 ) -> Iterator[rpc.RangeResponse]:
     """Yield the pages of a key range. The first page has ``limit`` keys, and ``revision`` is called for each page."""
-    most = CAUTIOUS_PAGE_KEYS
     while True:
         page = read(rpc.RangeRequest(key=key, range_end=range_end, limit=limit, revision=revision()))
         yield page
         if not page.more:
             return
-        key, most = page.kvs[-1].key + b"\0", max(most, page.count // MAX_CAUTIOUS_PAGES)
+        key, most = page.kvs[-1].key + b"\0", max(CAUTIOUS_PAGE_KEYS, page.count // MAX_CAUTIOUS_PAGES)
         largest = max(kv.ByteSize() for kv in page.kvs)
         limit = max(1, min(2 * limit, most, PAGE_KEYS, PAGE_BYTES // largest))
 

@@ -1,6 +1,7 @@
 """A migration limits its pages and its downloads, and does not repeat a read that crashed a member."""
 
 import subprocess
+from bisect import bisect_left
 from contextlib import closing
 from unittest.mock import Mock
 
@@ -53,6 +54,19 @@ def test_pages_of_unknown_size_shrink_after_the_first_large_value():
     assert [kv for page in read_pages(store.read) for kv in page.kvs] == store.kvs
     *others, largest = sorted(store.sizes)
     assert max(others) <= PAGE_BYTES and largest < CAUTIOUS_PAGE_KEYS * 501_000
+
+
+def test_pages_stay_small_if_large_values_follow_twenty_thousand_small_values():
+    kvs = [KeyValue(key=b"%05d" % n, value=bytes(100_000 * (n >= 20_000))) for n in range(20_200)]
+
+    def read(request):
+        first = bisect_left(kvs, request.key, key=lambda kv: kv.key)
+        end = first + request.limit
+        return rpc.RangeResponse(kvs=kvs[first:end], count=len(kvs) - first, more=end < len(kvs))
+
+    pages = list(read_pages(read))
+    assert [kv for page in pages for kv in page.kvs] == kvs
+    assert max(page.ByteSize() for page in pages) <= PAGE_BYTES
 
 
 def test_range_copy_gives_up_if_compaction_keeps_overtaking_it(tmp_path):
