@@ -105,6 +105,9 @@ STALLS: tuple[tuple[str, str, Callable[[Server, float], Load]], ...] = (
 
 
 def measure_stalls(server: Server, keys: int, seconds: float, idle_timeout: float) -> dict[str, Load]:
+    fill("million/", keys)(server)
+    server.stop()
+    server.start(timeout=120)
     fill("million/", keys)(server)  # overwrites every key, so that each has an old revision
     measure.settle(server.pid)
     found = {}

@@ -47,10 +47,7 @@ def _once(by_side: dict[str, Any]) -> dict[str, list[Any]]:
 
 def sections(results: dict[str, Any]) -> dict[str, str]:
     """Return the Markdown of each section that has results."""
-    stalls = [
-        Line(title, {side: [found[name]] for side, found in results["stalls"].items()}, "p99")
-        for name, title, _ in million_keys.STALLS
-    ]
+    stalls = [Line(title, results["latency"], name) for name, title, _ in million_keys.STALLS]
     tables = {
         "requests": [
             comparison("CPU time per request (µs)", _requests(results, "cpu_us")),

@@ -77,7 +77,7 @@ def main() -> int:
         for setting in (setting for setting in SETTINGS if setting.name in chosen.only):
             suite.run_setting(setting)
         if "million" in chosen.only:
-            suite.run_million(stalls=False)
+            suite.run_million()
     print(table.grid(("Workload", "Median CPU ratio (new / old)", "Range"), list(suite.lines())))
     return int(bool(suite.failures) or any(median(ratios) > MAX_CPU_RATIO for ratios in suite.ratios.values()))
 

@@ -27,7 +27,7 @@ from typing import Any
 from tests.bench import everyday, large_database, million_keys, page, table
 from tests.bench.loads import MILLION_ROWS, SETTINGS, Row, Setting
 from tests.bench.measure import Meter, anonymous_bytes, machine, wait_for_idle_machine
-from tests.bench.tools import Load, LoadFailed, h2load_program
+from tests.bench.tools import LoadFailed, h2load_program
 from tests.servers import UPSTREAM_ETCD, NotReady, Server, command_under_test
 from tests.upstream_tools import ROOT, TOOLS_DIRECTORY
 from tools import build_mypyc
@@ -73,7 +73,7 @@ class Suite:
         self.failures = 0
         # The results of --quick are kept separate from real measurements.
         self.file = RESULTS_DIRECTORY / ("quick.json" if quick else "results.json")
-        self.results: dict[str, Any] = {"rows": {}, "sizes": {}, "stalls": {}, "everyday": {}, "large": {}}
+        self.results: dict[str, Any] = {"rows": {}, "sizes": {}, "latency": {}, "everyday": {}, "large": {}}
         if self.file.exists():
             self.results |= json.loads(self.file.read_text())
 
@@ -122,11 +122,8 @@ class Suite:
         }
         self.save()
 
-    def run_million(self, stalls: bool) -> None:
-        """Run the million-key benchmarks, including the latency tests if ``stalls`` is set.
-
-        One server is loaded at a time.
-        """
+    def run_million(self) -> None:
+        """Run the million-key benchmarks. One server is loaded at a time."""
         servers = {side: self.server(side, "million", million_keys.FLAGS) for side in self.commands}
         keys = million_keys.KEYS // self.scale
         try:
@@ -140,14 +137,30 @@ class Suite:
                     servers.pop(side).kill()
             for row in MILLION_ROWS:
                 self.run_row(row, servers)
-            for side, server in servers.items() if stalls else ():
-                found = million_keys.measure_stalls(server, keys, 10 / self.scale + 2, self.calm)
-                self.results["stalls"][side] = {name: load_fields(load) for name, load in found.items()}
-                print(f"  stalls {side} {self.results['stalls'][side]}", flush=True)
         finally:
             for server in servers.values():
                 server.stop()
         self.save()
+
+    def run_stalls(self) -> None:
+        """Measure latency during heavy operations. Each run needs a new server, because it deletes all keys."""
+        keys = million_keys.KEYS // self.scale
+        self.results["latency"] |= {side: [] for side in self.commands}
+        for turn in range(self.runs):
+            for side in sorted(self.commands, reverse=bool(turn % 2)):
+                server = self.server(side, "stalls", million_keys.FLAGS)
+                try:
+                    server.start()
+                    loads = million_keys.measure_stalls(server, keys, 10 / self.scale + 2, self.calm)
+                    found = {name: load.p99 for name, load in loads.items()}
+                    self.results["latency"][side].append(found)
+                    print(f"  stalls {side} {format_sample(found)}", flush=True)
+                except (NotReady, LoadFailed) as problem:
+                    self.failed("stalls", side, problem)
+                finally:
+                    server.kill()
+                    shutil.rmtree(server.folder)
+                self.save()
 
     def run_everyday(self) -> None:
         self.results["everyday"] |= {side: [] for side in self.commands}
@@ -182,10 +195,6 @@ class Suite:
 
     def save(self) -> None:
         self.file.write_text(json.dumps(self.results, indent=1))
-
-
-def load_fields(load: Load) -> dict[str, float | None]:
-    return {"p50": load.p50, "p99": load.p99, "worst": load.worst, "rate": load.rate}
 
 
 def format_sample(fields: dict[str, float | None]) -> str:
@@ -271,8 +280,10 @@ def main() -> int:
             suite.run_everyday()
         if "large" in options.only:
             suite.run_large()
-        if {"million", "stalls"} & set(options.only):
-            suite.run_million(stalls="stalls" in options.only)
+        if "million" in options.only:
+            suite.run_million()
+        if "stalls" in options.only:
+            suite.run_stalls()
     print(report(suite.results, suite.runs))
     is_full_run = options.only == names and {*table.SIDES} <= {*commands} and not options.quick
     if target := options.write or (ROOT / "docs" / "concepts/benchmarks.md" if is_full_run else None):

@@ -13,7 +13,7 @@ RESULTS = {
     "rows": {"put-100": {"samples": {"official": [{"cpu_us": 200}], "ours": [{"cpu_us": 100}]}}},
     "everyday": {"official": [{"A & B": 1}], "ours": [{"A & B": 2}], "compiled": [{"A & B": 0.5}]},
     "sizes": {"ours": {"memory": 777 << 20}},
-    "stalls": {"ours": {name: {"p99": 3} for name, _, _ in million_keys.STALLS}},
+    "latency": {"ours": [{name: 3 for name, _, _ in million_keys.STALLS}]},
     "large": {"9 GB": {"ours": {"restart": 5}}},
 }
 
