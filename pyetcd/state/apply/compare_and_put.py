@@ -22,6 +22,9 @@ _SHORTEST: Final = 26  # the size of such a transaction with a one-byte key and 
 _LONGEST_KEY: Final = 100  # so that lengths take one byte
 _LONGEST_NUMBER: Final = 9  # the maximum size of a non-negative varint
 _TOO_LONG: Final = 1 << 62
+_SUCCESS_HEADS: Final = [  # indexed by the size of the revision's varint, which has at most ten bytes
+    b"\x10\x01\x1a" + bytes((size + 5, 0x12, size + 3, 0x0A, size + 1, 0x18)) for size in range(11)
+]
 
 
 class CompareAndPut:
@@ -80,8 +83,7 @@ def _encode_success(revision: bytes) -> bytes:
 
     The response contains one PutResponse, which has its own header with only the revision.
     """
-    size = len(revision)
-    return b"\x10\x01\x1a" + bytes((size + 5, 0x12, size + 3, 0x0A, size + 1, 0x18)) + revision
+    return _SUCCESS_HEADS[len(revision)] + revision
 
 
 def _encode_failure(revision: bytes, found: bytes | None) -> bytes:
@@ -134,7 +136,7 @@ def _parse_put(body: bytes, at: int, end: int, key: bytes, expected: int) -> Com
     value_at = at + 2 + len(key)
     if at + put_size != end or value_at >= end or body[value_at] != 0x12:
         return None
-    if body[at:value_at] != b"\x0a%c%b" % (len(key), key):
+    if body[at] != 0x0A or body[at + 1] != len(key) or body[at + 2 : value_at] != key:
         return None
     value_size, value_at = _read_length(body, value_at + 1)
     value_end = value_at + value_size

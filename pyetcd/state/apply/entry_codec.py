@@ -18,7 +18,7 @@ from google.protobuf.message import DecodeError, Message
 from pyetcd.pb import raft_internal_pb2 as internal
 from pyetcd.pb.lenient_parser import merge_leniently
 from pyetcd.pb.rpc_pb2 import TxnRequest
-from pyetcd.pb.varint import LOW14, WIRE_BYTES, varint
+from pyetcd.pb.varint import LOW14, VARINTS, WIRE_BYTES, varint
 from pyetcd.state.apply import compare_and_put, put_fast_path
 from pyetcd.state.apply.requests import all_operations
 from pyetcd.state.auth.caller_identity import ANONYMOUS, Caller
@@ -50,7 +50,7 @@ def encode(field: str, request: bytes, request_id: int, caller: Caller | None = 
         ident = _ID_TAG + LOW14[request_id % _IDS_APART] + _high_bits(request_id // _IDS_APART)
     if caller is not None:
         return _encode_for(caller, field, request, ident)
-    return b"".join((TAGS[field], varint(len(request)), request, _HEADER_TAG, varint(len(ident)), ident))
+    return b"".join((TAGS[field], varint(len(request)), request, _HEADER_TAG, VARINTS[len(ident)], ident))
 
 
 def normalize(request: Message) -> bytes:

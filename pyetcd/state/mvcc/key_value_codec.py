@@ -107,7 +107,7 @@ def encode_next_version(framed: bytes, key_size: int, main: int, value: bytes, l
     """
     # This is the hot path, so the key and the create revision are copied as bytes. That takes 0.9 µs, compared with
     # 4.2 µs to decode and encode them (`make micro`).
-    start = 2 if framed[1] < 0x80 else _body_start(framed)
+    start = 2 if framed[1] < 0x80 else 3 if framed[2] < 0x80 else _body_start(framed)
     at = start + 1
     while framed[at] > 0x7F:
         at += 1
@@ -118,14 +118,11 @@ def encode_next_version(framed: bytes, key_size: int, main: int, value: bytes, l
     at += 2
     while framed[at] > 0x7F:
         at += 1
-    version = framed[at + 2]
-    if version > 0x7F:
-        version = read_varint(framed, at + 2)[0]
-    numbers = _MOD + varint(main) + _VERSION + varint(version + 1)
-    size = len(value)
-    if size and not lease:
-        return b"".join((head, numbers, _VALUE, varint(size), value))
-    return head + numbers + _encode_value_and_lease(value, lease)
+    low = framed[at + 2]
+    version = VARINTS[low + 1] if low < 0x80 else varint(read_varint(framed, at + 2)[0] + 1)
+    if value and not lease:
+        return b"".join((head, _MOD, varint(main), _VERSION, version, _VALUE, varint(len(value)), value))
+    return b"".join((head, _MOD, varint(main), _VERSION, version, _encode_value_and_lease(value, lease)))
 
 
 def encode_first_version(key: bytes, main: int, value: bytes, lease: int) -> bytes:

@@ -106,8 +106,7 @@ def _read(state: ConnectionState, call: Stream, data: bytes) -> None:
     reader.feed(data)
     output.buffered += len(data)
     try:
-        while call.open:
-            before = reader.buffered
+        while call.open and (before := reader.buffered):
             try:
                 message = reader.next()
             finally:
