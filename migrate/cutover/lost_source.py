@@ -7,7 +7,6 @@ members that report no leader and are too few to elect one. An address that cann
 
 from __future__ import annotations
 
-import errno
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +16,7 @@ from functools import partial
 from typing import NamedTuple
 
 import grpc
-from pyetcd.grpc_client.sockets import open_socket
+from pyetcd.grpc_client.sockets import is_local_failure, open_socket
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.connection_settings import read_endpoints
@@ -32,8 +31,6 @@ from .preconditions import Precondition
 
 CONNECT_SECONDS = 3.0
 MAX_PROBES = 32
-SHORTAGES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
-UNKNOWN_NAME = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 ADVICE = (
     "Cut over without --force, or stop the members of the source first. If you are sure that no client can write to "
     "the source, add --assume-source-lost"
@@ -145,10 +142,10 @@ def _connect(url: str) -> Probe:
         open_socket(read_endpoints([url])[0], None, CONNECT_SECONDS).close()
     except (ConnectionResetError, PermissionError):  # Neither error shows that the server is gone.
         pass
-    except socket.gaierror as error:
-        return Probe(Answer.SILENT if error.errno in UNKNOWN_NAME else Answer.LOOKUP_FAILED)
     except OSError as error:
-        return Probe(Answer.NO_SOCKET if error.errno in SHORTAGES else Answer.SILENT)
+        if not is_local_failure(error):
+            return Probe(Answer.SILENT)
+        return Probe(Answer.LOOKUP_FAILED if isinstance(error, socket.gaierror) else Answer.NO_SOCKET)
     return Probe(Answer.LISTENING)
 
 

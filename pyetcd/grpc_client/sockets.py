@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import socket
 import ssl
 
 from .endpoints import Endpoint
+
+SHORTAGES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+UNKNOWN_NAME = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 
 
 def open_socket(endpoint: Endpoint, context: ssl.SSLContext | None, seconds: float) -> socket.socket:
@@ -17,8 +21,15 @@ def open_socket(endpoint: Endpoint, context: ssl.SSLContext | None, seconds: flo
         host, plain = "localhost", _open_unix(endpoint.target.removeprefix("unix:"), seconds)
     else:
         host, port = _host_and_port(endpoint.target)
-        plain = socket.create_connection((host, port), seconds)
+        plain = _open_tcp(host, port, seconds)
     return plain if context is None else context.wrap_socket(plain, server_hostname=endpoint.server_name or host)
+
+
+def is_local_failure(error: OSError) -> bool:
+    """Return whether a connection failed on a DNS outage or a lack of resources, which says nothing about a server."""
+    if isinstance(error, socket.gaierror):
+        return error.errno not in UNKNOWN_NAME
+    return error.errno in SHORTAGES
 
 
 def authority(endpoint: Endpoint) -> str:
@@ -31,6 +42,15 @@ def _host_and_port(target: str) -> tuple[str, int]:
     if not colon or port.endswith("]"):  # an https:// URL without a port
         host, port = target, "443"
     return host.strip("[]"), int(port)
+
+
+def _open_tcp(host: str, port: int, seconds: float) -> socket.socket:
+    try:
+        return socket.create_connection((host, port), seconds)
+    except socket.gaierror:
+        # Without a free file descriptor, glibc can report a valid name as unknown. This call raises the real error.
+        socket.socket().close()
+        raise
 
 
 def _open_unix(path: str, seconds: float) -> socket.socket:

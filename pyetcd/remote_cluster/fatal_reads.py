@@ -12,10 +12,10 @@ from collections.abc import Mapping
 import grpc
 
 from pyetcd.grpc_client.endpoints import Endpoint
-from pyetcd.grpc_client.sockets import open_socket
+from pyetcd.grpc_client.sockets import is_local_failure, open_socket
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .errors import MemberExited
+from .errors import ClusterUnavailable, MemberExited
 
 EXIT_SECONDS = 0.1  # An exiting process can close its connections before it closes its port.
 CONNECT_SECONDS = 1.0
@@ -37,12 +37,15 @@ class FatalReads:
             self._interrupted[endpoint, request.key, request.range_end] = time.monotonic()
 
     def check(self, request: rpc.RangeRequest) -> None:
-        """Raise MemberExited if a member exited during a read of the same keys, and is still down."""
+        """Raise MemberExited if a member exited during a read of the same keys, and is still down.
+
+        Raises ClusterUnavailable if that member cannot be probed now.
+        """
         for (failed, key, range_end), since in self._interrupted.copy().items():
             if request.count_only or not _repeats(request, key, range_end):
                 continue
             time.sleep(max(0.0, since + EXIT_SECONDS - time.monotonic()))
-            if _has_exited(self._addresses[failed]):
+            if _has_exited(failed, self._addresses[failed]):
                 raise MemberExited(
                     f"the member at {failed} exited while it was reading from the key {key!r}. The read was not "
                     "repeated, because it could stop the other members too. Check that member's log, and restart the "
@@ -58,9 +61,15 @@ def _repeats(request: rpc.RangeRequest, key: bytes, range_end: bytes) -> bool:
     return starts_before_end and (request.range_end == b"\0" or key < request.range_end)
 
 
-def _has_exited(address: Endpoint) -> bool:
+def _has_exited(endpoint: str, address: Endpoint) -> bool:
     try:
         open_socket(address, None, CONNECT_SECONDS).close()
-    except OSError as error:  # A read cannot make a whole machine unreachable.
+    except OSError as error:
+        if is_local_failure(error):
+            raise ClusterUnavailable(
+                f"cannot check whether a read has stopped the member at {endpoint}: {error}. The read was not "
+                "repeated. Check this machine's DNS server, free memory and limit on open files"
+            ) from error
+        # A read cannot make a whole machine unreachable.
         return isinstance(error, (ConnectionError, FileNotFoundError))
     return False
