@@ -13,7 +13,7 @@ PAGE_KEYS = 2000
 FIRST_PAGE_KEYS = 4
 CAUTIOUS_PAGE_KEYS = 16
 """The limit for values of unknown size, because large values can follow small values."""
-MAX_CAUTIOUS_PAGES = 200
+REMAINING_KEYS_DIVISOR = 200
 """The limit grows in proportion to the remaining keys, because a member counts all of them for every page."""
 
 
@@ -30,7 +30,7 @@ def read_pages(
         yield page
         if not page.more:
             return
-        key, most = page.kvs[-1].key + b"\0", max(CAUTIOUS_PAGE_KEYS, page.count // MAX_CAUTIOUS_PAGES)
+        key, most = page.kvs[-1].key + b"\0", max(CAUTIOUS_PAGE_KEYS, page.count // REMAINING_KEYS_DIVISOR)
         largest = max(kv.ByteSize() for kv in page.kvs)
         limit = max(1, min(2 * limit, most, PAGE_KEYS, PAGE_BYTES // largest))
 

@@ -28,14 +28,14 @@ from tests.upstream_tools import require_tool
 
 
 class Store:
-    """Has 300 small values followed by 40 large values, and records the size of each page."""
+    """Has small values followed by large values, and records the size of each page."""
 
-    def __init__(self):
-        self.kvs = [KeyValue(key=b"%03d" % n, value=bytes(500_000 * (n >= 300))) for n in range(340)]
+    def __init__(self, small=300, large=40, size=500_000):
+        self.kvs = [KeyValue(key=b"%05d" % n, value=bytes(size * (n >= small))) for n in range(small + large)]
         self.sizes = []
 
     def read(self, request):
-        rest = [kv for kv in self.kvs if kv.key >= request.key]
+        rest = self.kvs[bisect_left(self.kvs, request.key, key=lambda kv: kv.key) :]
         page = rpc.RangeResponse(kvs=rest[: request.limit], count=len(rest), more=len(rest) > request.limit)
         self.sizes.append(page.ByteSize())
         return page
@@ -57,16 +57,9 @@ def test_pages_of_unknown_size_shrink_after_the_first_large_value():
 
 
 def test_pages_stay_small_if_large_values_follow_twenty_thousand_small_values():
-    kvs = [KeyValue(key=b"%05d" % n, value=bytes(100_000 * (n >= 20_000))) for n in range(20_200)]
-
-    def read(request):
-        first = bisect_left(kvs, request.key, key=lambda kv: kv.key)
-        end = first + request.limit
-        return rpc.RangeResponse(kvs=kvs[first:end], count=len(kvs) - first, more=end < len(kvs))
-
-    pages = list(read_pages(read))
-    assert [kv for page in pages for kv in page.kvs] == kvs
-    assert max(page.ByteSize() for page in pages) <= PAGE_BYTES
+    store = Store(small=20_000, large=200, size=100_000)
+    assert [kv for page in read_pages(store.read) for kv in page.kvs] == store.kvs
+    assert max(store.sizes) <= PAGE_BYTES
 
 
 def test_range_copy_gives_up_if_compaction_keeps_overtaking_it(tmp_path):
