@@ -19,6 +19,8 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import asdict
 from importlib import metadata
 from pathlib import Path
@@ -80,6 +82,19 @@ class Suite:
     def server(self, side: str, setting: str, flags: tuple[str, ...]) -> Server:
         directory = Path(tempfile.mkdtemp(prefix=f"{setting}-{side}-", dir=self.scratch))
         return Server(self.commands[side], directory, flags, cpu=SERVER_CPU)
+
+    @contextmanager
+    def temporary_server(self, side: str, setting: str, flags: tuple[str, ...]) -> Iterator[Server]:
+        """Yield a server to start. Afterward, count any failure, delete the server's data and save the results."""
+        server = self.server(side, setting, flags)
+        try:
+            yield server
+        except (NotReady, LoadFailed) as problem:
+            self.failed(setting, side, problem)
+        finally:
+            server.kill()
+            shutil.rmtree(server.folder)
+        self.save()
 
     def run_setting(self, setting: Setting) -> None:
         servers = {side: self.server(side, setting.name, setting.flags) for side in self.commands}
@@ -148,19 +163,12 @@ class Suite:
         self.results["latency"] |= {side: [] for side in self.commands}
         for turn in range(self.runs):
             for side in sorted(self.commands, reverse=bool(turn % 2)):
-                server = self.server(side, "stalls", million_keys.FLAGS)
-                try:
+                with self.temporary_server(side, "stalls", million_keys.FLAGS) as server:
                     server.start()
                     loads = million_keys.measure_stalls(server, keys, 10 / self.scale + 2, self.calm)
                     found = {name: load.p99 for name, load in loads.items()}
                     self.results["latency"][side].append(found)
                     print(f"  stalls {side} {format_sample(found)}", flush=True)
-                except (NotReady, LoadFailed) as problem:
-                    self.failed("stalls", side, problem)
-                finally:
-                    server.kill()
-                    shutil.rmtree(server.folder)
-                self.save()
 
     def run_everyday(self) -> None:
         self.results["everyday"] |= {side: [] for side in self.commands}
@@ -176,18 +184,11 @@ class Suite:
         """Measure each database size once, and delete each database before the next one is loaded."""
         for size in (size // self.scale for size in large_database.SIZES):
             for side in self.commands:
-                server = self.server(side, "large", large_database.FLAGS)
-                try:
+                with self.temporary_server(side, "large", large_database.FLAGS) as server:
                     server.start()
                     found = large_database.measure_database(server, size)
                     self.results["large"].setdefault(f"{size / 1e9:g} GB of values", {})[side] = found
                     print(f"  large {size} {side} {format_sample(found)}", flush=True)
-                except (NotReady, LoadFailed) as problem:
-                    self.failed("large", side, problem)
-                finally:
-                    server.kill()
-                    shutil.rmtree(server.folder)
-                self.save()
 
     def failed(self, name: str, side: str, problem: Exception) -> None:
         self.failures += 1
@@ -280,7 +281,7 @@ def main() -> int:
             suite.run_everyday()
         if "large" in options.only:
             suite.run_large()
-        if "million" in options.only:
+        if {"million", "stalls"} & set(options.only):
             suite.run_million()
         if "stalls" in options.only:
             suite.run_stalls()
