@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from threading import Thread
+from threading import Event, Thread
 
 import grpc
 import pytest
 
 from pyetcd.client import AsyncClient, Client, ClientClosed
+from pyetcd.client.aio.transport import AsyncTransport
 from pyetcd.client.channels import Places
 from pyetcd.client.core.transport import Target
+from pyetcd.client.sync.background_threads import SyncTask
 from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.client.sync.transport import SyncTransport
 from pyetcd.launch.etcd_process import EtcdProcess
@@ -89,3 +91,49 @@ def test_watch_opened_during_close_raises_client_closed() -> None:
     transport._channel("127.0.0.1:1").close()
     with pytest.raises(ClientClosed):
         run(transport.open(Target("127.0.0.1:1", "", None), "/etcdserverpb.Watch/Watch", b""))
+
+
+def test_close_waits_for_a_thread_that_a_background_task_starts_during_close(monkeypatch) -> None:
+    """A mapping's task starts a timer task when it opens its watch, which can happen while the client closes."""
+    transport = SyncTransport(Places("127.0.0.1:1"))
+    late, is_awaited = [], Event()
+    join = SyncTask.join
+
+    def join_and_release_late_task(task, _):
+        if task in late:
+            is_awaited.set()
+        join(task, TIMEOUT)
+
+    async def late_work():
+        is_awaited.wait(TIMEOUT)
+
+    async def start_another_task_when_cancelled():
+        try:
+            await transport.pause(TIMEOUT)
+        finally:
+            late.append(transport.start(late_work()))
+
+    monkeypatch.setattr(SyncTask, "join", join_and_release_late_task)
+    transport.start(start_another_task_when_cancelled())
+    transport.close()
+    is_alive = late[0].is_alive()
+    is_awaited.set()
+    assert not is_alive
+
+
+def test_async_close_waits_for_a_task_that_a_background_task_starts_during_close() -> None:
+    async def story():
+        transport = AsyncTransport(Places("127.0.0.1:1"))
+
+        async def start_another_task_when_cancelled(left):
+            try:
+                await transport.pause(TIMEOUT)
+            finally:
+                if left:
+                    transport.start(start_another_task_when_cancelled(left - 1))
+
+        transport.start(start_another_task_when_cancelled(3))
+        await transport.close()
+        assert asyncio.all_tasks() == {asyncio.current_task()}
+
+    asyncio.run(story())

@@ -154,13 +154,17 @@ class AsyncTransport:
         """Cancel all background tasks and close all channels."""
         self._closed = True
         await asyncio.sleep(0)  # let every task start, so that its cleanup runs when it is cancelled
-        tasks = self._tasks - {_BACKGROUND_TASK.get()}  # a callback that closes the client must not wait for itself
-        for task in tasks:
+        for task in self._other_tasks():
             task.cancel()
         for channel in list(self._channels.values()):
             await channel.close()
         self._channels.clear()  # gRPC keeps its polling thread for as long as a channel object exists
-        await asyncio.gather(*tasks, return_exceptions=True)
+        while tasks := self._other_tasks():  # The cleanup of a task can start another task.
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _other_tasks(self) -> list[asyncio.Task[Any]]:
+        """Return the unfinished tasks except the caller's, because a callback that closes the client runs in a task."""
+        return [task for task in self._tasks if not task.done() and task is not _BACKGROUND_TASK.get()]
 
 
 async def until_closed(work: Coroutine[object, object, None]) -> None:

@@ -92,12 +92,11 @@ class SyncTransport:
         pause(min(seconds, MAX_TIMEOUT))
 
     def start(self, work: Coroutine[object, object, None]) -> SyncTask:
-        task = SyncTask(work)
         with self._lock:
+            task = SyncTask(work)
             self._tasks = [each for each in self._tasks if each.is_alive()] + [task]
-            is_late = self._closed
-        if is_late:
-            task.cancel()
+            if self._closed:
+                task.cancel()
         return task
 
     async def run_shared(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
@@ -138,5 +137,10 @@ class SyncTransport:
             task.cancel()
         for channel in channels:
             channel.close()
-        for task in tasks:
-            task.join(JOIN_SECONDS)
+        joined: set[SyncTask] = set()
+        while tasks:  # A task can start another task before it notices the cancellation.
+            for task in tasks:
+                task.join(JOIN_SECONDS)
+            joined.update(tasks)
+            with self._lock:
+                tasks = [task for task in self._tasks if task not in joined]
