@@ -51,6 +51,7 @@ def put_all(applier: KVApplier, txn: WriteTxn, rows: list[PutRow]) -> None:
             txn.put(key, value, lease)
     applier.operations.puts += len(rows)
     applier.operations.put_bytes += size
+    applier.operations.txns += len(rows) > 1
     for key, _, lease in rows:
         if lease != lessor.lease_of_key(key):
             applier.attach(key, lease)

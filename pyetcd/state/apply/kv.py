@@ -72,9 +72,23 @@ class OperationCounters:
         self.puts = self.deletes = self.ranges = self.txns = 0
         self.put_bytes = 0
 
-    @property
-    def total(self) -> int:
-        return self.puts + self.deletes + self.ranges
+    def add_reads(self, reads: int) -> None:
+        """Count reads that share one store transaction. etcd counts a transaction only if it has several operations."""
+        self.ranges += reads
+        self.txns += reads > 1
+
+    def add_previous_read(self) -> None:
+        """Count the read with which etcd gets the previous values for a put or a delete outside a transaction."""
+        self.ranges += 1
+        self.txns += 1
+
+    def add_transaction(self, other: OperationCounters) -> None:
+        """Count the operations in ``other`` as one store transaction."""
+        self.puts += other.puts
+        self.put_bytes += other.put_bytes
+        self.deletes += other.deletes
+        self.ranges += other.ranges
+        self.txns += other.puts + other.deletes + other.ranges > 1
 
 
 class KVApplier:
@@ -97,6 +111,8 @@ class KVApplier:
         value, lease = self.put_operands(r)
         change = self.store.put(key, value, lease)
         operations = self.operations
+        if reads_previous(r):
+            operations.add_previous_read()
         operations.puts += 1
         operations.put_bytes += len(key) + len(value)
         self.attach(key, lease)
@@ -124,7 +140,7 @@ class KVApplier:
     def delete_range(self, r: rpc.DeleteRangeRequest) -> ApplyResult:
         """Delete a key range in ascending key order. If no key matches, there is no error and no new revision."""
         changes = self.store.delete_range(r.key, r.range_end)
-        self.operations.deletes += 1
+        self.count_delete(r)
         self.detach(changes.keys)
         return ApplyResult(self.store.revision, encode_delete_response(changes, r.prev_kv), changes)
 
@@ -144,10 +160,21 @@ class KVApplier:
         self.count_revoked(len(changes))
         return ApplyResult(self.store.revision, b"", changes)
 
+    def count_delete(self, r: rpc.DeleteRangeRequest) -> None:
+        """Update the metrics for a delete outside a transaction."""
+        self.operations.deletes += 1
+        if r.prev_kv:
+            self.operations.add_previous_read()
+
     def count_revoked(self, keys: int) -> None:
         """Update the metrics for a revoked lease. As in etcd, each deleted key counts as one delete operation."""
         self.operations.deletes += keys
         self.operations.txns += keys > 1
+
+
+def reads_previous(r: Put) -> bool:
+    """Return whether a Put needs the key's previous value."""
+    return r.prev_kv or r.ignore_value or r.ignore_lease
 
 
 def resolve_ignored(r: Put, previous: bytes | None) -> tuple[bytes, int]:

@@ -48,7 +48,7 @@ def _delete_range(applier: KVApplier, r: rpc.DeleteRangeRequest, work: SlicedWor
     changes = Deletions(draft.store.revision + 1)
     yield from with_backpressure(draft, bulk_delete.erase_steps(draft.store, r.key, r.range_end, 0, changes))
     yield from detach(applier, changes.keys)
-    applier.operations.deletes += 1
+    applier.count_delete(r)
     body = b"\x10" + varint(len(changes))
     if not r.prev_kv:
         yield _publish_deletion(draft, changes, body, work)

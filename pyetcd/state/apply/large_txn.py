@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply import large_requests, txn
-from pyetcd.state.apply.kv import range_tail, to_query
+from pyetcd.state.apply.kv import range_tail, reads_previous, to_query
 from pyetcd.state.apply.requests import Txn
 from pyetcd.state.apply.result import ApplyResult, LargeApplyResult, SlicedWork
 from pyetcd.state.mvcc import bulk_delete
@@ -83,14 +83,13 @@ def write(applier: KVApplier, r: Txn) -> SlicedWork:
 
 def _write(applier: KVApplier, r: Txn, work: SlicedWork) -> Iterator[ApplyResult | None]:
     store, operations = applier.store, applier.operations
-    path = yield from _choose_path(store, r)
-    yield from _check(applier, r, iter(path))
-    operations.ranges += len(r.compare)
-    before = operations.total
+    path, compares = yield from _choose_path(store, r)
+    previous_reads = yield from _check(applier, r, iter(path))
+    operations.add_reads(compares + previous_reads)
     execution = LargeTxnExecutor(applier, RevisionDraft(store))
     body = yield from execution.execute_branch_steps(r, iter(path))
     changes = execution.txn.end()
-    operations.txns += operations.total - before > 1
+    operations.add_transaction(execution.operations)
     work.cleanup += (
         free_tree(execution.draft.publish()),
         large_requests.free_list(changes),
@@ -99,31 +98,35 @@ def _write(applier: KVApplier, r: Txn, work: SlicedWork) -> Iterator[ApplyResult
     yield LargeApplyResult(store.revision, b"", changes, body.size, chain.from_iterable(body.pieces))
 
 
-def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
+def _choose_path(store: Store, r: Txn) -> Generator[None, None, tuple[Path, int]]:
+    """Return the branch that each transaction takes, and the number of compares that were evaluated."""
     path: Path = []
-    remaining, work = [r], 0
+    remaining, work, compares = [r], 0, 0
     while remaining:
         current = remaining.pop()
         found = [txn.compared_entries(store, c) for c in current.compare]
-        succeeded = yield from txn.compare_steps(current.compare, found)
+        succeeded, evaluated = yield from txn.compare_steps(current.compare, found)
+        compares += evaluated
         path.append(succeeded)
         remaining.extend(reversed(txn.nested_txns(current, succeeded)))
         work += 1 + len(found) + len(current.success) + len(current.failure)
         if work >= txn.OPS_PER_SLICE:
             work = 0
             yield
-    return path
+    return path, compares
 
 
-def _check(applier: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
+def _check(applier: KVApplier, r: Txn, path: Iterator[bool]) -> Generator[None, None, int]:
     """Raise the error that the transaction ``r`` would fail with, if any, without changing the store.
 
     This generator does the same checks as ``txn.check``, but yields periodically so that other requests can run.
 
     ``path`` is an iterator with one boolean for ``r``, followed by one for each nested transaction that runs. True
     selects the success branch, and False selects the failure branch. Only the selected branches are checked.
+
+    The generator's return value is the number of puts that read a previous value.
     """
-    remaining, at = list(txn.next_branch(r, path))[::-1], 0
+    remaining, at, reads = list(txn.next_branch(r, path))[::-1], 0, 0
     while remaining:
         op = remaining.pop()
         kind = op.WhichOneof("request")
@@ -131,11 +134,13 @@ def _check(applier: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
             txn.check_revision(applier.store, op.request_range.revision)
         elif kind == "request_put":
             applier.put_operands(op.request_put)
+            reads += reads_previous(op.request_put)
         elif kind == "request_txn":
             remaining += list(txn.next_branch(op.request_txn, path))[::-1]
         at += 1
         if not at % txn.OPS_PER_SLICE:
             yield
+    return reads
 
 
 def _begin_branch(r: Txn, succeeded: bool, body: ChunkedBody) -> Iterator[rpc.RequestOp]:
@@ -202,7 +207,7 @@ class LargeTxnExecutor(txn.TxnExecutor):
                 break
             yield
         assert result is not None
-        self.applier.operations.ranges += 1
+        self.operations.ranges += 1
         body = ChunkedBody(self.header())
         body.add(result.kvs.size, result.kvs.pieces())
         tail = range_tail(result)
@@ -217,7 +222,7 @@ class LargeTxnExecutor(txn.TxnExecutor):
             write_txn.add_all(changes[at : at + DELETIONS_PER_SLICE])
             yield
         yield from large_requests.detach(self.applier, changes.keys)
-        self.applier.operations.deletes += 1
+        self.count_delete(r)
         body = ChunkedBody(self.header(), b"\x10" + varint(len(changes)) if changes else b"")
         yield from large_requests.free_list(changes.keys)
         if r.prev_kv:

@@ -22,7 +22,15 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.bulk_put import plain_puts, put_all
 from pyetcd.state.apply.compare_and_put import CompareAndPut
-from pyetcd.state.apply.kv import KVApplier, range_tail, resolve_ignored, split_key_values, to_query
+from pyetcd.state.apply.kv import (
+    KVApplier,
+    OperationCounters,
+    range_tail,
+    reads_previous,
+    resolve_ignored,
+    split_key_values,
+    to_query,
+)
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.mvcc import key_value_codec
@@ -81,12 +89,16 @@ class TxnBudget:
     """Limits how many keys and operations a transaction can process in one step.
 
     A transaction that exceeds the limit must be split into several short steps, so that other requests can run.
+
+    Attributes:
+        reads: The number of reads that etcd makes to choose and check the branches, which the metrics count.
     """
 
-    __slots__ = ("left",)
+    __slots__ = ("left", "reads")
 
     def __init__(self) -> None:
         self.left = MAX_SINGLE_STEP_COST
+        self.reads = 0
 
     def add(self, keys: int) -> None:
         """Count ``keys`` more keys or operations against the transaction's work limit.
@@ -110,7 +122,11 @@ class TxnBudget:
 
 def compares_hold(store: Store, r: Txn, budget: TxnBudget) -> bool:
     compares = r.compare
-    return not compares or all(compare(store, c, budget) for c in compares[:])
+    for c in compares[:] if compares else ():
+        budget.reads += 1
+        if not compare(store, c, budget):
+            return False
+    return True
 
 
 def choose_path(store: Store, r: Txn, succeeded: bool, budget: TxnBudget) -> list[bool]:
@@ -160,23 +176,23 @@ def compared_entries(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
 
 def compare_steps(
     compares: Sequence[rpc.Compare], found: Sequence[Sequence[Sequence[bytes]]]
-) -> Generator[None, None, bool]:
-    """Evaluate the comparisons, yielding periodically. The generator's return value is True if all of them hold.
+) -> Generator[None, None, tuple[bool, int]]:
+    """Evaluate the comparisons, yielding periodically. Return whether all of them hold, and how many were evaluated.
 
     ``found[i]`` contains the encoded KeyValues that ``compares[i]`` applies to.
     """
     compared = 0
-    for c, chunks in zip(compares, found, strict=True):
+    for evaluated, (c, chunks) in enumerate(zip(compares, found, strict=True), 1):
         if not chunks and not compare_missing_key(c):
-            return False
+            return False, evaluated
         for chunk in chunks:
             if not compare_all(c, chunk):
-                return False
+                return False, evaluated
             compared += len(chunk)
             if compared > COMPARED_KEYS_PER_SLICE:
                 compared = 0
                 yield
-    return True
+    return True, len(found)
 
 
 def compare_missing_key(c: rpc.Compare) -> bool:
@@ -254,21 +270,19 @@ def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
     store = applier.store
     revision = store.revision
     try:
-        succeeded = compares_hold(store, r, TxnBudget())
+        budget = TxnBudget()
+        succeeded, evaluated = compares_hold(store, r, budget), budget.reads
         begun = _start_ranges(applier, r, succeeded)
     except NeedsSlices:
         # Capture the compared entries and start both branches now, before another request can write.
         compared = [compared_entries(store, c) for c in r.compare]
         branches = [_start_ranges(applier, r, either) for either in (False, True)]
-        succeeded = yield from compare_steps(r.compare, compared)
+        succeeded, evaluated = yield from compare_steps(r.compare, compared)
         begun = branches[succeeded]
     if isinstance(begun, EtcdError):
         raise begun
     ranges, results = begun
-    operations = applier.operations
-    reads = len(r.compare) + len(ranges)
-    operations.ranges += reads
-    operations.txns += reads > 1
+    applier.operations.add_reads(evaluated + len(ranges))
     header = encode_header(revision)
     pieces, size = [b"\x10\x01"] if succeeded else [], 0
     returned: list[int] = []
@@ -326,8 +340,6 @@ def write(applier: KVApplier, r: Txn) -> ApplyResult:
     store, budget = applier.store, TxnBudget()
     succeeded = compares_hold(store, r, budget)
     branch = r.success if succeeded else r.failure
-    operations = applier.operations
-    before = operations.total
     txn = store.begin()
     if len(branch) <= budget.left and (rows := plain_puts(branch)):
         put_all(applier, txn, rows)
@@ -336,10 +348,11 @@ def write(applier: KVApplier, r: Txn) -> ApplyResult:
     else:
         path = choose_path(store, r, succeeded, budget)
         check(applier, r, iter(path), budget)
-        body = TxnExecutor(applier, txn).execute_branch(r, iter(path))
+        executor = TxnExecutor(applier, txn)
+        body = executor.execute_branch(r, iter(path))
+        applier.operations.add_transaction(executor.operations)
     changes: list[Change] = txn.end()
-    operations.txns += operations.total - before > 1
-    operations.ranges += len(r.compare)
+    applier.operations.add_reads(budget.reads)
     return ApplyResult(store.revision, body, changes)
 
 
@@ -367,7 +380,9 @@ def check(applier: KVApplier, r: Txn, path: Path, budget: TxnBudget) -> None:
             if request.range_end:
                 budget.add_range(store, request)
         elif kind == "request_put":
-            applier.put_operands(op.request_put)
+            put = op.request_put
+            applier.put_operands(put)
+            budget.reads += reads_previous(put)
         elif kind == "request_txn":
             check(applier, op.request_txn, path, budget)
         elif kind == "request_delete_range" and op.request_delete_range.range_end:
@@ -400,6 +415,7 @@ class TxnExecutor:
     def __init__(self, applier: KVApplier, txn: WriteTxn) -> None:
         self.applier = applier
         self.txn = txn
+        self.operations = OperationCounters()
 
     def execute_branch(self, r: Txn, path: Path) -> bytes:
         """Execute one branch of the transaction ``r``, and return the encoded TxnResponse without its header field.
@@ -429,21 +445,22 @@ class TxnExecutor:
         if self.applier.skips_ranges:
             return b""
         result = self.txn.range(to_query(r))
-        self.applier.operations.ranges += 1
+        self.operations.ranges += 1
         return self.header() + result.kvs.join() + range_tail(result)
 
     def put(self, r: Put) -> bytes:
         value, lease = r.value, r.lease
         prev: bytes | None = None
-        if r.prev_kv or r.ignore_value or r.ignore_lease:
+        if reads_previous(r):
+            self.operations.ranges += 1
             prev = self.current_kv(r.key)
             # The key is missing only if an earlier from-key delete in this transaction removed it, which the
             # duplicate-key check does not catch. etcd crashes in that case. pyetcd uses the request's own fields.
             if prev is not None and (r.ignore_value or r.ignore_lease):
                 value, lease = resolve_ignored(r, prev)
         self.txn.put(r.key, value, lease)
-        self.applier.operations.puts += 1
-        self.applier.operations.put_bytes += len(r.key) + len(value)
+        self.operations.puts += 1
+        self.operations.put_bytes += len(r.key) + len(value)
         self.applier.attach(r.key, lease)
         return self.header() + (prev if prev is not None and r.prev_kv else b"")
 
@@ -451,10 +468,14 @@ class TxnExecutor:
         # Change.prev has the state before the transaction, but the response needs the state before this operation.
         previous = self.txn.range(Query(key=r.key, end=r.range_end)).kvs.join() if r.prev_kv else b""
         changes = self.txn.delete_range(r.key, r.range_end)
-        self.applier.operations.deletes += 1
+        self.count_delete(r)
         self.applier.detach([change.key for change in changes])
         deleted = b"\x10" + varint(len(changes)) if changes else b""
         return self.header() + deleted + b"".join(b"\x1a" + kv[1:] for kv in split_key_values(previous))
+
+    def count_delete(self, r: rpc.DeleteRangeRequest) -> None:
+        self.operations.deletes += 1
+        self.operations.ranges += r.prev_kv
 
     def current_kv(self, key: bytes) -> bytes | None:
         """Return the encoded KeyValue of ``key``, or None if the key does not exist.
