@@ -65,12 +65,17 @@ CONSTANTS = {
     "state.mvcc.rebuild_index": {"BATCH": (3, 20)},
     "state.mvcc.response_chunks": {"PIECE": (50, 500)},
     "state.mvcc.sorted_keys": {"MAX_CHUNK_KEYS": (4, 8), "MERGE_THRESHOLD": (2, 4)},
-    "state.mvcc.watch_history": {"BATCH": FEW, "MAX_SKIPPED": FEW, "PART_BYTES": (100, 2000)},
+    "state.mvcc.watch_history": {
+        **dict.fromkeys(("BATCH", "MAX_SKIPPED"), FEW),
+        "SLICE_BYTES": (50, 1000),
+        "PART_BYTES": (100, 2000),
+    },
     "state.watch.catch_up": {"MAX_SCAN_WATCHERS": (2, 3), "NEAR_REVISIONS": (2, 10)},
     "state.watch.history_scan": {
         **dict.fromkeys(("BATCH_REVISIONS", "MAX_REVISIONS", "SLICE_CHANGES", "SLICE_WORK"), (5, 12)),
         **dict.fromkeys(("SLICE_REVISIONS", "FIRST_SLICE"), (2, 5)),
         "BATCH_BYTES": (200, 5000),
+        "JOINED_BYTES": (50, 1000),
     },
     "state.watch.hub": {"MAX_QUEUED_BYTES": (50, 1000)},
     "state.watch.incremental_delivery": {"SLICE_WORK": FEW},

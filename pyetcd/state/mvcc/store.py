@@ -120,7 +120,8 @@ class Store(Index):
         changes, because compaction leaves gaps between sub-revisions.
 
         Args:
-            limit_revisions: The maximum number of revisions to return.
+            limit_revisions: The maximum number of revisions to return. The read also ends after the revision with which
+                the changes and their previous values reach ``watch_history.SLICE_BYTES``.
             with_prev: Whether to read each key's previous value into ``Change.prev``.
             sub: The first sub-revision to read in the revision ``start``.
             max_changes: The maximum number of changes to return. The read stops earlier if the values are large.

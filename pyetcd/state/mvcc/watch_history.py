@@ -19,6 +19,8 @@ KeyFilter = Callable[[list[bytes]], list[int]]
 BATCH: Final = 250
 MAX_SKIPPED: Final = 5000
 """The number of changes that a KeyFilter may reject before Store.changes_in_parts stops reading."""
+SLICE_BYTES: Final = 2 << 20
+"""The total size of changes in bytes after which Store.changes_in_parts begins no further revision."""
 PART_BYTES: Final = 8 << 20
 """The total size of changes in bytes after which Store.changes_in_parts stops reading."""
 
@@ -51,7 +53,7 @@ def changes(
     found: list[tuple[int, list[Change]]] = []
     revs, keys = index.history.changed_revs, index.history.changed_keys
     at, stop = bisect_left(revs, pack(max(start, 0), sub)), bisect_left(revs, end << MAIN_SHIFT)
-    is_partial, room, skipped = max_changes > 0, PART_BYTES, 0
+    is_partial, size, skipped = max_changes > 0, 0, 0
     current, window = -1, min(limit + 1, BATCH)  # The first window is often enough to reach the limit.
     while at < stop:
         # A long search ends at a skipped change, so that ending it does not split a watcher's response.
@@ -72,7 +74,7 @@ def changes(
             key, rev = keys[i], revs[i]
             main = rev >> MAIN_SHIFT
             if main != current:
-                if not _begin_revision(found, main, limit):
+                if (is_partial and size >= SLICE_BYTES) or not _begin_revision(found, main, limit):
                     return found, 0
                 current = main
             prev = next(previous_values) if previous_rev else None
@@ -83,8 +85,8 @@ def changes(
                 change = Change(False, key, framed, prev, create_of(framed) == main)
             found[-1][1].append(change)
             max_changes -= 1
-            room -= len(change.kv) + len(prev or b"")
-            if is_partial and (not max_changes or room <= 0):
+            size += len(change.kv) + len(prev or b"")
+            if is_partial and (not max_changes or size >= PART_BYTES):
                 return found, sub_revision(rev) + 1
         at, window = following, BATCH
     return found, 0

@@ -14,6 +14,7 @@ from typing import Final
 
 from pyetcd.errors import DamagedState
 from pyetcd.state.mvcc.range_types import Change
+from pyetcd.state.mvcc.watch_history import SLICE_BYTES
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.registry import WatchRegistry
 from pyetcd.state.watch.responses import SharedEvent
@@ -22,11 +23,13 @@ from pyetcd.state.watch.watcher_group import WatcherGroup
 
 BATCH_REVISIONS: Final = 1000
 """The maximum number of revisions in one response, counted before the watcher's filters are applied."""
-BATCH_BYTES: Final = 16 << 20
+BATCH_BYTES: Final = 8 << 20
 """The maximum total size in bytes of the unsent events of one history scan.
 
 An event that several watchers share is counted once for each watcher.
 """
+JOINED_BYTES: Final = 2 << 20
+"""The size in bytes above which a response is sent in pieces, because copying it would block the event loop."""
 SLICE_REVISIONS: Final = 200
 """The normal maximum number of revisions read in one step, which takes about two milliseconds."""
 MAX_REVISIONS: Final = 2000
@@ -41,19 +44,23 @@ SLICE_WORK: Final = 2000
 """The work budget of one step. One unit is an event passed to a watcher, or 512 bytes read."""
 
 
-class _Batch:
+class _Batch(LargeResponse):
     """A buffer for the encoded events that a history scan has collected for one watcher but has not sent yet.
 
     ``first`` is the first revision in the buffer, and ``revisions`` is the number of revisions in the buffer.
     """
 
-    __slots__ = ("events", "first", "revisions", "size")
+    __slots__ = ("first", "revisions", "size")
 
     def __init__(self) -> None:
-        self.events: list[bytes] = []
+        super().__init__()
         self.first = 0
         self.revisions = 0
         self.size = 0
+
+
+def _total_size(history: list[tuple[int, list[Change]]]) -> int:
+    return sum([len(change.kv) + len(change.prev or b"") for _, changes in history for change in changes])
 
 
 class HistoryScan:
@@ -123,7 +130,7 @@ class HistoryScan:
         except DamagedState as error:
             self._cancel_unreadable(error)
             return not self._batches
-        caught_up = len(history) < revision_limit and not sub
+        caught_up = len(history) < revision_limit and not sub and _total_size(history) < SLICE_BYTES
         work, following = 0, history[-1][0] + 1 if history else self._cursor
         if self._sub:
             self._continue_large_revision(history, sub)
@@ -244,7 +251,8 @@ class HistoryScan:
         if not batch.revisions:
             batch.first = revision
         batch.revisions += 1
-        batch.events += events
+        batch.pieces += events
+        batch.count += len(events)
         size = sum(map(len, events))
         batch.size += size
         self._size += size
@@ -267,15 +275,20 @@ class HistoryScan:
         if batch is None or not batch.revisions:
             return
         stream = watcher.stream
-        if batch.events and stream.full:
+        if batch.count and stream.full:
             self.remove(watcher)
             self._registry.mark_victim(watcher, batch.first)
             return
         self._size -= batch.size
         self._batches[watcher] = _Batch()
-        if batch.events:
-            self._registry.event_count += len(batch.events)
-            stream.queue_events(watcher, self._registry.header(self._registry.store.revision), batch.events)
+        if not batch.count:
+            return
+        self._registry.event_count += batch.count
+        header = self._registry.header(self._registry.store.revision)
+        if batch.size > JOINED_BYTES:
+            stream.send_large(watcher, header, batch)
+        else:
+            stream.queue_events(watcher, header, batch.pieces)
             stream.flush()
 
     def _finish(self) -> None:

@@ -48,7 +48,8 @@ class WatchedStore(Protocol):
 
         Args:
             start: The first revision to read, which must not be before the compact revision.
-            limit_revisions: The maximum number of revisions to return.
+            limit_revisions: The maximum number of revisions to return. Large values end the read earlier, as
+                ``watch_history.SLICE_BYTES`` describes.
             max_changes: The maximum number of changes to return.
             select: A filter for the keys. Revisions without a selected key are omitted, except that a long search
                 can end with an incomplete revision that has no changes.

@@ -245,7 +245,7 @@ class Watcher:
 
 
 class LargeResponse:
-    """A buffer that collects one watcher's events for a revision with very many changes.
+    """A buffer that collects one watcher's events for a response that may be very large.
 
     Attributes:
         pieces: The encoded events. One item normally holds all events from one call to ``add``. If the watcher accepts

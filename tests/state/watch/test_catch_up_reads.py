@@ -137,3 +137,17 @@ def test_stream_that_fills_before_a_partly_read_revision_pauses_without_another_
         world.stream.drained()
         world.sync()
     assert [event.kv.mod_revision for r in world.sink.take() for event in r.events] == sorted([*range(2, 12)] * 3)
+
+
+@pytest.mark.parametrize("prev_kv", [False, True])
+def test_large_values_are_read_in_small_steps_and_sent_in_one_response_without_joining(prev_kv):
+    world = World()
+    for _ in range(6):
+        world.put(value=bytes(600_000))
+    world.stream.create(b"k", start_revision=1, prev_kv=prev_kv)
+    with patch.object(world.sink, "send_pieces", wraps=world.sink.send_pieces) as send_pieces:
+        assert world.hub.sync_step(0.0) == 0.0
+        assert world.said() == [(0, "created", 7)]
+        world.sync()
+    assert world.said() == [(0, "2 3 4 5 6 7", 7)]
+    assert len(send_pieces.call_args.args[0]) > 6
