@@ -20,8 +20,8 @@ from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.library_logs import log_uncaught_exceptions, redirect_python_logging, redirect_twisted_log
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.bootstrap import StartError
+from pyetcd.server.memory_limit import cgroup_memory_limit, warn_if_quota_exceeds_memory
 from pyetcd.server.ports.listeners import AutoTLSError, ListenError, ServingError
-from pyetcd.server.process.memory_limit import cgroup_memory_limit, warn_if_quota_exceeds_memory
 from pyetcd.server.process.os_setup import lock_memory, notify_ready, raise_file_limit
 from pyetcd.server.process.signals import exit_after, exit_on_stop_signals, go_name, on_stop_signals
 from pyetcd.server.server import Server, build
