@@ -2,7 +2,8 @@
 
 Consecutive runs differ by 15% on a shared host. Both servers therefore run at the same time on CPU 0, with both load
 generators on CPU 1, so that noise affects them equally. The absolute values are higher than for a single server, and
-only their ratio is meaningful.
+only their ratio is meaningful. Each run starts new servers, because two processes of the same version can differ by
+several percent for as long as they live.
 
 usage: python -m tests.bench.regression COMMAND [--ours COMMAND] [--only NAME ...] [--runs N]
 """
@@ -34,8 +35,9 @@ class ConcurrentSuite(Suite):
         self.ratios: dict[str, list[float]] = {}
 
     def run_row(self, row: Row, servers: dict[str, Server]) -> None:
-        self.ratios[row.name] = [ratio_of_a_run(row, servers, bool(turn % 2)) for turn in range(self.runs)]
-        print(row.name, *(f"{ratio:.3f}" for ratio in self.ratios[row.name]), flush=True)
+        ratios = self.ratios.setdefault(row.name, [])
+        ratios.append(ratio_of_a_run(row, servers, ours_first=bool(len(ratios) % 2)))
+        print(f"{row.name} {ratios[-1]:.3f}", flush=True)
 
     def save(self) -> None:
         """Save nothing, because these results are not comparable with those in the documentation."""
@@ -74,10 +76,11 @@ def main() -> int:
         suite = ConcurrentSuite(
             {"before": tuple(chosen.before), "ours": tuple(chosen.ours)}, chosen.runs, Path(scratch)
         )
-        for setting in (setting for setting in SETTINGS if setting.name in chosen.only):
-            suite.run_setting(setting)
-        if "million" in chosen.only:
-            suite.run_million()
+        for _ in range(suite.runs):
+            for setting in (setting for setting in SETTINGS if setting.name in chosen.only):
+                suite.run_setting(setting)
+            if "million" in chosen.only:
+                suite.run_million()
     print(table.grid(("Workload", "Median CPU ratio (new / old)", "Range"), list(suite.lines())))
     return int(bool(suite.failures) or any(median(ratios) > MAX_CPU_RATIO for ratios in suite.ratios.values()))
 
