@@ -46,7 +46,7 @@ class Answer(Enum):
     LISTENING = "is still listening, and the state of that server is unknown"
     WORKING = "is still available"
     LOOKUP_FAILED = "could not be asked, because the DNS server gave no answer for that name"
-    NO_SOCKET = "could not be asked, because this process is out of file descriptors or memory"
+    NO_SOCKET = "could not be asked, because this process has no free file descriptor, local port or memory"
 
 
 CANNOT_WRITE = (Answer.SILENT, Answer.OTHER_CLUSTER, Answer.NO_LEADER)

@@ -8,7 +8,7 @@ from http.client import HTTPException
 
 from .endpoints import Endpoint
 from .https import http_get
-from .sockets import open_socket
+from .sockets import is_local_failure, open_socket
 
 SECONDS = 1.5  # the timeout of each probe
 PEER_PORT = ":2380"
@@ -51,7 +51,10 @@ def _diagnose_address(endpoint: Endpoint) -> str:
     except TimeoutError:
         return "the connection timed out. Check the address, and that no firewall blocks the port"
     except OSError as error:
-        return f"cannot connect ({error.strerror or error}). Check the address and the network"
+        suspects = "the address and the network"
+        if is_local_failure(error):
+            suspects = "this machine's free memory, free ports and limit on open files"
+        return f"cannot connect ({error.strerror or error}). Check {suspects}"
     return ""
 
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import errno
 import socket
 import ssl
+from typing import cast
 
 from .endpoints import Endpoint
 
-SHORTAGES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+SHORTAGES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL)
 UNKNOWN_NAME = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
 
 
@@ -46,11 +47,25 @@ def _host_and_port(target: str) -> tuple[str, int]:
 
 def _open_tcp(host: str, port: int, seconds: float) -> socket.socket:
     try:
-        return socket.create_connection((host, port), seconds)
+        return socket.create_connection((host, port), seconds, all_errors=True)
+    except ExceptionGroup as group:  # The group has one error for each address of the host.
+        errors = cast(list[OSError], list(group.exceptions))
+        if not _has_ipv6():  # EADDRNOTAVAIL then comes from an IPv6 address, and not from a lack of local ports.
+            errors = [error for error in errors if error.errno != errno.EADDRNOTAVAIL] or errors
+        raise next(filter(is_local_failure, errors), errors[-1]) from None
     except socket.gaierror:
         # Without a free file descriptor, glibc can report a valid name as unknown. This call raises the real error.
         socket.socket().close()
         raise
+
+
+def _has_ipv6() -> bool:
+    try:
+        with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
+            probe.bind(("::1", 0))
+    except OSError:
+        return False
+    return True
 
 
 def _open_unix(path: str, seconds: float) -> socket.socket:

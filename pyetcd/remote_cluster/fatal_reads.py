@@ -68,7 +68,7 @@ def _has_exited(endpoint: str, address: Endpoint) -> bool:
         if is_local_failure(error):
             raise ClusterUnavailable(
                 f"cannot check whether a read has stopped the member at {endpoint}: {error}. The read was not "
-                "repeated. Check this machine's DNS server, free memory and limit on open files"
+                "repeated. Check this machine's DNS server, free memory, free ports and limit on open files"
             ) from error
         # A read cannot make a whole machine unreachable.
         return isinstance(error, (ConnectionError, FileNotFoundError))

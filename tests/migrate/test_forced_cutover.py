@@ -73,6 +73,7 @@ def test_last_sync_time_advances_only_when_the_replica_catches_up_to_a_source_cl
         (socket.gaierror(socket.EAI_AGAIN, ""), False),
         (socket.gaierror(socket.EAI_FAIL, ""), False),
         (OSError(errno.EMFILE, ""), False),
+        (OSError(errno.EADDRNOTAVAIL, ""), False),
     ],
 )
 def test_source_is_not_lost_if_the_connection_fails_for_a_local_reason(
