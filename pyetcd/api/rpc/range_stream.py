@@ -70,6 +70,7 @@ def send_count(guard: Guard, caller: Caller, call: Call, q: Query) -> None:
     """Respond to a count-only request with a single message that has the number of keys in the range ``q``."""
     member = guard.member
     result = member.store.range(q)
+    member.machine.kv_applier.operations.ranges += 1
     send(call, member.header(result.revision) + count_field(result.count))
     guard.check_auth_revision(caller)
     call.finish()
@@ -139,6 +140,7 @@ class RangeChunkSender:
         self.guard = guard
         self.caller = caller
         self.member = member = guard.member
+        self.operations = member.machine.kv_applier.operations
         self.call = call
         self.total = r.limit or _UNLIMITED
         self.limit = min(FIRST_CHUNK, self.total)
@@ -160,6 +162,7 @@ class RangeChunkSender:
         if not self.call.open:
             return
         kvs, more = self.cursor.next(self.limit)
+        self.operations.ranges += 1
         self.sent += len(kvs)
         chunk = b"".join(kvs)
         if not more or self.sent == self.total:
@@ -173,6 +176,7 @@ class RangeChunkSender:
     def finish(self, chunk: bytes, more: bool) -> None:
         """Send the last message, which has the ``header``, ``more`` and ``count`` fields."""
         count = self.sent + (self.cursor.remaining() if more else 0)
+        self.operations.ranges += more  # etcd counts the remaining keys with another read
         more_field = b"\x18\x01" if more else b""
         send(self.call, self.member.header(self.revision) + chunk + more_field + count_field(count))
         self.guard.check_auth_revision(self.caller)

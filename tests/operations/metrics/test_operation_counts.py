@@ -83,10 +83,10 @@ def counts(server):
     return [float(found[name]) for name in ("range", "put", "delete", "txn")]
 
 
-def send(server, request):
-    method = request.DESCRIPTOR.name.removesuffix("Request")
+def send(server, request, method=None):
+    method = method or request.DESCRIPTOR.name.removesuffix("Request")
     with grpc.insecure_channel(server.endpoint, [("grpc.enable_http_proxy", 0)]) as channel:
-        channel.unary_unary(f"/etcdserverpb.KV/{method}")(request.SerializeToString(), timeout=60)
+        list(channel.unary_stream(f"/etcdserverpb.KV/{method}")(request.SerializeToString(), timeout=60))
 
 
 @pytest.mark.parametrize("case", CASES)
@@ -97,3 +97,11 @@ def test_request_raises_the_operation_counters_as_on_etcd(server, case):
     before = counts(server)
     send(server, request)
     assert tuple(new - old for new, old in zip(counts(server), before, strict=True)) == expected
+
+
+@pytest.mark.parametrize(("options", "reads"), [({}, 4), ({"limit": 15}, 3), ({"count_only": True}, 1)])
+def test_range_stream_counts_one_read_for_each_chunk_as_on_etcd(server, options, reads):
+    send(server, txn([], [put(b"stream/%d" % n) for n in range(100)]))
+    before = counts(server)[0]
+    send(server, rpc.RangeRequest(key=b"stream/", range_end=b"stream0", **options), "RangeStream")
+    assert counts(server)[0] - before == reads
