@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from threading import Event, Thread
+from threading import Event, Thread, current_thread
 
 import grpc
 import pytest
@@ -137,3 +137,25 @@ def test_async_close_waits_for_a_task_that_a_background_task_starts_during_close
         assert asyncio.all_tasks() == {asyncio.current_task()}
 
     asyncio.run(story())
+
+
+def test_background_task_that_closes_a_closed_client_waits_for_no_other_task(monkeypatch) -> None:
+    transport, waiting = SyncTransport(Places("127.0.0.1:1")), set()
+    join = SyncTask.join
+
+    async def close_when_cancelled():
+        try:
+            await transport.pause(TIMEOUT)
+        finally:
+            transport.close()
+
+    def record_and_join(task, seconds):
+        waiting.add(current_thread())
+        join(task, seconds)
+
+    monkeypatch.setattr(SyncTask, "join", record_and_join)
+    tasks = [transport.start(close_when_cancelled()) for _ in range(2)]
+    transport.close()
+    for task in tasks:
+        join(task, TIMEOUT)
+    assert waiting == {current_thread()}

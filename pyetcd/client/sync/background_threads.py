@@ -48,6 +48,10 @@ class SyncTask:
             run(self._work)
 
 
+def is_background_thread() -> bool:
+    return hasattr(_current, "task")
+
+
 def pause(seconds: float) -> None:
     """Sleep for ``seconds``. On the thread of a SyncTask, raise Cancelled as soon as that task is cancelled."""
     task: SyncTask | None = getattr(_current, "task", None)

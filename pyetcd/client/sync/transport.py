@@ -15,7 +15,7 @@ import grpc
 from pyetcd.client.channels import Places, client_closed_error, metadata, to_call_failed
 from pyetcd.client.core.transport import MAX_TIMEOUT, UNAVAILABLE, CallFailed, Target, timeout_or_none
 
-from .background_threads import Cancelled, SyncTask, pause
+from .background_threads import Cancelled, SyncTask, is_background_thread, pause
 
 A = TypeVar("A")
 JOIN_SECONDS = 1.0  # how long ``close`` waits for each busy task
@@ -131,6 +131,8 @@ class SyncTransport:
     def close(self) -> None:
         """Cancel all background tasks and close all channels."""
         with self._lock:
+            if self._closed and is_background_thread():  # Callbacks that close the client must not wait for each other.
+                return
             self._closed = True
             tasks, channels = self._tasks, list(self._channels.values())
         for task in tasks:
