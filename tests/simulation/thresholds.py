@@ -79,6 +79,7 @@ CONSTANTS = {
     },
     "state.watch.hub": {"MAX_QUEUED_BYTES": (50, 1000)},
     "state.watch.incremental_delivery": {"SLICE_WORK": FEW},
+    "state.watch.watcher": {"PIECE_BYTES": (1, 100)},
     "storage.wal": {"_INLINE_BYTES": (0, 500), "_MAX_INLINE_ENTRIES": FEW},
     "storage.wal_reader": {"EARLIER_ENTRIES": (2, 10)},
 }

@@ -44,16 +44,16 @@ SLICE_WORK: Final = 2000
 """The work budget of one step. One unit is an event passed to a watcher, or 512 bytes read."""
 
 
-class _Batch(LargeResponse):
+class _Batch:
     """A buffer for the encoded events that a history scan has collected for one watcher but has not sent yet.
 
     ``first`` is the first revision in the buffer, and ``revisions`` is the number of revisions in the buffer.
     """
 
-    __slots__ = ("first", "revisions", "size")
+    __slots__ = ("events", "first", "revisions", "size")
 
     def __init__(self) -> None:
-        super().__init__()
+        self.events: list[bytes] = []
         self.first = 0
         self.revisions = 0
         self.size = 0
@@ -251,8 +251,7 @@ class HistoryScan:
         if not batch.revisions:
             batch.first = revision
         batch.revisions += 1
-        batch.pieces += events
-        batch.count += len(events)
+        batch.events += events
         size = sum(map(len, events))
         batch.size += size
         self._size += size
@@ -262,42 +261,44 @@ class HistoryScan:
     # -- sending ----------------------------------------------------------------------------------------------
 
     def _send_all(self) -> None:
+        """Send all buffers, even to a stream that they fill, because discarded events would have to be read again."""
+        streams = {watcher.stream for watcher in self._batches}
+        had_room = {stream for stream in streams if not (stream.full or stream.sink.backlogged)}
         for watcher in list(self._batches):
-            self._send(watcher)
+            self._send(watcher, force=watcher.stream in had_room)
 
-    def _send(self, watcher: Watcher) -> None:
+    def _send(self, watcher: Watcher, *, force: bool = False) -> None:
         """Send the events that were collected for a watcher.
 
-        If the client has too many unread responses, remove the watcher from this history scan instead. The watcher
-        resumes when the client has read those responses.
+        If the client has too many unread responses, remove the watcher from this history scan instead, unless ``force``
+        is true. The watcher resumes when the client has read those responses.
         """
         batch = self._batches.get(watcher)
         if batch is None or not batch.revisions:
             return
         stream = watcher.stream
-        if batch.count and stream.full:
+        if batch.events and stream.full and not force:
             self.remove(watcher)
             self._registry.mark_victim(watcher, batch.first)
             return
         self._size -= batch.size
         self._batches[watcher] = _Batch()
-        if not batch.count:
+        if not batch.events:
             return
-        self._registry.event_count += batch.count
+        self._registry.event_count += len(batch.events)
         header = self._registry.header(self._registry.store.revision)
         if batch.size > JOINED_BYTES:
-            stream.send_large(watcher, header, batch)
+            stream.send_large(watcher, header, LargeResponse(batch.events))
         else:
-            stream.queue_events(watcher, header, batch.pieces)
+            stream.queue_events(watcher, header, batch.events)
             stream.flush()
 
     def _finish(self) -> None:
         """End the scan at the current revision, and mark the watchers that are still in the scan as synced."""
+        self._send_all()
         for watcher in list(self._batches):
-            self._send(watcher)
-            if watcher in self._batches:
-                self.remove(watcher)
-                self._registry.mark_synced(watcher)
+            self.remove(watcher)
+            self._registry.mark_synced(watcher)
 
     def _cancel_compacted(self, compact_revision: int) -> None:
         """Cancel each watcher that still needs a compacted revision.

@@ -7,7 +7,9 @@ watchers. Only the ID differs between watchers.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
+from itertools import accumulate
 from typing import Final
 
 from pyetcd.pb.varint import varint
@@ -94,18 +96,34 @@ def fragments(header_and_id: bytes, events: Sequence[bytes], limit: int) -> Iter
     has only one event is not split. An event is never split, so an event that exceeds the limit gets its own oversized
     fragment.
     """
-    if len(header_and_id) + sum(map(len, events)) < limit or len(events) < 2:
-        yield header_and_id + b"".join(events)
+    return map(b"".join, fragment_pieces(header_and_id, events, list(accumulate(map(len, events))), limit))
+
+
+def fragment_pieces(
+    header_and_id: bytes, pieces: Sequence[bytes], event_ends: Sequence[int], limit: int
+) -> Iterator[list[bytes]]:
+    """Yield the same messages as ``fragments``, each as a list of byte strings, without visiting every event.
+
+    Each of the ``pieces`` holds one or more events. ``event_ends`` has the offset at which each event ends.
+    """
+    if len(event_ends) < 2 or len(header_and_id) + event_ends[-1] < limit:
+        yield [header_and_id, *pieces]
         return
-    piece: list[bytes] = []
-    start = size = len(header_and_id) + len(_FRAGMENT)
-    for each in events:
-        if piece and size + len(each) >= limit:
-            yield b"".join((header_and_id, _FRAGMENT, *piece))
-            piece, size = [], start
-        piece.append(each)
-        size += len(each)
-    yield b"".join((header_and_id, *piece))
+    room = limit - len(header_and_id) - len(_FRAGMENT)
+    sent = offset = 0  # the number of events in earlier fragments, and their size
+    at = piece_start = 0  # the index and the offset of the piece that contains ``offset``
+    while sent < len(event_ends):
+        sent = bisect_left(event_ends, offset + room, sent + 1)
+        end = event_ends[sent - 1]
+        message = [header_and_id, _FRAGMENT] if sent < len(event_ends) else [header_and_id]
+        while offset < end:
+            piece = pieces[at]
+            part = piece[offset - piece_start : end - piece_start]
+            message.append(part)
+            offset += len(part)
+            if offset == piece_start + len(piece):
+                at, piece_start = at + 1, offset
+        yield message
 
 
 class SharedEvent:

@@ -22,8 +22,10 @@ comes from the next revision that the hub delivers, or from the watcher's start 
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Callable, Collection, Sequence
 from enum import Enum
+from itertools import accumulate, islice
 from typing import Final, Protocol
 
 from pyetcd.state.watch import responses
@@ -43,6 +45,8 @@ BACKLOGGED_HIGH_WATER: Final = 64 << 10
 
 This limit is above the backlog size at which the stream is reported as drained.
 """
+PIECE_BYTES: Final = 128 << 10
+"""The approximate size of the pieces of a LargeResponse. A piece is copied if a fragment ends inside it."""
 
 
 class WatcherState(Enum):
@@ -137,7 +141,8 @@ class ResponseStream:
         watcher.progress_due = False
         header += watcher.id_field
         if watcher.fragment_limit:
-            self.sink.send_many(list(responses.fragments(header, response.pieces, watcher.fragment_limit)))
+            for each in responses.fragment_pieces(header, response.pieces, response.event_ends, watcher.fragment_limit):
+                self.sink.send_pieces(each)
         else:
             self.sink.send_pieces([header, *response.pieces])
         self._update_full()
@@ -248,18 +253,25 @@ class LargeResponse:
     """A buffer that collects one watcher's events for a response that may be very large.
 
     Attributes:
-        pieces: The encoded events. One item normally holds all events from one call to ``add``. If the watcher accepts
-            fragmented responses, each item holds one event, so that the response can be split anywhere.
-        count: The number of events.
+        pieces: The encoded events. Each item holds one or more whole events.
+        event_ends: The offset at which each event ends, which is where a fragment can end.
     """
 
-    __slots__ = ("count", "pieces")
+    __slots__ = ("event_ends", "pieces")
 
-    def __init__(self) -> None:
-        self.pieces: list[bytes] = []
-        self.count = 0
+    def __init__(self, events: Sequence[bytes] = ()) -> None:
+        self.pieces = list(events)
+        self.event_ends = array("q", accumulate(map(len, events)))
+
+    @property
+    def count(self) -> int:
+        return len(self.event_ends)
 
     def add(self, watcher: Watcher, events: Sequence[SharedEvent]) -> None:
-        wanted = watcher.filter_events(events)
-        self.count += len(wanted)
-        self.pieces += wanted if watcher.fragment_limit or len(wanted) < 2 else (b"".join(wanted),)
+        wanted, ends = watcher.filter_events(events), self.event_ends
+        if not wanted:
+            return
+        start = ends[-1] if ends else 0
+        ends.extend(islice(accumulate(map(len, wanted), initial=start), 1, None))
+        step = max(1, len(wanted) * PIECE_BYTES // (ends[-1] - start))
+        self.pieces += [b"".join(wanted[at : at + step]) for at in range(0, len(wanted), step)]

@@ -151,3 +151,41 @@ def test_large_values_are_read_in_small_steps_and_sent_in_one_response_without_j
         world.sync()
     assert world.said() == [(0, "2 3 4 5 6 7", 7)]
     assert len(send_pieces.call_args.args[0]) > 6
+
+
+def test_fragments_of_a_large_revision_are_sent_without_joining():
+    world = World(fragment_limit=1 << 20)
+    for number in range(600):
+        world.put(b"%03d" % number, bytes(5000))
+    world.delete(b"0", b"9")
+    world.stream.create(b"0", b"9", start_revision=world.store.revision, prev_kv=True, fragment=True)
+    with patch.object(world.sink, "send_pieces", wraps=world.sink.send_pieces) as send_pieces:
+        world.sync()
+    _, *fragments = world.sink.take()
+    assert [each.fragment for each in fragments] == [True, True, False]
+    assert [event.prev_kv.key for each in fragments for event in each.events] == [b"%03d" % n for n in range(600)]
+    assert max(len(piece) for call in send_pieces.call_args_list for piece in call.args[0]) <= watcher.PIECE_BYTES
+
+
+@pytest.mark.parametrize("puts", [40, 100], ids=["scan ends", "buffers are full"])
+def test_watchers_that_share_a_slow_stream_receive_all_events_that_were_read_before_it_filled(puts):
+    world = World()
+    for number in range(puts):
+        world.put(b"%d" % (number % 10), bytes(100_000))
+    world.sink.reading = False
+    for number in range(10):
+        world.stream.create(b"%d" % number, start_revision=1)
+    world.sync()
+    assert {response.watch_id for response in world.sink.take() if response.events} == set(range(10))
+    assert world.sink.pending < history_scan.BATCH_BYTES + 200_000
+
+
+def test_stream_of_a_backlogged_connection_receives_no_events_after_it_has_filled():
+    world = World()
+    for number in range(100):
+        world.put(b"%d" % number, bytes(10_000))
+    world.sink.reading, world.sink.backlogged = False, True
+    for number in range(100):
+        world.stream.create(b"%d" % number, start_revision=1)
+    world.sync()
+    assert 0 < world.sink.pending - watcher.BACKLOGGED_HIGH_WATER < 11_000

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import accumulate
+
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -105,3 +107,7 @@ def test_response_is_fragmented_as_in_etcd(sizes: list[int], limit: int, id: int
     head = revision_header(5) + responses.id_field(id)
     pieces = list(responses.fragments(head, events, limit))
     assert pieces == [piece.SerializeToString() for piece in official_fragments(response, limit)]
+    ends = list(accumulate(map(len, events)))
+    for step in (2, 5, 12):
+        joined = [b"".join(events[at : at + step]) for at in range(0, len(events), step)]
+        assert list(map(b"".join, responses.fragment_pieces(head, joined, ends, limit))) == pieces
