@@ -301,6 +301,9 @@ class Members(World):
     def _converge(self) -> None:
         def is_quiet() -> bool:
             self._start_all()
+            # With the smallest batches, the pauses of one compaction alone can add up to more than QUIET_SECONDS.
+            for compactor in (node.compactor for node in self.nodes.values() if node.methods):
+                compactor.batch_limit += 1
             return not any(map(self._unfinished_work, self.nodes.values()))
 
         if self._run_until(is_quiet, QUIET_SECONDS, 0.25):

@@ -60,6 +60,11 @@ def test_await_stops_the_clock_at_the_transition_even_if_the_state_takes_no_time
     assert world.members["m"].member.applier.busy
 
 
+def test_compaction_of_many_keys_in_the_smallest_batches_is_not_a_violation() -> None:
+    steps = ["tune compaction_batch=1", "member m", "bulk-put k", "wait 1", "put a 1", "wait 1", "send 20 compact"]
+    assert not seeds.find_violation(steps)
+
+
 # -- planted bugs -------------------------------------------------------------------------------------------------
 
 
