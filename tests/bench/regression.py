@@ -3,7 +3,8 @@
 Consecutive runs differ by 15% on a shared host. Both servers therefore run at the same time on CPU 0, with both load
 generators on CPU 1, so that noise affects them equally. The absolute values are higher than for a single server, and
 only their ratio is meaningful. Each run starts new servers, because two processes of the same version can differ by
-several percent for as long as they live.
+several percent for as long as they live. A group gets additional runs while one of its medians is too close to the
+limit for its noise, on either side.
 
 usage: python -m tests.bench.regression COMMAND [--ours COMMAND] [--only NAME ...] [--runs N]
 """
@@ -14,17 +15,19 @@ import argparse
 import shlex
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
-from statistics import median
+from statistics import median, stdev
 
 from tests.bench import table
-from tests.bench.loads import SETTINGS, Row
+from tests.bench.loads import MILLION_ROWS, SETTINGS, Row
 from tests.bench.side_by_side import RESULTS_DIRECTORY, Suite, sample
 from tests.servers import Server, command_under_test
 
 MAX_CPU_RATIO = 1.03
+MAX_RUNS_FACTOR = 3
 
 
 class ConcurrentSuite(Suite):
@@ -39,12 +42,23 @@ class ConcurrentSuite(Suite):
         ratios.append(ratio_of_a_run(row, servers, ours_first=bool(len(ratios) % 2)))
         print(f"{row.name} {ratios[-1]:.3f}", flush=True)
 
+    def repeat(self, run_group: Callable[[], None], rows: Sequence[Row]) -> None:
+        for done in range(MAX_RUNS_FACTOR * self.runs):
+            if done >= self.runs and not any(is_undecided(self.ratios.get(row.name, [])) for row in rows):
+                return
+            run_group()
+
     def save(self) -> None:
         """Save nothing, because these results are not comparable with those in the documentation."""
 
     def lines(self) -> Iterator[list[str]]:
         for name, ratios in self.ratios.items():
-            yield [name, f"{median(ratios):.3f}", f"{min(ratios):.3f} to {max(ratios):.3f}"]
+            yield [name, f"{median(ratios):.3f}", f"{min(ratios):.3f} to {max(ratios):.3f}", str(len(ratios))]
+
+
+def is_undecided(ratios: Sequence[float]) -> bool:
+    """Return whether the median is within two standard errors of the limit."""
+    return len(ratios) > 1 and abs(median(ratios) - MAX_CPU_RATIO) < 2 * stdev(ratios) / len(ratios) ** 0.5
 
 
 def ratio_of_a_run(row: Row, servers: dict[str, Server], ours_first: bool) -> float:
@@ -76,12 +90,11 @@ def main() -> int:
         suite = ConcurrentSuite(
             {"before": tuple(chosen.before), "ours": tuple(chosen.ours)}, chosen.runs, Path(scratch)
         )
-        for _ in range(suite.runs):
-            for setting in (setting for setting in SETTINGS if setting.name in chosen.only):
-                suite.run_setting(setting)
-            if "million" in chosen.only:
-                suite.run_million()
-    print(table.grid(("Workload", "Median CPU ratio (new / old)", "Range"), list(suite.lines())))
+        for setting in (setting for setting in SETTINGS if setting.name in chosen.only):
+            suite.repeat(partial(suite.run_setting, setting), setting.rows)
+        if "million" in chosen.only:
+            suite.repeat(suite.run_million, MILLION_ROWS)
+    print(table.grid(("Workload", "Median CPU ratio (new / old)", "Range", "Runs"), list(suite.lines())))
     return int(bool(suite.failures) or any(median(ratios) > MAX_CPU_RATIO for ratios in suite.ratios.values()))
 
 
