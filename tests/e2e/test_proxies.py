@@ -50,7 +50,9 @@ def test_keys_and_transactions_through_proxy_match_etcd(pair: Pair) -> None:
 
 
 def test_leases_and_locks_through_proxy_match_etcd(pair: Pair) -> None:
-    pair.grant("session", 600)
+    # The gRPC proxy can drop its first keep-alive response, and then answers after a third of the TTL. That delay must
+    # fit in the 120 s that a command may take.
+    pair.grant("session", 180)
     pair.same("put", "leased", "1", "--lease={session}")
     pair.same("lease", "keep-alive", "--once", "{session}")
     pair.same("lease", "timetolive", "--keys", "{session}")
