@@ -7,7 +7,7 @@ from pyetcd.state.mvcc.backend import BATCH_BYTES, Bucket
 from pyetcd.state.mvcc.hashes import HashCache, hash_steps
 from pyetcd.state.mvcc.range_types import Query
 from pyetcd.state.mvcc.store import Store
-from pyetcd.state.mvcc.watch_history import PART_BYTES, SLICE_BYTES
+from pyetcd.state.mvcc.watch_history import PART_BYTES
 from pyetcd.storage.rocksdb_backend import RocksBackend
 
 VALUE = bytes(500_000)
@@ -81,8 +81,10 @@ def test_startup_loads_large_values_in_bounded_batches(store):
 
 
 def test_watcher_that_is_catching_up_reads_large_values_in_batches_of_limited_size(store):
-    found, _ = store.changes_in_parts(2, store.revision + 1, 200, with_prev=True, sub=0, max_changes=500)
-    assert 0 < sum(len(change.kv) for _, changes in found for change in changes) <= SLICE_BYTES + 2 * len(VALUE)
+    found, sub, reached_end = store.changes_in_parts(
+        2, store.revision + 1, 200, with_prev=True, sub=0, max_changes=500, limit_bytes=2 * len(VALUE)
+    )
+    assert ([revision for revision, _ in found], sub, reached_end) == ([2, 3], 0, False)
 
 
 def test_watcher_that_is_catching_up_reads_one_revision_with_large_values_in_parts(store):
@@ -90,7 +92,8 @@ def test_watcher_that_is_catching_up_reads_one_revision_with_large_values_in_par
     for number in range(KEYS):
         txn.put(b"%d" % number, VALUE)
     txn.end()
-    found, sub = store.changes_in_parts(store.revision, store.revision + 1, 200, with_prev=True, sub=0, max_changes=500)
+    last = store.revision
+    found, sub, _ = store.changes_in_parts(last, last + 1, 200, with_prev=True, sub=0, max_changes=500)
     assert sub and sum(len(change.kv) for _, changes in found for change in changes) <= PART_BYTES + 2 * len(VALUE)
 
 

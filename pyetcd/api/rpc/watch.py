@@ -62,7 +62,11 @@ class WatchService:
         self._cancel_sync: Callable[[], None] | None = None
         self._sync_soon = False
         self.hub.connect(
-            member.header, error_text=lambda error: status(error)[1], wake=self._wake, on_failure=self._failed
+            member.header,
+            error_text=lambda error: status(error)[1],
+            wake=self._wake,
+            on_failure=self._failed,
+            put_bytes=lambda: member.machine.kv_applier.operations.put_bytes,
         )
 
     def methods(self) -> list[Method]:

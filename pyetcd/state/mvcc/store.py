@@ -109,26 +109,28 @@ class Store(Index):
         sub: int,
         max_changes: int,
         select: watch_history.KeyFilter | None = None,
-    ) -> tuple[list[tuple[int, list[Change]]], int]:
+        limit_bytes: int = 0,
+    ) -> watch_history.HistoryPart:
         """Return past changes from the revision range [start, end), stopping inside a revision if necessary.
 
         Use this method instead of ``Store.changes`` if one revision may be too large to read in one step.
 
-        The result is ``(revisions, next_sub)``. ``revisions`` is a list of ``(revision, changes)`` pairs. If
-        ``next_sub`` is not 0, the last revision in the list may be incomplete. To read the rest, call this method again
-        with ``start`` set to that revision and ``sub=next_sub``. The caller must not compute ``sub`` by counting
-        changes, because compaction leaves gaps between sub-revisions.
+        To read the rest of an incomplete revision, call this method again with ``start`` set to that revision and
+        ``sub`` set to the result's ``next_sub``. The caller must not compute ``sub`` by counting changes, because
+        compaction leaves gaps between sub-revisions.
 
         Args:
-            limit_revisions: The maximum number of revisions to return. The read also ends after the revision with which
-                the changes and their previous values reach ``watch_history.SLICE_BYTES``.
+            limit_revisions: The maximum number of revisions to return.
             with_prev: Whether to read each key's previous value into ``Change.prev``.
             sub: The first sub-revision to read in the revision ``start``.
             max_changes: The maximum number of changes to return. The read stops earlier if the values are large.
             select: A filter for the keys. Revisions without a selected key are omitted, except that a long search
                 can end with an incomplete revision that has no changes.
+            limit_bytes: The total size of changes and previous values after which no further revision begins, or 0.
         """
-        return watch_history.changes(self, start, end, limit_revisions, with_prev, sub, max_changes, select)
+        return watch_history.changes(
+            self, start, end, limit_revisions, with_prev, sub, max_changes, select, limit_bytes
+        )
 
     # -- writing
 

@@ -15,12 +15,17 @@ from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, pack, sub_revision
 
 KeyFilter = Callable[[list[bytes]], list[int]]
 """A function that returns the ascending list indexes of the keys whose changes are needed."""
+HistoryPart = tuple[list[tuple[int, list[Change]]], int, bool]
+"""The result of reading past changes, as ``(revisions, next_sub, reached_end)``.
+
+``revisions`` is an ascending list of ``(revision, changes)`` pairs. If the last of these revisions may be incomplete,
+``next_sub`` is the sub-revision at which to continue. Otherwise, it is 0. ``reached_end`` is False if a limit ended the
+read.
+"""
 
 BATCH: Final = 250
 MAX_SKIPPED: Final = 5000
 """The number of changes that a KeyFilter may reject before Store.changes_in_parts stops reading."""
-SLICE_BYTES: Final = 2 << 20
-"""The total size of changes in bytes after which Store.changes_in_parts begins no further revision."""
 PART_BYTES: Final = 8 << 20
 """The total size of changes in bytes after which Store.changes_in_parts stops reading."""
 
@@ -34,7 +39,8 @@ def changes(
     sub: int = 0,
     max_changes: int = 0,
     select: KeyFilter | None = None,
-) -> tuple[list[tuple[int, list[Change]]], int]:
+    limit_bytes: int = 0,
+) -> HistoryPart:
     """Read the changes in the revision range [start, end) from the backend.
 
     Args:
@@ -43,10 +49,7 @@ def changes(
         sub: The sub-revision at which to begin within the first revision.
         max_changes: The maximum number of changes to return. If it is 0, the read never stops inside a revision.
         select: A filter for the keys. The changes of other keys are skipped without a backend read.
-
-    Returns:
-        ``(revisions, next_sub)``. ``revisions`` is a list of ``(revision, changes)`` pairs. If the last revision in the
-            list may be incomplete, ``next_sub`` is the sub-revision at which to continue. Otherwise, it is 0.
+        limit_bytes: The total size of changes and previous values after which no further revision begins, or 0.
     """
     if start < index.compact_revision:
         raise Compacted
@@ -61,7 +64,8 @@ def changes(
         following = min(at + (1 if is_ending else window), stop)
         chosen = list(range(at, following)) if select is None else [at + i for i in select(keys[at:following])]
         if is_ending and not chosen:
-            return found, sub_revision(revs[at]) + 1 if _begin_revision(found, revs[at] >> MAIN_SHIFT, limit) else 0
+            has_room = _begin_revision(found, revs[at] >> MAIN_SHIFT, limit)
+            return found, sub_revision(revs[at]) + 1 if has_room else 0, False
         skipped += following - at - len(chosen)
         if revs[at] >> MAIN_SHIFT == index.compact_revision:
             chosen = [i for i in chosen if _is_stored(index, revs[i])]
@@ -74,8 +78,8 @@ def changes(
             key, rev = keys[i], revs[i]
             main = rev >> MAIN_SHIFT
             if main != current:
-                if (is_partial and size >= SLICE_BYTES) or not _begin_revision(found, main, limit):
-                    return found, 0
+                if 0 < limit_bytes <= size or not _begin_revision(found, main, limit):
+                    return found, 0, False
                 current = main
             prev = next(previous_values) if previous_rev else None
             if rev & TOMBSTONE:
@@ -87,9 +91,9 @@ def changes(
             max_changes -= 1
             size += len(change.kv) + len(prev or b"")
             if is_partial and (not max_changes or size >= PART_BYTES):
-                return found, sub_revision(rev) + 1
+                return found, sub_revision(rev) + 1, False
         at, window = following, BATCH
-    return found, 0
+    return found, 0, True
 
 
 def _scan_values(index: Index, puts: list[int], limit: int) -> Iterator[bytes]:

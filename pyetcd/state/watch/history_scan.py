@@ -14,7 +14,6 @@ from typing import Final
 
 from pyetcd.errors import DamagedState
 from pyetcd.state.mvcc.range_types import Change
-from pyetcd.state.mvcc.watch_history import SLICE_BYTES
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.registry import WatchRegistry
 from pyetcd.state.watch.responses import SharedEvent
@@ -32,6 +31,8 @@ JOINED_BYTES: Final = 2 << 20
 """The size in bytes above which a response is sent in pieces, because copying it would block the event loop."""
 SLICE_REVISIONS: Final = 200
 """The normal maximum number of revisions read in one step, which takes about two milliseconds."""
+SLICE_BYTES: Final = 2 << 20
+"""The normal total size of changes and previous values after which a step begins no further revision."""
 MAX_REVISIONS: Final = 2000
 """The maximum number of revisions per step when writes are so fast that steps of the normal size would never catch up.
 """
@@ -59,10 +60,6 @@ class _Batch:
         self.size = 0
 
 
-def _total_size(history: list[tuple[int, list[Change]]]) -> int:
-    return sum([len(change.kv) + len(change.prev or b"") for _, changes in history for change in changes])
-
-
 class HistoryScan:
     """One scan of the revision history. The scan sends missed events to a group of lagging watchers.
 
@@ -78,6 +75,7 @@ class HistoryScan:
         "_large",
         "_registry",
         "_seen",
+        "_seen_bytes",
         "_size",
         "_slice",
         "_sub",
@@ -97,7 +95,7 @@ class HistoryScan:
         self._large: dict[Watcher, LargeResponse] = {}
         self._with_prev = any(watcher.prev_kv for watcher in self._batches)
         self._size = 0
-        self._seen = registry.store.revision
+        self._seen, self._seen_bytes = registry.store.revision, registry.put_bytes()
         self._slice = min(FIRST_SLICE, SLICE_REVISIONS)
         self.near = near
 
@@ -112,13 +110,11 @@ class HistoryScan:
         elif self._sub and self._compacted != store.compact_revision:
             self._discard_partial_revision()  # the compaction may have removed part of the revision, so read it again
         self._compacted = store.compact_revision
-        # Read twice as many revisions as were written since the last step, so that the scan catches up.
-        revision_limit = max(self._slice, min(2 * (store.revision - self._seen), MAX_REVISIONS))
-        self._seen = store.revision
+        revision_limit, byte_limit = self._next_limits()
         end = store.revision + 1 if self._batches else 0
         try:
             max_changes = max(revision_limit, SLICE_CHANGES)
-            history, sub = store.changes_in_parts(
+            history, sub, caught_up = store.changes_in_parts(
                 self._cursor,
                 end,
                 revision_limit,
@@ -126,11 +122,11 @@ class HistoryScan:
                 sub=self._sub,
                 max_changes=max_changes,
                 select=self._group.select,
+                limit_bytes=byte_limit,
             )
         except DamagedState as error:
             self._cancel_unreadable(error)
             return not self._batches
-        caught_up = len(history) < revision_limit and not sub and _total_size(history) < SLICE_BYTES
         work, following = 0, history[-1][0] + 1 if history else self._cursor
         if self._sub:
             self._continue_large_revision(history, sub)
@@ -153,6 +149,16 @@ class HistoryScan:
         if not self._sub:
             self._cursor = following
         return not self._batches
+
+    def _next_limits(self) -> tuple[int, int]:
+        """Return how many revisions and bytes the next step may read.
+
+        A step reads twice as much as was written since the last step, so that the scan catches up.
+        """
+        revision, put_bytes = self._registry.store.revision, self._registry.put_bytes()
+        revisions, size = revision - self._seen, (put_bytes - self._seen_bytes) * (2 if self._with_prev else 1)
+        self._seen, self._seen_bytes = revision, put_bytes
+        return max(self._slice, min(2 * revisions, MAX_REVISIONS)), max(SLICE_BYTES, 2 * size)
 
     def _adjust_slice(self, work: int) -> None:
         """Adjust how many revisions the scan reads at a time, so that the scan does not block the event loop.

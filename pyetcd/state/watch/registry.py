@@ -13,8 +13,7 @@ from typing import Final, Protocol
 
 from pyetcd.errors import EtcdError
 from pyetcd.pb.varint import varint
-from pyetcd.state.mvcc.range_types import Change
-from pyetcd.state.mvcc.watch_history import KeyFilter
+from pyetcd.state.mvcc.watch_history import HistoryPart, KeyFilter
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.watcher import FailureCallback, ResponseStream, Watcher, WatcherState
 from pyetcd.state.watch.watcher_group import WatcherGroup
@@ -39,21 +38,9 @@ class WatchedStore(Protocol):
         sub: int,
         max_changes: int,
         select: KeyFilter,
-    ) -> tuple[list[tuple[int, list[Change]]], int]:
-        """Return the changes in the revision range [start, end), stopping inside a revision if necessary.
-
-        The result is ``(revisions, next_sub)``. ``revisions`` is an ascending list of ``(revision, changes)`` pairs. If
-        ``next_sub`` is not 0, the last revision in the list may be incomplete. To read the rest, call this method again
-        with ``start`` set to that revision and ``sub=next_sub``.
-
-        Args:
-            start: The first revision to read, which must not be before the compact revision.
-            limit_revisions: The maximum number of revisions to return. Large values end the read earlier, as
-                ``watch_history.SLICE_BYTES`` describes.
-            max_changes: The maximum number of changes to return.
-            select: A filter for the keys. Revisions without a selected key are omitted, except that a long search
-                can end with an incomplete revision that has no changes.
-        """
+        limit_bytes: int,
+    ) -> HistoryPart:
+        """Return the changes in the revision range [start, end), as ``Store.changes_in_parts`` describes."""
 
 
 def revision_header(revision: int) -> bytes:
@@ -88,6 +75,7 @@ class WatchRegistry:
         "fragment_limit",
         "header",
         "on_failure",
+        "put_bytes",
         "store",
         "synced",
         "wake",
@@ -109,6 +97,7 @@ class WatchRegistry:
         error_text: Callable[[EtcdError], str] = str,
         wake: Callable[[], object] = _ignore,
         on_failure: FailureCallback = _raise,
+        put_bytes: Callable[[], int] = lambda: 0,
     ) -> None:
         """Set the functions that the watch code uses to call the server. Call this before the first stream is created.
 
@@ -118,11 +107,13 @@ class WatchRegistry:
             wake: Called when lagging watchers need ``WatchHub.sync_step`` to run.
             on_failure: Called as ``on_failure(streams, error)`` if events could not be delivered to some streams. This
                 function must close those streams and no others.
+            put_bytes: Returns the total size of all puts so far. Lagging watchers read faster while it grows quickly.
         """
         self.header = header
         self.error_text = error_text
         self.wake = wake
         self.on_failure = on_failure
+        self.put_bytes = put_bytes
 
     def mark_synced(self, watcher: Watcher) -> None:
         """Record that a watcher has received all events up to the current revision."""

@@ -153,6 +153,22 @@ def test_large_values_are_read_in_small_steps_and_sent_in_one_response_without_j
     assert len(send_pieces.call_args.args[0]) > 6
 
 
+@pytest.mark.parametrize("prev_kv", [False, True])
+def test_lagging_watcher_catches_up_while_each_step_is_followed_by_more_bytes_than_a_normal_step_reads(prev_kv):
+    world, value = World(), bytes(1000)
+    world.hub.connect(put_bytes=lambda: world.store.revision * len(value))
+    for _ in range(30):
+        world.put(value=value)
+    world.stream.create(b"k", start_revision=1, prev_kv=prev_kv)
+    with small_slices({history_scan: {"SLICE_BYTES": 2 * len(value)}}):
+        while world.hub.sync_step(0.0) is not None:
+            assert world.store.revision < 100
+            for _ in range(5):
+                world.put(value=value)
+    received = [event.kv.mod_revision for response in world.sink.take() for event in response.events]
+    assert received == list(range(2, world.store.revision + 1))
+
+
 def test_fragments_of_a_large_revision_are_sent_without_joining():
     world = World(fragment_limit=1 << 20)
     for number in range(600):
