@@ -12,7 +12,7 @@ from typing import Protocol
 from pyetcd.api.rpc.router import ServiceRouter
 from pyetcd.operations.metrics.metric import Collector, Metric, series_by_label
 from pyetcd.operations.metrics.samples import Buckets, family, histogram, scalar, scalars
-from pyetcd.state.apply.kv import OperationCounters
+from pyetcd.state.apply.operation_counters import OperationCounters
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.store import Store
 from pyetcd.state.watch.hub import WatchHub

@@ -49,9 +49,7 @@ def put_all(applier: KVApplier, txn: WriteTxn, rows: list[PutRow]) -> None:
     else:
         for key, value, lease in rows:
             txn.put(key, value, lease)
-    applier.operations.puts += len(rows)
-    applier.operations.put_bytes += size
-    applier.operations.txns += len(rows) > 1
+    applier.operations.add_transaction(puts=len(rows), put_bytes=size)
     for key, _, lease in rows:
         if lease != lessor.lease_of_key(key):
             applier.attach(key, lease)

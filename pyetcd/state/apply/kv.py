@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pyetcd.errors import KeyNotFound, LeaseNotFound
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import read_varint, varint
+from pyetcd.state.apply.operation_counters import OperationCounters
 from pyetcd.state.apply.requests import Put
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.lease.lessor import Lessor
@@ -61,34 +62,6 @@ def compact(store: Store, r: rpc.CompactionRequest) -> ApplyResult:
     """
     compaction = store.compact(r.revision)
     return ApplyResult(store.revision, compaction=compaction)
-
-
-class OperationCounters:
-    """The counters of store operations for the metrics. Each operation in a transaction is also counted."""
-
-    __slots__ = ("deletes", "put_bytes", "puts", "ranges", "txns")
-
-    def __init__(self) -> None:
-        self.puts = self.deletes = self.ranges = self.txns = 0
-        self.put_bytes = 0
-
-    def add_reads(self, reads: int) -> None:
-        """Count reads that share one store transaction. etcd counts a transaction only if it has several operations."""
-        self.ranges += reads
-        self.txns += reads > 1
-
-    def add_previous_read(self) -> None:
-        """Count the read with which etcd gets the previous values for a put or a delete outside a transaction."""
-        self.ranges += 1
-        self.txns += 1
-
-    def add_transaction(self, other: OperationCounters) -> None:
-        """Count the operations in ``other`` as one store transaction."""
-        self.puts += other.puts
-        self.put_bytes += other.put_bytes
-        self.deletes += other.deletes
-        self.ranges += other.ranges
-        self.txns += other.puts + other.deletes + other.ranges > 1
 
 
 class KVApplier:
@@ -168,8 +141,7 @@ class KVApplier:
 
     def count_revoked(self, keys: int) -> None:
         """Update the metrics for a revoked lease. As in etcd, each deleted key counts as one delete operation."""
-        self.operations.deletes += keys
-        self.operations.txns += keys > 1
+        self.operations.add_transaction(deletes=keys)
 
 
 def reads_previous(r: Put) -> bool:

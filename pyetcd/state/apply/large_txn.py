@@ -85,11 +85,11 @@ def _write(applier: KVApplier, r: Txn, work: SlicedWork) -> Iterator[ApplyResult
     store, operations = applier.store, applier.operations
     path, compares = yield from _choose_path(store, r)
     previous_reads = yield from _check(applier, r, iter(path))
-    operations.add_reads(compares + previous_reads)
+    operations.add_transaction(ranges=compares + previous_reads)
     execution = LargeTxnExecutor(applier, RevisionDraft(store))
     body = yield from execution.execute_branch_steps(r, iter(path))
     changes = execution.txn.end()
-    operations.add_transaction(execution.operations)
+    operations.add_as_transaction(execution.operations)
     work.cleanup += (
         free_tree(execution.draft.publish()),
         large_requests.free_list(changes),

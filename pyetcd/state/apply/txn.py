@@ -22,15 +22,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.bulk_put import plain_puts, put_all
 from pyetcd.state.apply.compare_and_put import CompareAndPut
-from pyetcd.state.apply.kv import (
-    KVApplier,
-    OperationCounters,
-    range_tail,
-    reads_previous,
-    resolve_ignored,
-    split_key_values,
-    to_query,
-)
+from pyetcd.state.apply.kv import KVApplier, range_tail, reads_previous, resolve_ignored, split_key_values, to_query
+from pyetcd.state.apply.operation_counters import OperationCounters
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.mvcc import key_value_codec
@@ -282,7 +275,7 @@ def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
     if isinstance(begun, EtcdError):
         raise begun
     ranges, results = begun
-    applier.operations.add_reads(evaluated + len(ranges))
+    applier.operations.add_transaction(ranges=evaluated + len(ranges))
     header = encode_header(revision)
     pieces, size = [b"\x10\x01"] if succeeded else [], 0
     returned: list[int] = []
@@ -350,9 +343,9 @@ def write(applier: KVApplier, r: Txn) -> ApplyResult:
         check(applier, r, iter(path), budget)
         executor = TxnExecutor(applier, txn)
         body = executor.execute_branch(r, iter(path))
-        applier.operations.add_transaction(executor.operations)
+        applier.operations.add_as_transaction(executor.operations)
     changes: list[Change] = txn.end()
-    applier.operations.add_reads(budget.reads)
+    applier.operations.add_transaction(ranges=budget.reads)
     return ApplyResult(store.revision, body, changes)
 
 
