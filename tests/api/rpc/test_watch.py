@@ -57,6 +57,12 @@ def test_server_waits_100_ms_between_history_scans_for_lagging_watchers() -> Non
     assert [(r.watch_id, bool(r.events)) for r in call.take()] == [(1, True)]
 
 
+def test_applied_put_is_added_to_the_size_that_sets_the_pace_of_lagging_watchers() -> None:
+    served = WatchMember()
+    served.put(b"key", bytes(1000))
+    assert served.hub.put_bytes() == 1003
+
+
 def test_backlogged_watch_stream_resumes_within_10_ms_after_its_send_buffer_drains() -> None:
     served = WatchMember()
     session, call = served.watch()
