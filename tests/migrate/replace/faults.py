@@ -67,24 +67,30 @@ class Scenario:
         # the copy's revision is lower or higher than the cluster's
         self.bystander = start_diverged_copy(self.copy, node, self.random.choice((1, 6000)))
         self.command: subprocess.Popen[bytes] | None = None
+        # The script is written only once, because a child of a killed command may still be executing it.
+        self.run_script = self.write_run_script()
 
     # -- the command --------------------------------------------------------------------------------------------------
 
-    def flags(self, verb: str) -> list[str]:
-        """Return the command's options. Each new member runs on the machine of an old member."""
+    def write_run_script(self) -> Path:
+        """Write the script that runs a command on one of the machines, and return its path."""
         script = self.folder / "at"
         places = "".join(
             f'{node.machine.address}) exec {shlex.join(node.machine.prefix)} sh -c "$2";;\n' for node in self.nodes
         )
         script.write_text(f'#!/bin/sh\ncase "$1" in\n{places}esac\n')
         script.chmod(0o755)
+        return script
+
+    def flags(self, verb: str) -> list[str]:
+        """Return the command's options. Each new member runs on the machine of an old member."""
         program = command_under_test() if verb == "start" else UPSTREAM_ETCD
         new = [
             f"--new=p{n}=http://{node.machine.address}:3379,http://{node.machine.address}:3380"
             for n, node in enumerate(self.nodes)
         ]
         return [
-            f"--run={script} {{host}} {{command}}",
+            f"--run={self.run_script} {{host}} {{command}}",
             f"--program={shlex.join(program)}",
             *(new if verb == "start" else []),
             *SHORT_LOG,
