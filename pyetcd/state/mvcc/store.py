@@ -126,7 +126,8 @@ class Store(Index):
             max_changes: The maximum number of changes to return. The read stops earlier if the values are large.
             select: A filter for the keys. Revisions without a selected key are omitted, except that a long search
                 can end with an incomplete revision that has no changes.
-            limit_bytes: The total size of changes and previous values after which no further revision begins, or 0.
+            limit_bytes: The total size of changes and previous values after which no further revision begins.
+                If it is 0, this limit does not apply.
         """
         return watch_history.changes(
             self, start, end, limit_revisions, with_prev, sub, max_changes, select, limit_bytes

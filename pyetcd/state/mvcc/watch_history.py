@@ -49,7 +49,8 @@ def changes(
         sub: The sub-revision at which to begin within the first revision.
         max_changes: The maximum number of changes to return. If it is 0, the read never stops inside a revision.
         select: A filter for the keys. The changes of other keys are skipped without a backend read.
-        limit_bytes: The total size of changes and previous values after which no further revision begins, or 0.
+        limit_bytes: The total size of changes and previous values after which no further revision begins.
+            If it is 0, this limit does not apply.
     """
     if start < index.compact_revision:
         raise Compacted

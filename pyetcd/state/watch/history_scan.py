@@ -153,7 +153,8 @@ class HistoryScan:
     def _next_limits(self) -> tuple[int, int]:
         """Return how many revisions and bytes the next step may read.
 
-        A step reads twice as much as was written since the last step, so that the scan catches up.
+        A step reads twice as much as was written since the last step, so that the scan catches up. The store still
+        ends each read at ``watch_history.PART_BYTES``.
         """
         revision, put_bytes = self._registry.store.revision, self._registry.put_bytes()
         revisions, size = revision - self._seen, (put_bytes - self._seen_bytes) * (2 if self._with_prev else 1)
