@@ -70,6 +70,7 @@ nav:
           - guides/migration/rolling-replacement.md
           - guides/migration/replication.md
           - guides/migration/kine.md
+          - guides/migration/compare.md
       - Test an application:
           - guides/testing/pytest.md
           - guides/testing/other-languages.md

@@ -47,6 +47,14 @@ class Diff:
     def as_dict(self) -> dict[str, Any]:
         return asdict(self)
 
+    def add_difference(self, key: bytes, source_kv: Any, mirror_kv: Any, max_samples: int = MAX_SAMPLES) -> None:
+        """Count a key that differs. The KeyValue of a side that lacks the key is None."""
+        kind = "missing" if mirror_kv is None else "extra" if source_kv is None else "different"
+        setattr(self, kind, getattr(self, kind) + 1)
+        if getattr(self, kind) <= max_samples:
+            sides = {"source": describe_key_value(source_kv), "mirror": describe_key_value(mirror_kv)}
+            self.samples.append({"kind": kind, "key": format_key(key), **sides})
+
 
 def run_diff(diff: Diff, source: ClusterClient, member: MirrorMember, on_page: Callable[[Diff], object]) -> None:
     """Compare the keys of the source cluster and the pyetcd member, and record the results in ``diff``.
@@ -121,19 +129,8 @@ def _compare(diff: Diff, key: bytes, source_kv: Any, mirror_kv: Any) -> None:
             mirror_kv.version,
             source_kv.create_revision or mirror_kv.create_revision,
         )
-    if source_kv == mirror_kv:
-        return
-    kind = "missing" if mirror_kv is None else "extra" if source_kv is None else "different"
-    setattr(diff, kind, getattr(diff, kind) + 1)
-    if sum(sample["kind"] == kind for sample in diff.samples) < MAX_SAMPLES:
-        diff.samples.append(
-            {
-                "kind": kind,
-                "key": format_key(key),
-                "source": describe_key_value(source_kv),
-                "mirror": describe_key_value(mirror_kv),
-            }
-        )
+    if source_kv != mirror_kv:
+        diff.add_difference(key, source_kv, mirror_kv)
 
 
 def _advance(diff: Diff, bound: bytes | None) -> None:

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from pyetcd.durable_files import write_atomically
+from pyetcd.remote_cluster.auth import NO_USERS
 from pyetcd.remote_cluster.errors import ClusterUnavailable
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread, run_or_retry_later
@@ -23,12 +24,10 @@ from ..replication.lease_sync import LeaseSync
 from ..state_file import VERIFY_JSON, StateFile
 from .diff import Diff, run_diff
 from .hashes import compare_hashes
+from .named_items import Items, lasting_differences
 
 SAVE_INTERVAL_SECONDS = 1.0  # interval for saving the progress
-LEASE_ATTEMPTS = 3
-SETTLE_SECONDS = 0.3
 NO_PROGRESS_TIMEOUT_SECONDS = 60.0  # after this long without progress, the command fails with the last error
-NO_USERS = (False, 1)  # the authentication status of a cluster that has never had a user or a role
 
 
 class Verification:
@@ -134,7 +133,7 @@ class Verification:
     def _compare(self, diff: Diff, started: float) -> dict[str, Any]:
         hashes = compare_hashes(self.source, self.member, self.member.revision)
         run_diff(diff, self.source, self.member, self._on_page)
-        leases = self._compare_leases()
+        leases = lasting_differences(self._read_lease_ids)
         users = self._compare_auth()
         return {
             "passed": diff.equal and hashes["equal"] is not False and leases["equal"] and users["equal"],
@@ -163,25 +162,10 @@ class Verification:
             VERIFICATION_FILE, lambda: write_atomically(self.path, json.dumps(self._last, indent=1)), self.errors
         )
 
-    def _compare_leases(self) -> dict[str, Any]:
-        """Compare the leases in the source cluster with the leases in the new pyetcd server.
-
-        Clients grant and revoke leases constantly, so a single comparison can show a temporary difference. The method
-        therefore repeats the comparison, and reports only the differences that appear every time.
-        """
-        missing: set[int] | None = None
-        extra: set[int] | None = None
-        for _ in range(LEASE_ATTEMPTS):
-            if self.source.has_quorum:  # only a leader knows the remaining TTLs
-                self.leases.refresh()
-            local, remote = self.member.leases(), set(self.leases.source_ids())
-            missing = remote - local.keys() if missing is None else missing & (remote - local.keys())
-            extra = local.keys() - remote if extra is None else extra & (local.keys() - remote)
-            if not (missing or extra):
-                break
-            time.sleep(SETTLE_SECONDS)
-        mismatches = {"missing": sorted(missing or ())[:10], "extra": sorted(extra or ())[:10]}
-        return {"equal": not (missing or extra), "compared": len(self.member.leases()), **mismatches}
+    def _read_lease_ids(self) -> tuple[Items, Items]:
+        if self.source.has_quorum:  # only a leader knows the remaining TTLs
+            self.leases.refresh()
+        return dict.fromkeys(self.leases.source_ids()), dict.fromkeys(self.member.leases())
 
     def _compare_auth(self) -> dict[str, Any]:
         """Compare the source cluster's users and roles with their copies on the pyetcd member.

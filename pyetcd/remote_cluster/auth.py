@@ -30,6 +30,7 @@ REVISION_METRIC = "etcd_debugging_auth_revision"
 LOGIN_REQUIRED = ("user name is empty", "permission denied")
 POLL_SECONDS = 2.0  # the minimum interval between reads after log entries that did not change a key
 BUSY_POLL_SECONDS = 30.0  # the interval between reads while every log entry changes a key
+NO_USERS = (False, 1)  # the authentication status of a cluster that has never had a user or a role
 AuthStatus = tuple[bool, int]
 """Whether authentication is enabled, and the auth revision."""
 

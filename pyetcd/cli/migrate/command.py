@@ -8,6 +8,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from pyetcd.cli.migrate.compare import NOT_COMPARED, add_compare, compare
 from pyetcd.cli.migrate.flags import build_migrate_parser
 from pyetcd.cli.migrate.replacement_flags import build_replace_parser
 from pyetcd.cli.startup_error import report_fatal_exit
@@ -32,7 +33,7 @@ def main(arguments: Sequence[str]) -> int:
     args, rest = parser.parse_known_args(argv, argparse.Namespace(words=argv))
     if rest and args.verb not in ("plan", "start"):
         print(f"pyetcd migrate {args.verb}: {parser.selected_by(argv).describe_unknown(rest[0])}", file=sys.stderr)
-        return FAILED
+        return NOT_COMPARED if args.verb == "compare" else FAILED
     from pyetcd.migrate.errors import MigrateError
 
     try:
@@ -47,6 +48,7 @@ def main(arguments: Sequence[str]) -> int:
 def build_parser() -> CommandParser:
     """Return the parser of ``pyetcd migrate``."""
     parser = build_migrate_parser()
+    add_compare(parser)
     parser.attach("replace", "Migrate by replacing the members of a cluster one at a time", build_replace_parser())
     return parser
 
@@ -62,6 +64,8 @@ def _run(args: argparse.Namespace, server_flags: list[str]) -> int:
         from pyetcd.cli.migrate.export import export
 
         return export(args)
+    if args.verb == "compare":
+        return compare(args)
     if args.verb == "plan":
         return _plan(args, server_flags)
     from pyetcd.cli.migrate.control_commands import run_control_command
