@@ -1,0 +1,115 @@
+"""The clusters of a run. The migration reaches them through proxies, and the application connects directly."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from random import Random
+
+from pyetcd.launch.ports import free_port
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.testing import Etcd
+from tests.migrate.guarantees.application import LONG_TTL, PREFIX, key_range
+from tests.migrate.guarantees.session import PATIENCE_SECONDS, Session
+from tests.migrate.proxy import Proxy
+from tests.migrate.source_clusters import three_member_cluster
+from tests.servers import LOW_BCRYPT_COST, Server, command_under_test
+from tests.upstream_tools import require_tool
+
+PASSWORD = "test-password"
+LARGE_REQUESTS = "--max-request-bytes=3000000"
+
+
+class Cluster:
+    """The base class of the clusters. ``root`` is an administrator's connection."""
+
+    def __init__(self, endpoints: Sequence[str]) -> None:
+        self.endpoints = endpoints
+        self.endpoint = endpoints[0]
+        self.proxies = [Proxy(endpoint) for endpoint in endpoints]
+        self.urls = ",".join(f"http://{proxy.endpoint}" for proxy in self.proxies)
+        self.root = Session(self.endpoint, "root", PASSWORD)
+
+    def close(self) -> None:
+        self.root.close()
+        for proxy in self.proxies:
+            proxy.close()
+
+    def enable_authentication(self) -> None:
+        for name in ("root", "app"):
+            self.root.ensure("Auth/UserAdd", rpc.AuthUserAddRequest(name=name, password=PASSWORD))
+            self.root.ensure("Auth/RoleAdd", rpc.AuthRoleAddRequest(name=name))
+            self.root.ensure("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=name))
+        permission = {"permType": "READWRITE", **key_range(PREFIX)}
+        self.root.ensure("Auth/RoleGrantPermission", rpc.AuthRoleGrantPermissionRequest(name="app", perm=permission))
+        self.root.ensure("Auth/AuthEnable", rpc.AuthEnableRequest())
+
+    def save_snapshot(self, file: Path) -> int:
+        with self.root.stream("Maintenance/Snapshot", rpc.SnapshotRequest(), rpc.SnapshotResponse) as responses:
+            return file.write_bytes(b"".join(response.blob for response in responses))
+
+
+def _restore(program: Sequence[str], snapshot: Path, data_dir: Path, flags: Iterable[str]) -> None:
+    command = [*program, "snapshot", "restore", str(snapshot), f"--data-dir={data_dir}", *flags]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+    assert done.returncode == 0, done.stderr
+
+
+class InProcessCluster(Cluster):
+    """A single pyetcd node in this process."""
+
+    def __init__(self, folder: Path, *flags: str) -> None:
+        peer = f"http://127.0.0.1:{free_port()}"
+        self._identity = ("--name=etcd", f"--initial-cluster=etcd={peer}", f"--initial-advertise-peer-urls={peer}")
+        self._data_dir = folder
+        self._server = Etcd(folder, flags=(*self._identity, f"--listen-peer-urls={peer}", LOW_BCRYPT_COST, *flags))
+        super().__init__([self._server.endpoint])
+
+    def start(self, snapshot: Path | None = None) -> None:
+        if snapshot:
+            _restore(command_under_test(), snapshot, self._data_dir, self._identity)
+        self._server.start()
+
+    def close(self) -> None:
+        super().close()
+        self._server.close()
+
+    def restart_member(self, random: Random) -> None:
+        self._server.restart()
+
+    def expire(self, leases: Iterable[int]) -> None:
+        self._server.advance(LONG_TTL + 10)
+
+
+class UpstreamCluster(Cluster):
+    """Three members of upstream etcd."""
+
+    def __init__(self, folder: Path, *flags: str) -> None:
+        self.members = three_member_cluster(require_tool("etcd"), folder)
+        for member in self.members:
+            member.flags += (LOW_BCRYPT_COST, *flags)
+        super().__init__([member.endpoint for member in self.members])
+
+    def start(self, snapshot: Path | None = None) -> None:
+        for member in self.members if snapshot else ():
+            identity = (flag for flag in member.flags if flag.startswith(("--name", "--initial")))
+            _restore([str(require_tool("etcdutl"))], snapshot, member.data_dir, identity)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(Server.start, self.members))
+
+    def close(self) -> None:
+        super().close()
+        for member in self.members:
+            member.kill()
+
+    def restart_member(self, random: Random) -> None:
+        member = random.choice(self.members)
+        member.kill()
+        member.start()
+
+    def expire(self, leases: Iterable[int]) -> None:
+        """Revoke the leases, which is what etcd's leader does when they expire."""
+        for lease in leases:
+            self.root.ensure("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), done="lease not found")

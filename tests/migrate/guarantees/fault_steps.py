@@ -1,0 +1,127 @@
+"""The steps that inject faults. Each step repairs its fault before it returns."""
+
+from __future__ import annotations
+
+import shutil
+import time
+
+from pyetcd.pb import rpc_pb2 as rpc
+from tests.migrate.cluster_contents import capture_contents, write_sample_data
+from tests.migrate.guarantees.application import CONSTANT_KEYS, SHORT_TTL
+from tests.migrate.guarantees.clusters import PASSWORD
+from tests.migrate.guarantees.environment import Environment
+from tests.migrate.guarantees.session import Session, Stuck, eventually
+from tests.servers import Server
+
+
+class FaultSteps:
+    def __init__(self, environment: Environment) -> None:
+        self.env = environment
+        self.app, self.migration, self.random = environment.app, environment.migration, environment.random
+
+    def _resume(self) -> None:
+        self.migration.launch()
+        self.migration.await_replication()
+
+    def _work_without_migration(self) -> None:
+        """Let the migration fall behind, and sometimes compact the revisions that it needs."""
+        if self.app.session.endpoint != self.migration.endpoint:
+            self.app.small_writes()
+            self.random.choice((self.app.compact, self.app.revoke_lease, self.app.contend_for_lock))()
+
+    def kill_migration(self) -> None:
+        self.env.write_for(0.05)
+        self.env.under_load(self.migration.kill)
+        self._work_without_migration()
+        self._resume()
+
+    def stop_migration(self) -> None:
+        self.env.under_load(self.migration.stop)
+        self._work_without_migration()
+        self._resume()
+
+    def long_outage(self) -> None:
+        """Stop the migration until the destination has expired the application's leases."""
+        self.env.catch_up()
+        self.migration.kill()
+        if self.env.plan.upstream:
+            self.env.write_for(SHORT_TTL + 1)
+        self.env.destination().expire(self.app.leases)
+        self._work_without_migration()
+        self._resume()
+
+    def cut_network(self) -> None:
+        proxies = [proxy for cluster in self.env.clusters.values() for proxy in cluster.proxies]
+        cut = self.random.sample(proxies, self.random.randint(1, len(proxies)))
+        seconds = self.random.uniform(0.1, 2.0)
+
+        def interrupt() -> None:
+            for proxy in cut:
+                proxy.cut()
+            time.sleep(seconds)
+            for proxy in cut:
+                proxy.mend()
+
+        self.env.under_load(interrupt)
+
+    def restart_member(self) -> None:
+        cluster = self.random.choice(list(self.env.clusters.values()))
+        self.env.under_load(lambda: cluster.restart_member(self.random))
+
+    def foreign_write(self) -> None:
+        """Change or delete one of the application's keys directly in the destination."""
+        self.env.catch_up()
+        root, key = self.env.destination().root, self.random.choice(CONSTANT_KEYS).encode()
+        if self.random.random() < 0.6:
+            root.ensure("KV/Put", rpc.PutRequest(key=key, value=b"foreign"))
+        else:
+            root.ensure("KV/DeleteRange", rpc.DeleteRangeRequest(key=key))
+
+    def fill_disk(self) -> None:
+        if not self.env.disk.is_small:
+            self.env.reached.add("fill_disk skipped, because mounting is not permitted")
+            return
+        with self.env.disk.full():
+            self.env.write_for(self.random.uniform(1.0, 4.0))
+
+    def start_bystander(self) -> None:
+        """Start a diverged copy of the source, which has the same cluster ID and a lower or higher revision."""
+        member = self.env.source.members[0]
+        copy = Server(member.command, self.env.folder / "bystander", [*member.flags, "--force-new-cluster"])
+        self.env.cleanup.callback(copy.kill)
+        member.kill()
+        shutil.copytree(member.data_dir, copy.data_dir)
+        member.start()
+        copy.start()
+        self._bystander = copy.endpoint
+        root = self.env.cleanup.enter_context(Session(copy.endpoint, "root", PASSWORD))
+        eventually("the bystander", root.revision)
+        write_sample_data(root, "bystander", keys=self.random.choice((1, 1500)))
+        self.env.protect("the bystander cluster", lambda: capture_contents(root))
+
+    def mistype_source(self) -> None:
+        """Restart with the bystander in --from, which must fail."""
+        self.migration.kill()
+        urls = self.env.source.urls.split(",")
+        for n in self.random.choice(((0,), (2,), (0, 1, 2))):
+            urls[n] = f"http://{self._bystander}"
+        self.migration.source = ",".join(urls)
+        self.migration.launch()
+        if (status := self.migration.await_exit()) != 1:
+            raise Stuck(f"the migration exited with {status} instead of 1, although --from named another cluster")
+        self.migration.source = self.env.source.urls
+        self._resume()
+
+    def reroute_to_bystander(self) -> None:
+        """Route some of the source's addresses to the bystander for a while, as a DNS change would."""
+        source, seconds = self.env.source, self.random.uniform(0.5, 3.0)
+        rerouted = self.random.sample(range(3), self.random.randint(1, 3))
+
+        def reroute() -> None:
+            for n in rerouted:
+                source.proxies[n].lead(self._bystander)
+            time.sleep(seconds)
+            for n in rerouted:
+                source.proxies[n].lead(source.endpoints[n])
+
+        self.env.under_load(reroute)
