@@ -6,26 +6,19 @@ problems that would make the ``start`` or ``cutover`` command fail.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Any
 
-import grpc
-from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.auth import is_auth_enabled
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.endpoint_selection import choose_endpoint, connect, probe_endpoints
-from pyetcd.remote_cluster.recent_errors import describe_error
 
-from . import source_checks as checks
-from .detect_source_clients import SourceUsage, fence_effect, observe_usage
-from .disk_and_port_checks import check_disk, check_ports, check_quota
-from .errors import MigrateError
-from .preflight_results import BLOCKER, OK, WARNING, Finding, PlanResult
-from .tls_comparison import TLSFlags
-from .v2_usage import check_v2
+from .preflight.context import Context
+from .preflight.detect_source_clients import SourceUsage
+from .preflight.facts import ClusterFacts
+from .preflight.results import Finding, PlanResult
+from .preflight.table import run_checks
+from .preflight.tls_comparison import TLSFlags
 
 TIMEOUT_SECONDS = 5.0  # short, because a user is waiting for the plan
 HISTORY = "the revision history since the last compaction, so that watches can resume"
@@ -53,13 +46,6 @@ KINE_STEPS = (
     "check that clients have stopped writing to kine, because kine cannot block writes",
     "wait until the mirror reaches kine's latest revision",
     "make this member the primary and complete the migration; writes are not replicated back to kine",
-)
-KINE_WARNING = "kine cannot block writes, so stop the API server before the cutover. The cutover cannot be rolled back"
-CLOCK = Finding(
-    "clock",
-    OK,
-    "clocks do not need to be synchronized, because the migration copies each lease's remaining TTL, not its "
-    "expiration time",
 )
 FENCES = {
     "auth": (
@@ -181,101 +167,19 @@ def make_plan(
     """
     fence = "" if once else fence
     source.retry_timeout = TIMEOUT_SECONDS
-    findings = [Finding("directory", BLOCKER, data_dir_problem)] if data_dir_problem else []
-    members, responding = _contact(source)
-    findings += members
-    if not responding:
-        return Plan([*findings, *check_ports(listen_urls)], fence, copy)
-    if len(responding) > 1:
-        findings += _run_check("endpoints", partial(checks.check_one_cluster, source))
-    findings += _run_check("base copy", partial(checks.check_copy, source, copy))
-    findings += check_source(source, data_dir, quota_bytes, fence, copy, tls)
-    usage = None
-    if not source.is_kine:
-        findings += check_v2(source, responding, accept_loss=accept_v2_loss)
-        usage, observed = _observe(source, fence)
-        findings += observed
-    return Plan([*findings, *check_ports(listen_urls), CLOCK], fence, copy, source.is_kine, usage)
-
-
-def check_source(
-    source: ClusterClient, data_dir: Path, quota_bytes: int, fence: str, copy: str, tls: TLSFlags | None
-) -> list[Finding]:
-    """Run the checks that ``plan`` and ``start`` share. ``fence`` is "" if there will be no cutover."""
-    findings = list(checks.check_quorum(source, once=not fence, copy=copy))
-    if not source.is_kine:
-        findings += _check_etcd(source, fence)
-    elif fence:
-        findings.append(Finding("fence", WARNING, KINE_WARNING))
-    if tls is not None:
-        findings += _run_check("TLS", partial(checks.check_tls, source, tls))
-    return findings + _run_check("disk", partial(_check_size, source, data_dir, quota_bytes))
-
-
-def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:
-    """Check the members of the source cluster, and choose the endpoint to connect to.
-
-    Return two lists: the check results, and the endpoints that responded. If the source cluster cannot be used, the
-    list of endpoints is empty.
-    """
-    try:
-        probes = probe_endpoints(source)
-        findings = list(checks.check_members(source, probes))
-        if not choose_endpoint(source, probes, without_quorum=True):
-            text = "no voting member responds; check the URLs in --from, and see the errors above"
-            return [*findings, Finding("source", BLOCKER, text)], []
-        if not source.has_quorum:  # Wait for an election that may be in progress.
-            connect(source, TIMEOUT_SECONDS, without_quorum=True)
-        source.status()  # Raise the error of a source that requires a login.
-    except (grpc.RpcError, MigrateError) as error:
-        return [Finding("source", BLOCKER, describe_error(error))], []
-    return findings, [name for name, each in probes.items() if isinstance(each, rpc.StatusResponse)]
-
-
-def _run_check(name: str, check: Callable[[], Iterable[Finding]]) -> list[Finding]:
-    """Run ``check`` and return its findings.
-
-    If ``check`` raises RpcError or MigrateError, return one finding that blocks the migration. That finding has
-    ``name`` as its subject and the error message as its text.
-    """
-    try:
-        return list(check())
-    except (grpc.RpcError, MigrateError) as error:
-        return [Finding(name, BLOCKER, describe_error(error))]
-
-
-def _check_etcd(source: ClusterClient, fence: str) -> list[Finding]:
-    findings = _run_check("alarms", partial(checks.check_alarms, source, once=not fence))
-    findings += _run_check("auth", partial(checks.check_auth, source, fence))
-    findings += _run_check("leases", partial(checks.check_leases, source))
-    if fence and source.has_quorum:
-        findings += _run_check("migration lock", partial(checks.check_migration_lock, source))
-    return findings
-
-
-def _check_size(source: ClusterClient, data_dir: Path, quota_bytes: int) -> list[Finding]:
-    size = source.status().dbSize
-    return [check_disk(data_dir, size), check_quota(quota_bytes, size)]
-
-
-def _observe(source: ClusterClient, fence: str) -> tuple[SourceUsage | None, list[Finding]]:
-    """Observe the clients of the source, and report what a cutover would do to the clients that stay connected.
-
-    Return the clients' activity (None if it could not be observed) and the findings for the plan. ``fence`` is the
-    ``--fence`` value, or "" if there will be no cutover.
-    """
-    if not source.has_quorum:
-        return None, []
-    try:
-        usage, auth_enabled = observe_usage(source), bool(is_auth_enabled(source))
-    except (grpc.RpcError, MigrateError) as error:
-        return None, [Finding("direct clients", WARNING, f"unknown: {describe_error(error)}")]
-    level = WARNING if usage.has_clients else OK
-    findings = [Finding(what, level if what == "direct clients" else OK, text) for what, text in usage.describe()]
-    if fence:
-        findings.append(
-            Finding(
-                "clients that stay connected to the source after the cutover", level, fence_effect(fence, auth_enabled)
-            )
-        )
-    return usage, findings
+    facts = ClusterFacts(source)
+    facts.connect()
+    context = Context(
+        step="plan",
+        source=facts,
+        data_dir=data_dir,
+        data_dir_problem=data_dir_problem,
+        fence=fence,
+        copy=copy,
+        accept_v2_loss=accept_v2_loss,
+        quota_bytes=quota_bytes,
+        listen_urls=listen_urls,
+        tls=tls,
+    )
+    findings, usage = run_checks(context), facts.collected.get("usage")
+    return Plan(findings, fence, copy, source.is_kine, usage if isinstance(usage, SourceUsage) else None)

@@ -21,11 +21,10 @@ from ..background_task_names import SAVE_STATE
 from ..errors import MigrateError
 from ..mirror_interface import DataDirBuilder
 from ..options import MigrationOptions
+from ..preflight.startup_checks import StartupChecks
 from ..source_membership import save_membership
-from ..startup_checks import StartupChecks
 from ..state_file import StateFile
 from ..states import PRIMARY_STATES, State, StateRecord
-from ..v2_usage import require_no_v2_usage
 from .initial_copy import copy_to_staging, discard_copy, install_copy, retry_while_unreachable
 
 CONNECT_SECONDS = 5.0  # how long the source may be unreachable before the log gives the likely cause
@@ -130,8 +129,8 @@ class DataDirPreparer:
                 "writes"
             )
             self.errors.log.warn(text, member=self.source.endpoint)
-        if not (self.options.accept_v2_loss or self.source.is_kine or self._has_member()):
-            require_no_v2_usage(self.source)
+        if not self._has_member():
+            self.checks.enforce()
         self.identity.adopt_or_verify()
         with suppress(grpc.RpcError):  # The copy reports a source that rejects requests.
             self.checks.run_once()

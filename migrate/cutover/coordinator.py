@@ -12,9 +12,12 @@ from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
 
 from ..background_task_names import SAVE_STATE
 from ..compare.verify import Verification
-from ..detect_source_clients import observe_usage
 from ..errors import MigrateError
-from ..plan import KINE_STEPS, KINE_WARNING, cutover_steps
+from ..plan import KINE_STEPS, cutover_steps
+from ..preflight.context import Context
+from ..preflight.detect_source_clients import observe_usage
+from ..preflight.facts import ClusterFacts
+from ..preflight.source_checks import KINE_WARNING
 from ..replication_direction import Replication
 from ..state_file import StateFile
 from ..states import State
@@ -32,6 +35,7 @@ from .preconditions import (
     all_blockers_transient,
     conditions_as_json,
     cutover_preconditions,
+    preflight_conditions,
     require_all,
     rollback_preconditions,
 )
@@ -76,7 +80,8 @@ class CutoverCoordinator:
         if poll:
             self._wait_for_conditions(partial(self._cutover_conditions, options))
         steps = list(KINE_STEPS) if self._fence.source.is_kine else cutover_steps(options.fence)
-        return {"steps": steps, **conditions_as_json(self._cutover_conditions(options))}
+        conditions = self._cutover_conditions(options) + (self._preflight_conditions(options) if poll else [])
+        return {"steps": steps, **conditions_as_json(conditions)}
 
     def find_clients(self, fence: str) -> dict[str, Any]:
         """Observe the source cluster for a few seconds to find out which clients still use it.
@@ -129,6 +134,14 @@ class CutoverCoordinator:
     def _cutover_conditions(self, options: CutoverOptions) -> list[Precondition]:
         return cutover_preconditions(self._state_file.state, self.replication, self.verification, options)
 
+    def _preflight_conditions(self, options: CutoverOptions) -> list[Precondition]:
+        replication = self.replication
+        if replication is None or self._state_file.state is not State.FOLLOWING or replication.health.source_problems:
+            return []  # Another precondition is unmet.
+        # The root user of an interrupted cutover is no obstacle, because the next cutover removes the old fence first.
+        fence = "none" if self._state_file.get("fence") else options.fence
+        return preflight_conditions(Context(step="cutover", source=ClusterFacts(replication.source), fence=fence))
+
     def _forced_conditions(self, options: CutoverOptions) -> list[Precondition]:
         ready = state_condition(self._state_file.state, has_copy=self.replication is not None)
         if not ready.met:
@@ -172,7 +185,7 @@ class CutoverCoordinator:
         if self.replication is not None and is_unavailable(self.replication.health.source_problems):
             require_all(conditions())  # the periodic tasks hold the lock while they wait for the source
         with self._lock.operation():
-            require_all(conditions())
+            require_all(conditions() + self._preflight_conditions(options))
             assert self.replication is not None  # otherwise a precondition would have failed
             if fence is None or self._fence.source.is_kine:
                 hold = HoldFence(self.replication.member) if self.replication.forwards else None

@@ -10,9 +10,11 @@ import os
 import secrets
 import time
 from contextlib import suppress
+from pathlib import Path
 from threading import Event
 from typing import Any, Protocol
 
+import grpc
 from pyetcd.durable_files import write_atomically
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
@@ -150,6 +152,36 @@ class AlarmFence:
         return self.source.call(ALARM, request, rpc.AlarmResponse.FromString)
 
 
+def own_user(source: ClusterClient) -> str:
+    """Return the user as whom the migration is logged in, with a password or with a client certificate.
+
+    Raises MigrateError if that user is unknown, for example because a proxy presents its own certificate.
+    """
+    if source.access.user:
+        return source.access.user
+    name = _common_name(source.access.certificate)
+    with suppress(grpc.RpcError):
+        user = source.call(AUTH + "UserGet", rpc.AuthUserGetRequest(name=name), rpc.AuthUserGetResponse.FromString)
+        if ROOT in user.roles:
+            return name
+    raise MigrateError(
+        "cannot block writes with '--fence auth', because the cutover could revoke its own root role: --user is not "
+        f"set, and the client certificate's common name ({name!r}) is not a user with that role. Start the migration "
+        "with --user, or choose another --fence"
+    )
+
+
+def _common_name(certificate: str) -> str:
+    from cryptography import x509
+
+    try:
+        subject = x509.load_pem_x509_certificate(Path(certificate).read_bytes()).subject
+    except (OSError, ValueError):
+        return ""
+    names = subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+    return str(names[-1].value) if names else ""  # etcd uses the last of several names.
+
+
 class AuthFence:
     """Uses etcd's authentication to block writes to the source cluster for all users except root.
 
@@ -200,9 +232,9 @@ class AuthFence:
 
         The method also revokes the ``root`` role from all users except ``root`` and the migration's own user.
         """
-        users, roles = self._users(), self._roles()
+        users, roles, exempt = self._users(), self._roles(), (ROOT, own_user(self.source))
         writing = {name: self._write_permissions(name) for name in roles if name != ROOT}
-        roots = [name for name in users if name not in (ROOT, self.source.access.user) and self._is_root(name)]
+        roots = [name for name in users if name not in exempt and self._is_root(name)]
         record = {"kind": "auth", "roles": {n: p for n, p in writing.items() if p}, "roots": roots}
         self.state_file.save(fence=record)
         changes = len(roots)

@@ -14,6 +14,8 @@ from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 from ..compare.verify import Verification
 from ..errors import MigrateError
+from ..preflight.context import Context
+from ..preflight.table import find_blockers
 from ..states import State
 from .health import Outage, is_unavailable
 from .options import CutoverOptions
@@ -107,6 +109,11 @@ def rollback_preconditions(state: State, replication: Replication | None, max_la
         *_health_conditions("the old cluster", replication.health.source_problems),
     ]
     return [*conditions, *_stall_conditions(replication.errors)]
+
+
+def preflight_conditions(context: Context) -> list[Precondition]:
+    """Return an unmet precondition for each blocker in the table of preflight checks. This queries the cluster."""
+    return [Precondition(False, text) for text in find_blockers(context)]
 
 
 def list_blockers(conditions: Iterable[Precondition]) -> list[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TypeVar
@@ -14,8 +14,7 @@ from pyetcd.remote_cluster.errors import ClusterUnavailable, Diverged, WrongClus
 
 from ..compare.hashes import HASH_KV
 from ..errors import MigrateError
-from ..preflight_results import Finding
-from ..v2_usage import check_v2
+from ..preflight.facts import reported_quota
 from .member_http_client import fetch_argv, raft_members
 from .membership_model import ClusterView, MemberView
 
@@ -43,6 +42,7 @@ class MembershipClient:
         self._all_members = self.client
         """A client for all members, for status requests."""
         self._known: tuple[list[str], list[str]] = ([], [])
+        self._metrics: dict[int, bytes | None] = {}
 
     def close(self) -> None:
         self.client.close()
@@ -65,7 +65,7 @@ class MembershipClient:
         listed = sorted(response.members, key=lambda each: each.name)
         with ThreadPoolExecutor(len(listed)) as pool:
             found = list(pool.map(self._status, listed))
-        members = tuple(_view(member, status) for member, status in zip(listed, found, strict=True))
+            members = tuple(map(_view, listed, found, pool.map(self._quota, listed, found)))
         latest = max((each for each in found if each), key=lambda each: each.raftTerm, default=None)
         return ClusterView(self.cluster_id, members, latest.leader if latest else 0)
 
@@ -107,6 +107,15 @@ class MembershipClient:
                 return status
         return None
 
+    def _quota(self, member: rpc.Member, status: rpc.StatusResponse | None) -> int | None:
+        return None if status is None else reported_quota(status, partial(self._read_metrics_once, member))
+
+    def _read_metrics_once(self, member: rpc.Member) -> bytes | None:
+        if member.ID not in self._metrics:
+            pages = (self._all_members.http_get("/metrics", normalize_endpoint(url)) for url in member.clientURLs)
+            self._metrics[member.ID] = next(filter(None, pages), None)
+        return self._metrics[member.ID]
+
     def is_member_url(self, view: ClusterView, url: str) -> bool:
         """Return whether the server that responds at ``url`` is a current member of the cluster."""
         client = ClusterClient([url], self.access)
@@ -119,15 +128,6 @@ class MembershipClient:
     def fetch_argv(self, member: MemberView) -> list[str]:
         """Return a member's command line, or an empty list if the member does not report it."""
         return next(filter(None, (fetch_argv(url, self.access) for url in member.client_urls)), [])
-
-    def check_v2(self, view: ClusterView, *, accept_loss: bool) -> Iterator[Finding]:
-        """Check whether any healthy member has v2 keys or v2 API clients, and yield the result.
-
-        Any use of etcd's v2 API prevents the members from being replaced. If ``accept_loss`` is true, the result is
-        only a warning.
-        """
-        endpoints = [normalize_endpoint(url) for each in view.members if each.is_healthy for url in each.client_urls]
-        return check_v2(self._all_members, endpoints, accept_loss=accept_loss)
 
     def raft_members(self, view: ClusterView) -> frozenset[int]:
         """Return the member IDs in the leader's Raft state. These IDs can differ from the IDs in the member list.
@@ -215,7 +215,7 @@ def _status_at(client: ClusterClient, url: str) -> rpc.StatusResponse | None:
         return None
 
 
-def _view(member: rpc.Member, status: rpc.StatusResponse | None) -> MemberView:
+def _view(member: rpc.Member, status: rpc.StatusResponse | None, quota: int | None) -> MemberView:
     seen = status or rpc.StatusResponse()
     return MemberView(
         id=member.ID,
@@ -227,5 +227,5 @@ def _view(member: rpc.Member, status: rpc.StatusResponse | None) -> MemberView:
         applied_index=seen.raftAppliedIndex,
         version=seen.version,
         size=seen.dbSize,
-        quota=seen.dbSizeQuota,
+        quota=quota,
     )

@@ -17,6 +17,7 @@ class MemberView:
         name: The member's name, which is empty until its first start.
         is_healthy: Whether the member responded and reported that it has a leader.
         applied_index: The index of its last applied entry.
+        quota: The storage quota in bytes, which is negative if it is disabled, or None if it is unknown.
     """
 
     id: int
@@ -28,7 +29,7 @@ class MemberView:
     applied_index: int = 0
     version: str = ""
     size: int = 0
-    quota: int = 0
+    quota: int | None = None
 
     @property
     def display_name(self) -> str:
@@ -52,6 +53,12 @@ class ClusterView:
     @property
     def voters(self) -> list[MemberView]:
         return [each for each in self.members if not each.is_learner]
+
+    @property
+    def quota(self) -> int | None:
+        """The most generous storage quota of any member, or None if no member reports its quota."""
+        known = (each.quota for each in self.members if each.quota)
+        return max(known, key=lambda quota: (quota < 0, quota), default=None)
 
     def by_id(self, id: int) -> MemberView | None:
         return next((each for each in self.members if each.id == id), None)

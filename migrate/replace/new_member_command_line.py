@@ -22,11 +22,13 @@ class ServerProgram:
         argv: The command that runs the server, without any etcd flags.
         is_pyetcd: Whether the program is pyetcd, which can emulate an earlier etcd version.
         flags: Additional etcd flags. ``{name}`` and ``{host}`` are replaced with the member's name and host.
+        sets_quota: Whether the user has set the storage quota, so that the members do not inherit the cluster's quota.
     """
 
     argv: Sequence[str]
     is_pyetcd: bool = True
     flags: Sequence[str] = field(default=())
+    sets_quota: bool = False
 
 
 def command_line(program: ServerProgram, pair: MemberPair, view: ClusterView, folder: str) -> list[str]:
@@ -47,8 +49,8 @@ def command_line(program: ServerProgram, pair: MemberPair, view: ClusterView, fo
         f"--initial-cluster={_initial_cluster(address, view)}",
         "--initial-cluster-state=existing",
     ]
-    if quota := max((each.quota for each in view.members), default=0):
-        argv.append(f"--quota-backend-bytes={quota}")
+    if view.quota and not program.sets_quota:
+        argv.append(f"--quota-backend-bytes={view.quota}")
     if program.is_pyetcd:
         argv += _pyetcd_flags(pair, view)
     return argv + [each.replace("{name}", address.name).replace("{host}", peer_host(address)) for each in program.flags]

@@ -7,14 +7,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ..preflight_results import Finding, PlanResult
+from ..preflight.context import Step
+from ..preflight.facts import ClusterFacts
+from ..preflight.replacement_checks import ReplacementContext
+from ..preflight.results import Finding, PlanResult
+from ..preflight.table import run_checks
 from ..ui.formatting import format_duration, format_size
+from .launch import is_local_host
 from .member_pairing import peer_host
 from .membership import MembershipClient
 from .membership_model import ClusterView, MemberPair
-from .preflight import run_preflight_checks
+from .server_flags import chosen_quota
 from .steps import STEPS, Action, ReplaceStep, next_pair, next_step
-from .tls_settings import check_tls
 
 SECONDS_PER_MEMBER = 15  # to add, start, promote and remove; mostly etcd's wait for stable peer connections
 BYTES_PER_SECOND = 20 << 20  # to send, write and open a snapshot on a small machine
@@ -100,9 +104,25 @@ def make_replace_plan(
     pairs: Sequence[MemberPair],
     folder: Path,
     accept_v2_loss: bool,
-    settings: Mapping[str, Any] | None = None,
+    settings: Mapping[str, Any],
+    step: Step = "plan",
 ) -> ReplacePlan:
-    steps, largest = remaining_steps(view, pairs), max((each.size for each in view.members), default=0)
+    """Run the preflight checks of ``step``, and list what remains to be done."""
+    are_local = [is_local_host(peer_host(each.joins)) for each in pairs if each.new_member(view) is None]
+    quota = chosen_quota(settings)
+    context = ReplacementContext(
+        step=step,
+        source=ClusterFacts(membership.client),
+        data_dir=folder,
+        accept_v2_loss=accept_v2_loss,
+        quota_bytes=view.quota if quota is None else quota,
+        runs_pyetcd=step != "rollback",
+        local_members=are_local.count(True),
+        remote_members=are_local.count(False),
+        membership=membership,
+        view=view,
+        pairs=pairs,
+        settings=settings,
+    )
     count = sum(next_step(view, each) is not None for each in pairs)
-    findings = [*run_preflight_checks(membership, view, pairs, folder), *check_tls(settings or {}, pairs)]
-    return ReplacePlan([*findings, *membership.check_v2(view, accept_loss=accept_v2_loss)], steps, largest, count)
+    return ReplacePlan(run_checks(context), remaining_steps(view, pairs), context.size, count)

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from pyetcd.remote_cluster.client import AccessSettings
 
-from ..preflight_results import Finding
-from ..tls_comparison import TLSFlags, compare_tls, parse_tls_flags, read_tls_flags
+from ..preflight.results import Finding
+from ..preflight.tls_comparison import TLSFlags, compare_tls, parse_tls_flags, read_tls_flags
 from .membership_model import ClusterView, MemberPair
+from .server_flags import user_flags
 
 
 def with_tls_settings(
@@ -22,9 +22,7 @@ def with_tls_settings(
         leaver = view.by_id(pair.leaver)
         if leaver and leaver.is_healthy and not pair.stays:
             old[pair.joins.name] = read_tls_flags(leaver.client_urls[0], leaver.peer_urls, access)
-    variables = {} if settings["run"] else {k[5:]: v for k, v in os.environ.items() if k.startswith("ETCD_") and v}
-    inherited = [f"--{name.lower().replace('_', '-')}={value}" for name, value in variables.items()]
-    new = parse_tls_flags([*inherited, *settings["program"].split(), *settings["flags"]])
+    new = parse_tls_flags(user_flags(settings))
     return {**settings, "old_tls": old, "new_tls": new}
 
 

@@ -2,48 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import suppress
-from pathlib import Path, PurePosixPath
-
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.logs.logger import Logger
 
-_UNLIMITED = 1 << 62  # cgroup v1 reports the absence of a limit as a number close to 2**63
 # These two values follow from the formula in docs/guides/sizing.md for values of 1 kB.
 _BASE_BYTES = 90 << 20
 _MEMORY_PER_BYTE = 1.2
-
-
-def cgroup_memory_limit(process: Path = Path("/proc/self")) -> int | None:
-    """Return the lowest memory limit of the process's cgroup and its ancestors, or None if no limit can be read."""
-    limits = []
-    with suppress(OSError, ValueError):
-        for file in _limit_files(process):
-            with suppress(OSError, ValueError):  # cgroup v2 has "max" in the file, and no file at its root
-                limits.append(int(file.read_text()))
-    return min((limit for limit in limits if limit < _UNLIMITED), default=None)
-
-
-def _limit_files(process: Path) -> Iterator[Path]:
-    groups = {}
-    for line in (process / "cgroup").read_text(errors="surrogateescape").splitlines():
-        _, controllers, path = line.split(":", 2)
-        groups.update(dict.fromkeys(controllers.split(","), PurePosixPath(path)))
-    for line in (process / "mountinfo").read_text(errors="surrogateescape").splitlines():
-        mount, _, file_system = line.partition(" - ")
-        kind, *_, options = file_system.split(" ")
-        if kind == "cgroup2":
-            group, name = groups.get(""), "memory.max"
-        elif kind == "cgroup" and "memory" in options.split(","):
-            group, name = groups.get("memory"), "memory.limit_in_bytes"
-        else:
-            continue
-        # In a container, the mount often starts at the container's own cgroup.
-        root, directory = (field.replace(r"\040", " ").replace(r"\134", "\\") for field in mount.split(" ")[3:5])
-        if group is not None and group.is_relative_to(root):
-            below = group.relative_to(root)
-            yield from (Path(directory, each, name) for each in (below, *below.parents))
 
 
 def warn_if_quota_exceeds_memory(log: Logger, quota: int, limit: int | None) -> None:

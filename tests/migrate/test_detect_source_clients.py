@@ -9,8 +9,14 @@ from pathlib import Path
 from subprocess import DEVNULL, Popen
 
 import pytest
-from pyetcd.migrate.detect_source_clients import Lease, RenewalDetector, SourceUsage, count_requests, observe_usage
-from pyetcd.migrate.source_metrics import Counters, parse_counters
+from pyetcd.migrate.preflight.detect_source_clients import (
+    Lease,
+    RenewalDetector,
+    SourceUsage,
+    count_requests,
+    observe_usage,
+)
+from pyetcd.migrate.preflight.source_metrics import Counters, parse_counters
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import CLIENT_VERSION, ClusterClient

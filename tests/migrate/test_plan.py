@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pyetcd.migrate.disk_and_port_checks import check_disk, check_ports
+from pyetcd.migrate.preflight.machine_checks import check_free_space, check_ports
 
 from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc
@@ -179,4 +179,4 @@ def test_plan_reports_a_blocker_if_a_port_is_in_use_or_is_specified_twice() -> N
 
 def test_plan_reports_a_blocker_if_a_parent_of_the_data_directory_is_a_regular_file(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    assert [check_disk(tmp_path / each / "new", 1).level for each in ("file", "missing")] == ["blocker", "ok"]
+    assert [check_free_space(tmp_path / each / "new", 1).level for each in ("file", "missing")] == ["blocker", "ok"]

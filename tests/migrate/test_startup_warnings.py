@@ -4,7 +4,7 @@ import re
 import shlex
 
 import pytest
-from pyetcd.migrate.tls_comparison import compare_tls, parse_tls_flags, read_tls_flags
+from pyetcd.migrate.preflight.tls_comparison import compare_tls, parse_tls_flags, read_tls_flags
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ALARM, AccessSettings
@@ -49,7 +49,7 @@ def test_each_weaker_tls_setting_is_reported_with_the_flag_that_restores_it(flag
 def test_start_and_status_report_missing_mutual_tls_until_the_flags_are_added(tmp_path, monkeypatch):
     secured = SecuredSource(tmp_path / "source", "secret")
     after_test.callback(secured.server.kill)
-    monkeypatch.setattr("pyetcd.migrate.tls_comparison.fetch_argv", lambda *_: [])
+    monkeypatch.setattr("pyetcd.migrate.preflight.tls_comparison.fetch_argv", lambda *_: [])
     assert read_tls_flags(secured.endpoint, [], AccessSettings("", "", *secured.files.values()))["trusted-ca-file"]
     with Mirror([secured.endpoint], tmp_path / "mirror", *secured.flags()) as mirror:
         (warning,) = mirror.status()["warnings"]

@@ -5,7 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from pyetcd.server.memory_limit import cgroup_memory_limit, warn_if_quota_exceeds_memory
+from pyetcd.cgroups import cgroup_memory_limit
+from pyetcd.server.memory_limit import warn_if_quota_exceeds_memory
 from tests.servers import Server
 
 GIB = 1 << 30
@@ -52,7 +53,7 @@ def test_warning_appears_only_if_a_full_database_does_not_fit(quota, limit, warn
 
 def test_server_with_a_low_memory_limit_warns_and_starts(tmp_path):
     code = (
-        f"from pyetcd.server import memory_limit; memory_limit.cgroup_memory_limit = lambda: {GIB}; "
+        f"from pyetcd import cgroups; cgroups.cgroup_memory_limit = lambda: {GIB}; "
         "from pyetcd.cli.main import main; main()"
     )
     server = Server((sys.executable, "-c", code), tmp_path)

@@ -18,7 +18,6 @@ from pyetcd.cli.migrate.replacement_status import connect_membership, show_statu
 from pyetcd.cli.migrate.restart_member import restart
 from pyetcd.installation import require_rocksdb
 from pyetcd.launch.python_subprocess import python_module
-from pyetcd.launch.split_command_line import split_command
 
 if TYPE_CHECKING:
     from pyetcd.migrate.replace.membership import MembershipClient
@@ -87,13 +86,11 @@ def _program(settings: dict[str, Any], direction: str, pairs: Sequence[MemberPai
     from pyetcd.migrate.replace.launch import is_local_host
     from pyetcd.migrate.replace.member_pairing import peer_host
     from pyetcd.migrate.replace.new_member_command_line import ServerProgram
+    from pyetcd.migrate.replace.server_flags import chosen_quota, program_argv
     from pyetcd.migrate.replace.state_file import TO_PYETCD
 
     is_pyetcd = direction == TO_PYETCD
-    try:
-        argv = split_command(settings["program"])
-    except ValueError as error:
-        raise MigrateError(f"invalid --program command `{settings['program']}`: {error}") from None
+    argv = program_argv(settings["program"])
     starts_here = not settings["run"] and any(is_local_host(peer_host(each.joins)) for each in pairs if not each.stays)
     name = "pyetcd" if is_pyetcd else "etcd"
     argv = argv or (_find_program(name) if starts_here else [name])
@@ -101,7 +98,7 @@ def _program(settings: dict[str, Any], direction: str, pairs: Sequence[MemberPai
         raise MigrateError("etcd was not found in PATH; pass --program /path/to/etcd")
     if starts_here and shutil.which(argv[0]) is None:
         raise MigrateError(f"cannot find the executable {argv[0]}; check --program")
-    return ServerProgram(argv, is_pyetcd, settings["flags"])
+    return ServerProgram(argv, is_pyetcd, settings["flags"], chosen_quota(settings) is not None)
 
 
 def _find_program(name: str) -> list[str]:
@@ -246,7 +243,7 @@ def _prepare_replacement(
         record.begin(direction, pairs, settings)
         return True
     accept_v2_loss = args.verb == "rollback" or args.accept_v2_loss  # A rollback must always be possible.
-    plan = make_replace_plan(membership, view, pairs, Path(args.data_dir), accept_v2_loss, settings)
+    plan = make_replace_plan(membership, view, pairs, Path(args.data_dir), accept_v2_loss, settings, args.verb)
     if not plan.possible:
         print(plan.text(), file=sys.stderr)
         return False

@@ -14,13 +14,14 @@ from typing import Protocol
 
 from twisted.internet.defer import Deferred
 
+from pyetcd.cgroups import cgroup_memory_limit
 from pyetcd.errors import DiskFailure
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.library_logs import log_uncaught_exceptions, redirect_python_logging, redirect_twisted_log
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.bootstrap import StartError
-from pyetcd.server.memory_limit import cgroup_memory_limit, warn_if_quota_exceeds_memory
+from pyetcd.server.memory_limit import warn_if_quota_exceeds_memory
 from pyetcd.server.ports.listeners import AutoTLSError, ListenError, ServingError
 from pyetcd.server.process.os_setup import lock_memory, notify_ready, raise_file_limit
 from pyetcd.server.process.signals import exit_after, exit_on_stop_signals, go_name, on_stop_signals

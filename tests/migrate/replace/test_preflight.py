@@ -6,8 +6,8 @@ import json
 from pathlib import Path
 
 import pytest
+from pyetcd.migrate.preflight.replacement_checks import check_versions
 from pyetcd.migrate.replace.membership_model import ClusterView
-from pyetcd.migrate.replace.preflight import check_versions
 
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.bbolt.writer import BboltImage

@@ -1,4 +1,4 @@
-"""Check that the source cluster meets the requirements of ``pyetcd migrate start`` and ``pyetcd migrate cutover``."""
+"""The preflight checks of the source cluster."""
 
 from __future__ import annotations
 
@@ -7,34 +7,42 @@ from typing import Any
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.alarms import active_alarms
-from pyetcd.remote_cluster.auth import AUTH, has_root_role, is_auth_enabled, read_auth_status
-from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, error_message, is_retryable, is_unimplemented
+from pyetcd.remote_cluster.client import AUTH_ADVICE, error_message, is_retryable, is_unimplemented
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.endpoint_check import NoIdentityCheck
-from pyetcd.remote_cluster.endpoint_selection import ProbeResult, explain_unusable
+from pyetcd.remote_cluster.endpoint_selection import explain_unusable
 from pyetcd.remote_cluster.kine import is_kine
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 from pyetcd.remote_cluster.snapshot import SNAPSHOT
 from pyetcd.remote_cluster.versions import parse_version
 
-from .copy.range_copy import require_complete_listing
-from .cutover.fences import ROOT
-from .cutover.migration_lock import LOCK_PREFIX, lock_held_message
-from .preflight_results import BLOCKER, OK, WARNING, Finding
-from .source_membership import list_members
-from .tls_comparison import TLSFlags, compare_tls, read_tls_flags
-from .ui.formatting import format_size
+from ..copy.range_copy import require_complete_listing
+from ..cutover.fences import ROOT, own_user
+from ..cutover.migration_lock import LOCK_PREFIX, lock_held_message
+from ..ui.formatting import format_size
+from .context import Context
+from .detect_source_clients import fence_effect
+from .facts import ClusterFacts
+from .results import BLOCKER, OK, WARNING, Finding
+from .tls_comparison import compare_tls
 
 RELIABLE_PROGRESS = (3, 5, 13)
 OLDEST = (3, 4, 0)
 SHORT_TTL = 10
 MAX_LEASES = 200
 ONCE_ADVICE = "To copy the source's data without a cutover, pass --once"
+KINE_WARNING = "kine cannot block writes, so stop the API server before the cutover. The cutover cannot be rolled back"
+CLOCK = Finding(
+    "clock",
+    OK,
+    "clocks do not need to be synchronized, because the migration copies each lease's remaining TTL, not its "
+    "expiration time",
+)
 
 
-def check_members(source: ClusterClient, probes: dict[str, ProbeResult]) -> Iterator[Finding]:
+def check_members(context: Context) -> Iterator[Finding]:
     """Report each member's version and database size, or the reason why the member does not respond."""
+    source, probes = context.source.client, context.source.probes
     failed = {name: each for name, each in probes.items() if not isinstance(each, rpc.StatusResponse)}
     causes = explain_unusable(source, dict(failed))
     for name, probe in probes.items():
@@ -43,6 +51,8 @@ def check_members(source: ClusterClient, probes: dict[str, ProbeResult]) -> Iter
         else:
             problem = "does not respond" if is_retryable(probe) else "rejected the status request"
             yield Finding(f"member {name}", WARNING, f"{problem}: {causes[name]}")
+    if context.source.problem:
+        yield Finding("source", BLOCKER, context.source.problem)
 
 
 def _member(status: rpc.StatusResponse) -> tuple[str, str]:
@@ -72,11 +82,14 @@ class _NoStateFile:
     def save(self, **values: Any) -> None: ...
 
 
-def check_one_cluster(source: ClusterClient) -> Iterator[Finding]:
+def check_one_cluster(context: Context) -> Iterator[Finding]:
     """Check that all endpoints belong to one cluster, as ``pyetcd migrate start`` does.
 
     Raises WrongCluster if a responding endpoint belongs to another cluster, or if its cluster cannot be identified.
     """
+    if sum(isinstance(each, rpc.StatusResponse) for each in context.source.probes.values()) < 2:
+        return
+    source = context.source.client
     advice = "All URLs in --from must belong to the same cluster"
     try:
         ClusterIdentity(
@@ -87,18 +100,19 @@ def check_one_cluster(source: ClusterClient) -> Iterator[Finding]:
     yield Finding("endpoints", OK, "all responding endpoints belong to one cluster")
 
 
-def check_quorum(source: ClusterClient, *, once: bool, copy: str) -> Iterator[Finding]:
+def check_quorum(context: Context) -> Iterator[Finding]:
+    source = context.source.client
     if source.has_quorum:
         return
     text = f"the source has no leader, so {source.endpoint} may lack the latest writes"
-    if copy == "range":
+    if context.copy == "range":
         yield Finding(
             "quorum",
             BLOCKER,
             f"{text}. To copy the data of a member that has no leader, pass '--copy snapshot' instead of '--copy "
             "range'",
         )
-    elif once:
+    elif not context.fence:
         yield Finding("quorum", WARNING, text)
     else:
         yield Finding(
@@ -109,12 +123,13 @@ def check_quorum(source: ClusterClient, *, once: bool, copy: str) -> Iterator[Fi
         )
 
 
-def check_copy(source: ClusterClient, copy: str) -> Iterator[Finding]:
+def check_copy(context: Context) -> Iterator[Finding]:
     """Check whether the migration can use a snapshot for its initial copy of the source cluster's data.
 
     The function starts a Snapshot RPC and then cancels the RPC. The attempt shows whether the cluster supports
-    snapshots and whether the user may request them. ``copy`` is the value of ``--copy``: "snapshot", "range" or "auto".
+    snapshots and whether the user may request them.
     """
+    source = context.source.client
     by_range = (
         "the initial copy uses range requests, which do not copy the revision history or the order of keys within "
         "transactions"
@@ -127,7 +142,7 @@ def check_copy(source: ClusterClient, copy: str) -> Iterator[Finding]:
             yield Finding(
                 "base copy", BLOCKER, f"{source.endpoint} rejected the snapshot request: {error_message(error)}"
             )
-        elif copy == "snapshot":
+        elif context.copy == "snapshot":
             yield Finding("base copy", BLOCKER, "the source does not support snapshots; remove --copy snapshot")
         else:
             require_complete_listing(source)
@@ -135,7 +150,7 @@ def check_copy(source: ClusterClient, copy: str) -> Iterator[Finding]:
         return
     finally:
         stream.cancel()
-    if copy == "range":
+    if context.copy == "range":
         yield Finding("base copy", WARNING, by_range)
     else:
         yield Finding(
@@ -145,14 +160,23 @@ def check_copy(source: ClusterClient, copy: str) -> Iterator[Finding]:
         )
 
 
-def check_alarms(source: ClusterClient, *, once: bool) -> Iterator[Finding]:
-    raised, status = active_alarms(source), source.status()
-    if "CORRUPT" in raised:
-        text = "the source has a CORRUPT alarm, so its members have different data; repair the source first"
+def check_alarms(context: Context) -> Iterator[Finding]:
+    facts = context.source
+    if "CORRUPT" in facts.alarms:
+        text = (
+            "the source has a CORRUPT alarm, so its members have different data; replace the corrupt member, and then "
+            "run 'etcdctl alarm disarm'"
+        )
         yield Finding("alarms", BLOCKER, text)
-    elif not raised and not 0 < status.dbSizeQuota <= status.dbSize:
+    elif not facts.alarms and (facts.quota is None or not 0 < facts.quota <= facts.status.dbSize):
         yield Finding("alarms", OK, "none")
-    elif once:
+    elif context.method == "replace":  # The new members inherit an alarm, but they can have a larger quota.
+        text = (
+            "NOSPACE: the cluster is full; compact, run 'etcdctl defrag' on each member, and then run 'etcdctl alarm "
+            "disarm'"
+        )
+        yield Finding("alarms", BLOCKER if facts.alarms else WARNING, text)
+    elif not context.fence:
         yield Finding(
             "alarms",
             WARNING,
@@ -168,24 +192,18 @@ def check_alarms(source: ClusterClient, *, once: bool) -> Iterator[Finding]:
         yield Finding("alarms", BLOCKER, text)
 
 
-def check_auth(source: ClusterClient, fence: str) -> Iterator[Finding]:
-    """Check the user's credentials, and check that a cutover can block writes to the source.
-
-    ``fence`` is the method of blocking writes that ``--fence`` selects, or "" if there will be no cutover.
-    """
-    if not source.has_quorum:  # The check of the snapshot has tested the credentials.
-        return
-    status = read_auth_status(source)
-    enabled, user = status[0] if status else is_auth_enabled(source), source.access.user
-    if not enabled:
+def check_auth(context: Context) -> Iterator[Finding]:
+    """Check that the user has the root role."""
+    facts, user = context.source, context.source.client.access.user
+    joins = context.method == "replace"  # New members may not accept a certificate as a login.
+    if not facts.auth_enabled:
         yield Finding("auth", OK, "disabled")
-    elif not user:
-        level = OK if not fence and has_root_role(source) else BLOCKER
-        yield Finding(
-            "auth", level, "authentication is enabled" if level == OK else f"authentication is enabled; {AUTH_ADVICE}"
-        )
-    elif has_root_role(source):
-        yield Finding("auth", OK, f"authentication is enabled, and the user {user} has the root role")
+    elif not user and (joins or not facts.has_root_role):
+        yield Finding("auth", BLOCKER, f"authentication is enabled; {AUTH_ADVICE}")
+    elif facts.has_root_role:
+        text = f"authentication is enabled, and the user {user or 'of the client certificate'} has the root role"
+        advice = ". The new members need the same --auth-token as the old members" if joins else ""
+        yield Finding("auth", OK, text + advice)
     else:
         yield Finding(
             "auth",
@@ -193,43 +211,59 @@ def check_auth(source: ClusterClient, fence: str) -> Iterator[Finding]:
             f"authentication is enabled, and the user {user} needs the root role to run a migration. Grant the role, "
             "or pass another user with --user",
         )
-    if enabled and status is None:
+
+
+def check_auth_changes(context: Context) -> Iterator[Finding]:
+    if context.source.auth_enabled and context.source.auth_status is None:
         text = (
             "the source does not report changes to users and roles, so such changes are not replicated "
             "automatically. Run 'pyetcd migrate verify' before the cutover. Besides verifying the data, that "
             "command copies the current users and roles"
         )
         yield Finding("auth", WARNING, text)
-    if fence == "auth" and (problem := _auth_fence_problem(source, enabled, status[1] if status else 0)):
+
+
+def check_fence(context: Context) -> Iterator[Finding]:
+    """Check that a cutover can block writes to the source, and can unblock them again."""
+    source = context.source.client
+    if context.fence and source.is_kine:
+        yield Finding("fence", WARNING, KINE_WARNING)
+    elif context.fence == "auth" and source.has_quorum and (problem := _auth_fence_problem(context.source)):
         advice = "Pass a different --fence value, such as --fence nospace, to 'plan' and 'cutover'"
         yield Finding(
             "fence", BLOCKER, f"cannot block writes to the source with '--fence auth', because {problem}. {advice}"
         )
 
 
-def _auth_fence_problem(source: ClusterClient, enabled: bool | None, auth_revision: int) -> str:
-    if enabled is None:
+def _auth_fence_problem(facts: ClusterFacts) -> str:
+    if facts.auth_enabled is None:
         return "the source does not support authentication"
-    if enabled or auth_revision == 1:  # A cluster at auth revision 1 has never had a user.
+    if facts.auth_enabled:
+        if facts.has_root_role:  # Otherwise, check_auth reports the problem.
+            own_user(facts.client)
         return ""
-    users = source.call(AUTH + "UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse.FromString).users
+    if facts.auth_status == (False, 1):  # A cluster at auth revision 1 has never had a user.
+        return ""
     return (
         (
             "the source already has a root user. When authentication is disabled, the cutover must create its own "
             "root user"
         )
-        if ROOT in users
+        if ROOT in facts.users
         else ""
     )
 
 
-def check_migration_lock(source: ClusterClient) -> Iterator[Finding]:
-    key = LOCK_PREFIX + b"%x" % source.status().header.cluster_id
-    for claim in source.range(rpc.RangeRequest(key=key)).kvs:
+def check_migration_lock(context: Context) -> Iterator[Finding]:
+    if not context.fence:
+        return
+    key = LOCK_PREFIX + b"%x" % context.source.status.header.cluster_id
+    for claim in context.source.client.range(rpc.RangeRequest(key=key)).kvs:
         yield Finding("migration lock", BLOCKER, lock_held_message(claim))
 
 
-def check_leases(source: ClusterClient) -> Iterator[Finding]:
+def check_leases(context: Context) -> Iterator[Finding]:
+    source = context.source.client
     ids = lease_ids(source)
     sample = describe_leases(source, ids[:MAX_LEASES]) if source.has_quorum else []
     shortest = min((each.grantedTTL for each in sample), default=0)
@@ -239,11 +273,21 @@ def check_leases(source: ClusterClient) -> Iterator[Finding]:
     yield Finding("leases", WARNING if 0 < shortest < SHORT_TTL else OK, text)
 
 
-def check_tls(source: ClusterClient, new: TLSFlags) -> Iterator[Finding]:
-    """Compare the TLS settings of the source with ``new``, the settings of the new member."""
-    return compare_tls(read_source_tls(source), new)
+def check_tls(context: Context) -> Iterator[Finding]:
+    """Compare the TLS settings of the source with the settings of the new member."""
+    if context.tls is not None:
+        yield from compare_tls(context.source.tls, context.tls)
 
 
-def read_source_tls(source: ClusterClient) -> dict[str, str]:
-    peer_urls = [] if source.is_kine else [url for each in list_members(source) for url in each.peerURLs]
-    return read_tls_flags(source.url, peer_urls, source.access)
+def check_clients(context: Context) -> Iterator[Finding]:
+    """Report the clients of the source, and what a cutover would do to the clients that stay connected."""
+    usage = context.source.usage
+    level = WARNING if usage.has_clients else OK
+    yield from (Finding(what, level if what == "direct clients" else OK, text) for what, text in usage.describe())
+    if context.fence:
+        effect = fence_effect(context.fence, bool(context.source.auth_enabled))
+        yield Finding("clients that stay connected to the source after the cutover", level, effect)
+
+
+def explain_clocks(_: Context) -> Iterator[Finding]:
+    yield CLOCK

@@ -1,7 +1,6 @@
 """Run the checks of ``pyetcd migrate plan`` when a migration starts or resumes.
 
-The results are warnings, because a copy or a standby is useful even if a cutover would fail. The copy itself enforces
-the remaining checks of the plan: one cluster, no v2 data, and access to a snapshot.
+The copy itself enforces two checks of the plan: one cluster, and access to a snapshot.
 """
 
 from __future__ import annotations
@@ -10,16 +9,16 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.endpoint_selection import probe_endpoints
 from pyetcd.remote_cluster.recent_errors import Log
 
-from .disk_and_port_checks import check_quota, sufficient_quota
-from .options import MigrationOptions
-from .plan import check_source
-from .preflight_results import OK, Finding
-from .source_checks import check_members, read_source_tls
-from .state_file import StateFile
-from .states import PRIMARY_STATES
+from ..options import MigrationOptions
+from ..state_file import StateFile
+from ..states import PRIMARY_STATES
+from .context import Context
+from .facts import ClusterFacts
+from .machine_checks import compare_quota, sufficient_quota
+from .results import OK, WARNING, Finding
+from .table import enforce, run_checks
 from .tls_comparison import SIDES, compare_tls
 
 
@@ -45,16 +44,22 @@ class StartupChecks:
             with suppress(OSError):  # The log has the same information.
                 self._state_file.save(warnings=warnings or None)
 
+    def enforce(self) -> None:
+        """Raise MigrateError if a check forbids the first copy."""
+        enforce(self._context(ClusterFacts(self._source)))
+
     def run_once(self) -> None:
         """Run the checks unless this process has done so. Raises grpc.RpcError or MigrateError."""
         if self._has_run:
             return
-        source = self._source.for_endpoint(self._source.endpoint)
-        size = source.status().dbSize
-        source_tls = read_source_tls(source)
-        warnings = self._report([*self._findings(source), *compare_tls(source_tls, self._options.tls)])
+        facts = ClusterFacts(self._source, quick=True)
+        size, source_tls = facts.status.dbSize, facts.tls
+        if self._state_file.state in PRIMARY_STATES:
+            warnings = self._report(compare_tls(source_tls, self._options.tls))
+        else:
+            warnings = self._report(run_checks(self._context(facts), only=WARNING))
         self._has_run = True
-        fits = check_quota(self._options.quota_bytes, size).level == OK
+        fits = compare_quota(self._options.quota_bytes, size).level == OK
         quota = max(self._state_file.get("quota", 0), 0 if fits else sufficient_quota(size))
         with suppress(OSError):  # The log has the same information.
             self._state_file.save(warnings=warnings or None, quota=quota or None, source_tls=source_tls)
@@ -68,12 +73,16 @@ class StartupChecks:
         self._logged.update(problems)
         return list(map(str, problems))
 
-    def _findings(self, source: ClusterClient) -> list[Finding]:
+    def _context(self, facts: ClusterFacts) -> Context:
         options = self._options
-        if self._state_file.state in PRIMARY_STATES:
-            return []
         fence = "" if options.once else "none"  # The user chooses the fence at the cutover.
-        return [
-            *check_members(self._source, probe_endpoints(self._source)),
-            *check_source(source, options.data_dir, options.quota_bytes, fence, options.copy, tls=None),
-        ]
+        return Context(
+            step="start",
+            source=facts,
+            data_dir=options.data_dir,
+            fence=fence,
+            copy=options.copy,
+            accept_v2_loss=options.accept_v2_loss,
+            quota_bytes=options.quota_bytes,
+            tls=options.tls,
+        )

@@ -11,9 +11,9 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import STATUS, AccessSettings, ClusterClient
 
-from .preflight_results import WARNING, Finding
-from .replace.member_http_client import fetch_argv
-from .source_membership import host_of
+from ..replace.member_http_client import fetch_argv
+from ..source_membership import host_of
+from .results import WARNING, Finding
 
 TLSFlags = Mapping[str, str]
 """Server flags by name, without the dashes. A flag that is off is missing or empty."""

@@ -3,30 +3,31 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.metrics import samples
 
-from .errors import MigrateError
-from .preflight_results import BLOCKER, OK, WARNING, Finding
+from .context import Context
+from .results import BLOCKER, OK, WARNING, Finding
 
 MAX_NAMES = 3
 WRITES = ("PUT", "POST", "DELETE")
 ADVICE = "Move these clients and their data to the v3 API first, or pass --accept-v2-loss"
 
 
-def check_v2(source: ClusterClient, endpoints: Iterable[str], *, accept_loss: bool) -> Iterator[Finding]:
+def check_v2(context: Context) -> Iterator[Finding]:
     """Check every endpoint for v2 keys and v2 clients, and yield at most one finding.
 
-    Any use of the v2 API blocks the migration. If ``accept_loss`` is true, the finding is only a warning. The function
+    Any use of the v2 API blocks the migration. With ``--accept-v2-loss``, the finding is only a warning. The function
     yields nothing if no endpoint serves the v2 API.
     """
+    source, accept_loss = context.source.client, context.accept_v2_loss
     # Ask every endpoint, because some members may enable the v2 API while others do not.
     with ThreadPoolExecutor() as pool:
-        found = [each for each in pool.map(partial(_signs_of_use, source), endpoints) if each is not None]
+        found = [each for each in pool.map(partial(_signs_of_use, source), source.endpoints) if each is not None]
     signs = list(dict.fromkeys(sign for each in found for sign in each))
     if signs:
         text = f"the cluster has {' and '.join(signs)}. pyetcd has no v2 API, so the v2 keys are not migrated"
@@ -37,13 +38,6 @@ def check_v2(source: ClusterClient, endpoints: Iterable[str], *, accept_loss: bo
             OK,
             "the v2 API is enabled, but the v2 store has no keys, and no client has written through that API",
         )
-
-
-def require_no_v2_usage(source: ClusterClient) -> None:
-    """Raise MigrateError if the source cluster stores etcd v2 data or has clients that use the v2 API."""
-    for finding in check_v2(source, source.endpoints, accept_loss=False):
-        if finding.level == BLOCKER:
-            raise MigrateError(finding.text)
 
 
 def _signs_of_use(source: ClusterClient, endpoint: str) -> list[str] | None:

@@ -18,9 +18,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import CLIENT_VERSION, ClusterClient
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 
-from .compare.diff import format_key
+from ..compare.diff import format_key
+from ..ui.formatting import format_count, format_list
 from .source_metrics import Counters, MemberMetrics
-from .ui.formatting import format_count, format_list
 
 MIN_SECONDS, MAX_SECONDS = 2.0, 6.0  # The length of an observation.
 POLL_SECONDS = 1.0

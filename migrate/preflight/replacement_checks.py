@@ -5,32 +5,27 @@ If a problem prevents the replacement, the result of the check says how to fix t
 
 from __future__ import annotations
 
-import socket
-from collections.abc import Collection, Iterator, Sequence
-from pathlib import Path
-from urllib.parse import urlsplit
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
 
-import grpc
-from pyetcd.remote_cluster.alarms import active_alarms
-from pyetcd.remote_cluster.auth import has_root_role, is_auth_enabled
-from pyetcd.remote_cluster.client import AUTH_ADVICE, error_message
 from pyetcd.remote_cluster.versions import parse_version
 
-from ..disk_and_port_checks import DEFAULT_QUOTA, free_space
-from ..errors import MigrateError
-from ..preflight_results import BLOCKER, OK, WARNING, Finding
+from ..replace.launch import is_local_host
+from ..replace.member_http_client import clock_offset
+from ..replace.member_pairing import peer_host
+from ..replace.membership import MembershipClient
+from ..replace.membership_model import ClusterView, MemberAddress, MemberPair, MemberView
+from ..replace.new_member_command_line import oldest_release
+from ..replace.tls_settings import check_tls
 from ..ui.formatting import format_size
-from .launch import is_local_host
-from .member_http_client import clock_offset
-from .member_pairing import peer_host
-from .membership import MembershipClient
-from .membership_model import ClusterView, MemberAddress, MemberPair, MemberView
-from .new_member_command_line import oldest_release
+from .context import Context, Method
+from .machine_checks import is_port_in_use
+from .results import BLOCKER, OK, WARNING, Finding
 
 OLDEST = (3, 5, 0)
 NEWEST = (3, 8, 0)
 STALE_MEMBERS_FIXED = (3, 5, 26)
-COPIES = 3  # disk space as a multiple of the data size: the received snapshot, the database and the WAL
 CLOCK_WARNING, CLOCK_BLOCKER = 2.0, 60.0
 """Clock skew limits in seconds. etcd warns from one second, and larger skews affect tokens and certificates."""
 LISTS_STALE_MEMBERS = "3.6"
@@ -42,30 +37,24 @@ STALE_MEMBER_ADVICE = (
 )
 
 
-def run_preflight_checks(
-    membership: MembershipClient, view: ClusterView, pairs: Sequence[MemberPair], folder: Path
-) -> list[Finding]:
-    """Check that a rolling replacement can start, and return the result of each check.
+@dataclass(frozen=True, kw_only=True)
+class ReplacementContext(Context):
+    """The input of the checks for a rolling replacement. ``settings`` says how the new members are started."""
 
-    The checks cover the cluster, the addresses of the new members, and the free disk space in ``folder``.
-    """
-    found = [
-        *_check_members(membership, view, pairs),
-        *check_versions(view),
-        *_check_auth(membership),
-        *_check_quota(view),
-    ]
-    if all(each.subject != "auth" or each.level == OK for each in found):  # otherwise the request would be denied
-        found += _check_alarms(membership)
-    found += _check_clocks(membership, view)
-    joining = [each.joins for each in pairs if each.new_member(view) is None]
-    for address in joining:
-        found += _check_new_member(membership, view, address)
-    return found + list(_check_disk(view, joining, folder))
+    method: Method = "replace"
+    membership: MembershipClient
+    view: ClusterView
+    pairs: Sequence[MemberPair]
+    settings: Mapping[str, Any]
+
+    @property
+    def size(self) -> int:
+        return max((each.size for each in self.view.members), default=0)
 
 
-def _check_members(membership: MembershipClient, view: ClusterView, pairs: Sequence[MemberPair]) -> Iterator[Finding]:
+def check_members(context: ReplacementContext) -> Iterator[Finding]:
     """Check that each member is a running, reachable voter. New members that are still being added are skipped."""
+    membership, view, pairs = context.membership, context.view, context.pairs
     known = {new.id for each in pairs if (new := each.new_member(view)) and not each.stays}
     known |= {each.leaver for each in pairs if each.stays}
     unresponsive = any(not each.is_healthy for each in view.members)
@@ -139,65 +128,9 @@ def check_versions(view: ClusterView) -> Iterator[Finding]:
         )
 
 
-def _check_alarms(membership: MembershipClient) -> Iterator[Finding]:
-    raised = active_alarms(membership.client)
-    if "CORRUPT" in raised:
-        text = "the CORRUPT alarm is active; replace the corrupt member, and then run 'etcdctl alarm disarm'"
-        yield Finding("alarms", BLOCKER, text)
-    if "NOSPACE" in raised:
-        text = (
-            "the NOSPACE alarm is active; compact, run 'etcdctl defrag' on each member, and then run 'etcdctl alarm "
-            "disarm'"
-        )
-        yield Finding("alarms", BLOCKER, text)
-    if not raised:
-        yield Finding("alarms", OK, "none")
-
-
-def _check_auth(membership: MembershipClient) -> Iterator[Finding]:
-    """Check that the user has the ``root`` role, which membership changes require."""
-    user = membership.access.user
-    if not is_auth_enabled(membership.client):
-        yield Finding("auth", OK, "disabled")
-        return
-    if not user:
-        yield Finding("auth", BLOCKER, f"authentication is enabled; {AUTH_ADVICE}")
-        return
-    try:
-        has_root = has_root_role(membership.client)
-    except (grpc.RpcError, MigrateError) as error:
-        yield Finding("auth", BLOCKER, error_message(error) if isinstance(error, grpc.RpcError) else str(error))
-        return
-    if has_root:
-        yield Finding(
-            "auth",
-            OK,
-            f"authentication is enabled, and the user {user} has the root role. The new members need the same "
-            "--auth-token as the old members",
-        )
-    else:
-        yield Finding(
-            "auth",
-            BLOCKER,
-            f"authentication is enabled, but the user {user} does not have the root role; {AUTH_ADVICE}",
-        )
-
-
-def _check_quota(view: ClusterView) -> Iterator[Finding]:
-    quota = max((each.quota for each in view.members), default=0) or DEFAULT_QUOTA
-    largest = max((each.size for each in view.members), default=0)
-    if largest > 0.95 * quota:
-        text = (
-            f"a member's database uses {format_size(largest)}, and the storage quota is {format_size(quota)}; compact "
-            "and defragment, or raise --quota-backend-bytes"
-        )
-        yield Finding("quota", BLOCKER, text)
-    else:
-        yield Finding("quota", OK, f"{format_size(largest)} of {format_size(quota)} used")
-
-
-def _check_clocks(membership: MembershipClient, view: ClusterView) -> Iterator[Finding]:
+def check_clocks(context: ReplacementContext) -> Iterator[Finding]:
     """Compare the clock of each member with the clock of this machine."""
+    membership, view = context.membership, context.view
     offsets = {
         each.display_name: clock_offset(each.client_urls[0], membership.access)
         for each in view.members
@@ -224,6 +157,12 @@ def _check_clocks(membership: MembershipClient, view: ClusterView) -> Iterator[F
 # -- new members ------------------------------------------------------------------------------------------------------
 
 
+def check_new_members(context: ReplacementContext) -> Iterator[Finding]:
+    for pair in context.pairs:
+        if pair.new_member(context.view) is None:
+            yield from _check_new_member(context.membership, context.view, pair.joins)
+
+
 def _check_new_member(membership: MembershipClient, view: ClusterView, address: MemberAddress) -> Iterator[Finding]:
     what = f"new member {address.name}"
     if any(each.name == address.name for each in view.members):
@@ -247,38 +186,13 @@ def _check_new_member(membership: MembershipClient, view: ClusterView, address: 
     # A client URL is not a conflict if a current member listens on it. For example, a pyetcd member takes over the
     # client URL of the etcd member that it replaced. In a rollback, the pyetcd member releases that URL when the etcd
     # member rejoins.
-    busy = [url for url in address.client_urls if _is_port_in_use(url) and not membership.is_member_url(view, url)]
-    busy += filter(_is_port_in_use, address.peer_urls)
+    busy = [url for url in address.client_urls if is_port_in_use(url) and not membership.is_member_url(view, url)]
+    busy += filter(is_port_in_use, address.peer_urls)
     if busy:
         yield Finding(what, BLOCKER, f"another process listens on {busy[0]}; stop that process, or choose another port")
     else:
         yield Finding(what, OK, f"this member will run on this machine and serve clients at {address.client_urls[0]}")
 
 
-def _is_port_in_use(url: str) -> bool:
-    parts = urlsplit(url)
-    try:
-        with socket.create_connection((parts.hostname, parts.port), timeout=1):
-            return True
-    except OSError:
-        return False
-
-
-def _check_disk(view: ClusterView, joining: Sequence[MemberAddress], folder: Path) -> Iterator[Finding]:
-    """Check that this machine has enough free disk space for the new members that will run on it.
-
-    Other machines cannot be checked, so the function only yields a warning for them.
-    """
-    local_count = sum(is_local_host(peer_host(address)) for address in joining)
-    needed = COPIES * max((each.size for each in view.members), default=0)
-    if local_count:
-        existing, free = free_space(folder.absolute())
-        text = f"{format_size(free)} free in {existing}, {format_size(local_count * needed)} required"
-        enough = free > local_count * needed
-        yield Finding(
-            "disk",
-            OK if enough else BLOCKER,
-            text + ("" if enough else "; free some space, or choose another --data-dir"),
-        )
-    if local_count < len(joining):
-        yield Finding("disk", WARNING, f"check that each remote machine has {format_size(needed)} of free disk space")
+def check_member_tls(context: ReplacementContext) -> Iterator[Finding]:
+    return check_tls(context.settings, context.pairs)

@@ -1,0 +1,1 @@
+"""The preflight checks of all migration methods. ``table.py`` lists the checks and their severities."""

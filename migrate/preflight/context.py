@@ -1,0 +1,40 @@
+"""The input of the preflight checks: the facts about the source, and what the user has asked for."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from .facts import ClusterFacts
+from .tls_comparison import TLSFlags
+
+Method = Literal["mirror", "replace"]
+Step = Literal["plan", "start", "resume", "cutover", "rollback", "complete"]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Context:
+    """The input that all methods share. A method with more facts has a subclass."""
+
+    method: Method = "mirror"
+    step: Step
+    source: ClusterFacts
+    data_dir: Path = Path()
+    data_dir_problem: str = ""
+    fence: str = ""  # the value of --fence, or "" if there will be no cutover
+    copy: str = "auto"
+    accept_v2_loss: bool = False
+    # The remaining fields describe the new members.
+    quota_bytes: int | None = 0  # --quota-backend-bytes, or None if they should inherit a quota that is unknown
+    listen_urls: Sequence[str] = ()
+    tls: TLSFlags | None = None
+    runs_pyetcd: bool = True
+    local_members: int = 1
+    remote_members: int = 0
+
+    @property
+    def size(self) -> int:
+        """The size in bytes of the database that each new member receives."""
+        return self.source.status.dbSize

@@ -1,0 +1,137 @@
+"""Read the facts about a cluster that the preflight checks need. Nothing is changed in the cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Generic, TypeVar, cast
+
+import grpc
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.alarms import active_alarms
+from pyetcd.remote_cluster.auth import AUTH, AuthStatus, has_root_role, is_auth_enabled, read_auth_status
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.endpoint_selection import ProbeResult, choose_endpoint, connect, probe_endpoints
+from pyetcd.remote_cluster.metrics import samples
+from pyetcd.remote_cluster.recent_errors import describe_error
+
+from ..errors import MigrateError
+from ..source_membership import list_members
+from .detect_source_clients import SourceUsage, observe_usage
+from .tls_comparison import read_tls_flags
+
+T = TypeVar("T")
+UNKNOWN = (grpc.RpcError, MigrateError)
+"""The errors that a fact raises if it cannot be read."""
+
+
+class Fact(Generic[T]):
+    """A property that is read once. Unlike ``cached_property``, it also remembers a failure."""
+
+    def __init__(self, read: Callable[[Any], T]) -> None:
+        self._read = read
+
+    def __get__(self, facts: ClusterFacts, _: type | None = None) -> T:
+        name = self._read.__name__
+        if name not in facts.collected:
+            try:
+                facts.collected[name] = self._read(facts)
+            except UNKNOWN as error:
+                facts.collected[name] = error
+        if isinstance(value := facts.collected[name], Exception):
+            raise value
+        return cast(T, value)
+
+
+class ClusterFacts:
+    """The facts about one cluster. Each fact is read when the first check needs it.
+
+    An unknown fact never has a default value. The fact is None if the cluster does not report it, and raises one of
+    the UNKNOWN errors if the request fails.
+
+    Args:
+        client: The client for the cluster.
+        quick: Whether to ask only the current endpoint, with a short timeout. ``probes`` still asks every endpoint.
+
+    Attributes:
+        problem: The reason why ``connect`` has failed, or "".
+    """
+
+    def __init__(self, client: ClusterClient, *, quick: bool = False) -> None:
+        self.client = client.for_endpoint(client.endpoint) if quick else client
+        self.collected: dict[str, object] = {}
+        self.problem = ""
+        self._all_endpoints = client
+
+    def connect(self, option: str = "--from") -> None:
+        """Choose the endpoint of a new client, or set ``problem``. ``option`` is the option that has the URLs."""
+        try:
+            if not choose_endpoint(self.client, self.probes, without_quorum=True):
+                raise MigrateError(f"no voting member responds; check the URLs in {option}, and see the errors above")
+            if not self.client.has_quorum:  # Wait for an election that may be in progress.
+                connect(self.client, self.client.retry_timeout, without_quorum=True)
+            _ = self.status  # This fails if the cluster requires a login.
+        except UNKNOWN as error:
+            self.problem = describe_error(error)
+
+    @Fact
+    def probes(self) -> dict[str, ProbeResult]:
+        return probe_endpoints(self._all_endpoints)
+
+    @Fact
+    def status(self) -> rpc.StatusResponse:
+        return self.client.status()
+
+    @Fact
+    def alarms(self) -> list[str]:
+        return active_alarms(self.client)
+
+    @Fact
+    def metrics(self) -> bytes | None:
+        return None if self.client.is_kine else self.client.http_get("/metrics")
+
+    @Fact
+    def quota(self) -> int | None:
+        return reported_quota(self.status, lambda: self.metrics)
+
+    @Fact
+    def key_count(self) -> int | None:
+        return _gauge(self.metrics, "etcd_debugging_mvcc_keys_total")
+
+    @Fact
+    def auth_status(self) -> AuthStatus | None:
+        return read_auth_status(self.client)
+
+    @Fact
+    def auth_enabled(self) -> bool | None:
+        return is_auth_enabled(self.client)
+
+    @Fact
+    def has_root_role(self) -> bool:
+        return has_root_role(self.client)
+
+    @Fact
+    def users(self) -> list[str]:
+        """The user names. This request adds an entry to the Raft log."""
+        request = rpc.AuthUserListRequest()
+        return list(self.client.call(AUTH + "UserList", request, rpc.AuthUserListResponse.FromString).users)
+
+    @Fact
+    def tls(self) -> dict[str, str]:
+        members = [] if self.client.is_kine else list_members(self.client)
+        return read_tls_flags(self.client.url, [url for each in members for url in each.peerURLs], self.client.access)
+
+    @Fact
+    def usage(self) -> SourceUsage:
+        """The activity of the clients. The observation takes a few seconds."""
+        return observe_usage(self.client)
+
+
+def reported_quota(status: rpc.StatusResponse, metrics: Callable[[], bytes | None]) -> int | None:
+    """Return a member's storage quota, which is negative if it is disabled, or None if it is unknown."""
+    # Before etcd 3.6, only the metrics have the quota.
+    return status.dbSizeQuota or _gauge(metrics(), "etcd_server_quota_backend_bytes") or None
+
+
+def _gauge(page: bytes | None, name: str) -> int | None:
+    # A gauge is a float, which rounds the largest 64-bit integer up.
+    return next((min(int(each.value), 2**63 - 1) for each in samples(page, name) if abs(each.value) <= 2**63), None)

@@ -1,0 +1,130 @@
+"""The table of preflight checks, with the severity of each check for each method and step.
+
+A check reports a problem as a warning or as a blocker. The severity is the highest level that a step accepts from that
+check, so the severity WARNING turns a blocker into a warning. A step without a severity does not run the check.
+
+Conditions that change by the second, such as lag and health, are monitored instead (``cutover/preconditions.py`` and
+``replace/steps.py``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from pyetcd.remote_cluster.recent_errors import describe_error
+
+from ..errors import MigrateError
+from . import machine_checks as machine
+from . import replacement_checks as replacement
+from . import source_checks as source
+from .context import Context, Step
+from .facts import UNKNOWN
+from .results import BLOCKER, WARNING, Finding
+from .v2_usage import check_v2
+
+Severities = Mapping[Step, str]
+
+PLAN_ONLY: Severities = {"plan": BLOCKER}
+# A copy or a standby changes no cluster, and is useful even if a cutover would fail.
+WARNS_AT_START: Severities = {"plan": BLOCKER, "start": WARNING}
+BLOCKS_CUTOVER: Severities = {**WARNS_AT_START, "cutover": BLOCKER}
+# A rollback may be the way out of an emergency, so it is refused only if it cannot work.
+BLOCKS_START: Severities = {"plan": BLOCKER, "start": BLOCKER, "rollback": WARNING}
+BLOCKS_ROLLBACK: Severities = {**BLOCKS_START, "rollback": BLOCKER}
+EVERY_STEP: Severities = {**BLOCKS_ROLLBACK, "resume": BLOCKER, "complete": BLOCKER}
+
+
+def always(_: Context) -> bool:
+    return True
+
+
+def if_connected(context: Context) -> bool:
+    return not context.source.problem
+
+
+def if_etcd(context: Context) -> bool:
+    return if_connected(context) and not context.source.client.is_kine
+
+
+def if_quorum(context: Context) -> bool:
+    return if_etcd(context) and context.source.client.has_quorum
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """One row of the table. Each method has a column with its name.
+
+    Attributes:
+        subject: The subject of the finding if a fact cannot be read.
+        run: The check, which receives the Context of the method.
+        applies: Returns whether the check makes sense for this source.
+        if_unknown: The level of the finding if a fact cannot be read.
+    """
+
+    subject: str
+    run: Callable[[Any], Iterable[Finding]]
+    applies: Callable[[Any], bool] = if_connected
+    if_unknown: str = BLOCKER
+    mirror: Severities = field(default_factory=dict)
+    replace: Severities = field(default_factory=dict)
+
+
+CHECKS = (
+    Check("directory", machine.check_directory, always, mirror=PLAN_ONLY),
+    Check("source", source.check_members, always, mirror=WARNS_AT_START),
+    Check("members", replacement.check_members, replace=BLOCKS_ROLLBACK),
+    Check("versions", lambda context: replacement.check_versions(context.view), replace=BLOCKS_START),
+    Check("endpoints", source.check_one_cluster, mirror=PLAN_ONLY),
+    Check("base copy", source.check_copy, mirror=PLAN_ONLY),
+    Check("quorum", source.check_quorum, mirror=WARNS_AT_START),
+    Check("alarms", source.check_alarms, if_etcd, mirror=WARNS_AT_START, replace=BLOCKS_START),
+    Check("auth", source.check_auth, if_quorum, mirror=BLOCKS_CUTOVER, replace=BLOCKS_ROLLBACK),
+    Check("auth", source.check_auth_changes, if_quorum, mirror=WARNS_AT_START),
+    Check("fence", source.check_fence, mirror=BLOCKS_CUTOVER),
+    Check("leases", source.check_leases, if_etcd, mirror=WARNS_AT_START),
+    Check("migration lock", source.check_migration_lock, if_quorum, mirror=WARNS_AT_START),
+    Check("clocks", replacement.check_clocks, replace=BLOCKS_START),
+    Check("new members", replacement.check_new_members, replace=BLOCKS_ROLLBACK),
+    Check("TLS", source.check_tls, mirror=WARNS_AT_START),
+    Check("TLS", replacement.check_member_tls, replace=EVERY_STEP),
+    Check("disk", machine.check_disk, mirror=WARNS_AT_START, replace=BLOCKS_START),
+    Check("quota", machine.check_quota, mirror=WARNS_AT_START, replace=BLOCKS_START),
+    Check("memory", machine.check_memory, if_unknown=WARNING, mirror=WARNS_AT_START, replace=BLOCKS_START),
+    Check("v2 API", check_v2, if_etcd, mirror=BLOCKS_START, replace=BLOCKS_START),
+    Check("direct clients", source.check_clients, if_quorum, if_unknown=WARNING, mirror=PLAN_ONLY),
+    Check("ports", lambda context: machine.check_ports(context.listen_urls), always, mirror=PLAN_ONLY),
+    Check("clock", source.explain_clocks, mirror=PLAN_ONLY),
+)
+
+
+def run_checks(context: Context, only: str = "") -> list[Finding]:
+    """Run the checks of the context's method and step. ``only`` selects the checks with one severity."""
+    findings: list[Finding] = []
+    for check in CHECKS:
+        severity = getattr(check, context.method).get(context.step)
+        if severity and only in ("", severity) and check.applies(context):
+            findings += (
+                replace(each, level=severity) if each.level == BLOCKER else each for each in _run(check, context)
+            )
+    return findings
+
+
+def find_blockers(context: Context) -> list[str]:
+    """Return the reasons why the step must not run."""
+    return list(dict.fromkeys(each.text for each in run_checks(context, BLOCKER) if each.level == BLOCKER))
+
+
+def enforce(context: Context) -> None:
+    """Raise MigrateError if the step must not run."""
+    if reasons := find_blockers(context):
+        raise MigrateError("; ".join(reasons))
+
+
+def _run(check: Check, context: Context) -> Iterator[Finding]:
+    try:
+        yield from check.run(context)
+    except UNKNOWN as error:
+        prefix = "" if check.if_unknown == BLOCKER else "unknown: "
+        yield Finding(check.subject, check.if_unknown, prefix + describe_error(error))

@@ -1,0 +1,54 @@
+"""The server flags that the user has chosen for the new members."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from pyetcd.launch.split_command_line import split_command
+
+from ..errors import MigrateError
+
+
+def program_argv(program: str) -> list[str]:
+    """Split the value of ``--program``. Raises MigrateError if it has an unclosed quote."""
+    try:
+        return list(split_command(program))
+    except ValueError as error:
+        raise MigrateError(f"invalid --program command `{program}`: {error}") from None
+
+
+def user_flags(settings: Mapping[str, Any]) -> list[str]:
+    """Return the flags from the environment that the members inherit, from ``--program`` and from the command line."""
+    variables = {} if settings["run"] else {k[5:]: v for k, v in os.environ.items() if k.startswith("ETCD_") and v}
+    inherited = [f"--{name.lower().replace('_', '-')}={value}" for name, value in variables.items()]
+    return [*inherited, *program_argv(settings["program"])[1:], *settings["flags"]]
+
+
+def group_flags(argv: Sequence[str]) -> list[tuple[str, list[str]]]:
+    """Return the name of each flag together with its words, such as ``("name", ["--name", "a"])``."""
+    groups: list[tuple[str, list[str]]] = []
+    for word in argv:
+        if word.startswith("-") and word.lstrip("-")[:1].isalpha():
+            groups.append((word.lstrip("-").partition("=")[0], [word]))
+        elif groups:
+            groups[-1][1].append(word)
+    return groups
+
+
+def flag_values(argv: Sequence[str]) -> dict[str, str]:
+    """Return the last value of each flag. A flag without a value is "true"."""
+    return {
+        name: words[0].partition("=")[2] if "=" in words[0] else [*words, "true"][1]
+        for name, words in group_flags(argv)
+    }
+
+
+def chosen_quota(settings: Mapping[str, Any]) -> int | None:
+    """Return the user's ``--quota-backend-bytes``, or None if it is not set. Raises MigrateError if it is invalid."""
+    value = flag_values(user_flags(settings)).get("quota-backend-bytes")
+    try:
+        return None if value is None else int(value, 8 if value.isdigit() and value[0] == "0" else 0)  # as in Go
+    except ValueError:
+        raise MigrateError(f"invalid --quota-backend-bytes {value!r}: expected a number of bytes") from None
