@@ -17,6 +17,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import venv
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -47,8 +48,10 @@ def build_compiled(directory: Path, engine: str = "") -> Path:
     ``engine`` has the same meaning as in ``build``. pip downloads the Python packages that the build needs.
     """
     directory.mkdir(parents=True, exist_ok=True)
-    with source_copy() as copy:
-        return build_wheel(copy, directory, [], {"PYETCD_ENGINE": engine, "PYETCD_COMPILED": "1"})
+    with source_copy() as copy, tempfile.TemporaryDirectory() as empty:
+        # mypy sees installed packages despite pip's build isolation, which would hide a missing build requirement.
+        venv.create(empty, symlinks=True)
+        return build_wheel(copy, directory, [], {"PYETCD_ENGINE": engine, "PYETCD_COMPILED": "1"}, python=empty)
 
 
 @contextmanager
@@ -71,9 +74,10 @@ def build_source_archive(source: Path, directory: Path) -> Path:
     return directory / printed.split()[-1]
 
 
-def build_wheel(source: Path, directory: Path, options: list[str], extra_env: dict[str, str]) -> Path:
+def build_wheel(source: Path, directory: Path, options: list[str], extra_env: dict[str, str], python: str = "") -> Path:
     with tempfile.TemporaryDirectory() as scratch:
-        pip = [sys.executable, "-m", "pip", "wheel", "--quiet", "--disable-pip-version-check"]
+        interpreter = ["--python", python] if python else []
+        pip = [sys.executable, "-m", "pip", *interpreter, "wheel", "--quiet", "--disable-pip-version-check"]
         run([*pip, "--no-deps", *options, "--wheel-dir", scratch, str(source.resolve())], extra_env=extra_env)
         (wheel,) = Path(scratch).glob("*.whl")
         shutil.copyfile(wheel, directory / wheel.name)
