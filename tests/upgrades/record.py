@@ -32,6 +32,7 @@ RECORDED_COMMITS = (
     "0b724d7",
     "6d66bbd",
     "9cf9ee7",
+    "7fdb9dd",
 )
 """The commits that users could have installed, and the commits between major changes."""
 MULTI_NODE_COMMITS = RECORDED_COMMITS[RECORDED_COMMITS.index("4289078") :]
