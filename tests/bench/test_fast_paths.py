@@ -15,7 +15,7 @@ import pytest
 from pyetcd.consensus.raft.wal_records import Entry, encode_entry
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb import varint, varint_overflow
-from pyetcd.state.lease.expiry_queue import DueQueue
+from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc import key_value_codec
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.history import History
@@ -264,16 +264,19 @@ def notify_1000_watchers() -> tuple[Implementation, Implementation]:
 
 
 def renew_lease() -> tuple[Implementation, Implementation]:
-    queue, deadlines = DueQueue(), {7: 0.0}
-    for id in range(1000):
-        queue.schedule(id, float(id))
+    lessor = Lessor(MemoryBackend())
+    lessor.promote(0.0, 0.0)
+    for id in range(1, 1001):
+        lessor.grant(id, 60, 0.0)
+    first, second = lessor._leases[7], lessor._leases[8]
 
-    def fast() -> None:
-        deadlines[7] = 5000.0
+    def fast() -> tuple[int | None, float]:
+        return lessor.renew_if_running(7, 30.0), first.deadline
 
-    def plain() -> None:
-        deadlines[7] = 5000.0
-        queue.schedule(7, 5000.0)
+    def plain() -> tuple[int | None, float]:
+        ttl = lessor.renew(8, 30.0)
+        lessor._expiries.schedule(8, second.deadline)
+        return ttl, second.deadline
 
     return fast, plain
 
@@ -306,7 +309,8 @@ def test_benchmark_each_optimized_function_against_its_unoptimized_equivalent(
 ) -> None:
     benchmark.group = fast_path.__name__
     implementations = fast_path()
-    assert implementations[0]() == implementations[1]()
+    result = implementations[0]()
+    assert result is not None and result == implementations[1]()
     benchmark(implementations[variant])
 
 

@@ -15,9 +15,9 @@ from pyetcd.client.core.session import ANY_KEY
 from pyetcd.client.core.transport import CallFailed, NotSent, Target
 from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.launch.etcd_process import EtcdProcess
+from tests.backup.programs import source_program
 from tests.clusters.cluster import eventually
 from tests.servers import command_under_test
-from tests.upstream_tools import TOOLS_DIRECTORY, require_tool
 
 A = TypeVar("A")
 KINDS = (
@@ -29,9 +29,7 @@ KINDS = (
 
 def command_of(kind: str) -> tuple[str, ...]:
     """Return the command that starts a server of this kind. Skip the test if its binary is not built."""
-    if kind == "etcd-3.4" and not (TOOLS_DIRECTORY / kind).exists():  # not a Go module, so the Makefile cannot build it
-        pytest.skip("etcd 3.4 is not installed: copy etcd from Debian's etcd-server package to .peers/bin/etcd-3.4")
-    return command_under_test() if kind == "pyetcd" else (str(require_tool(kind)),)
+    return command_under_test() if kind == "pyetcd" else (str(source_program(kind)),)
 
 
 @pytest.fixture(scope="package", params=KINDS)

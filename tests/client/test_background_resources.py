@@ -14,6 +14,7 @@ from pyetcd.client.core.restore_detection import fingerprint, history_differs
 from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.testing import Etcd
 from tests.clusters.cluster import eventually
+from tests.upstream_tools import needs_rocksdb
 
 TIMEOUT = 60
 
@@ -44,9 +45,9 @@ def test_history_differs_only_if_the_known_keys_are_not_those_of_the_revision(cl
     assert differs(revision + 10**9, [newest, older])
 
 
+@needs_rocksdb
 @pytest.mark.parametrize("writes", [1, 9], ids=["behind", "caught up"])
 def test_mapping_and_observer_reload_after_a_restore(tmp_path, writes):
-    pytest.importorskip("rocksdict")
     with Etcd(tmp_path / "restored") as other:
         other.client().put("app/a", "good")  # This write has the same revision as the bad value.
         for _ in range(writes - 1):

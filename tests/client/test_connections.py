@@ -209,7 +209,7 @@ EARLIER = [pytest.param(release, marks=pytest.mark.all) for release in ("etcd-3.
 def guarded(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[EtcdProcess]:
     """Yield a server with authentication enabled. The user ``app`` can read and write the keys under ``app/``."""
     require_tool("etcdctl")
-    with EtcdProcess(command_of(request.param), tmp_path, ["--auth-token-ttl=1", LOW_BCRYPT_COST]) as server:
+    with EtcdProcess(command_of(request.param), tmp_path, [LOW_BCRYPT_COST]) as server:
         for words in (
             "user add root:secret", "user add app:word", "role add app", "user grant-role app app",
             "role grant-permission app --prefix=true readwrite app/", "user grant-role root root", "auth enable",

@@ -5,10 +5,14 @@ from __future__ import annotations
 import re
 from contextlib import redirect_stdout
 from io import StringIO
+from pathlib import Path
+
+import pytest
 
 from pyetcd import client
 from pyetcd.client.core.failures import KNOWN
 from pyetcd.launch.etcd_process import EtcdProcess
+from tests.client.conftest import KINDS, command_of
 from tests.doc_pages import DOCS, blocks
 
 EXPECTED = re.compile(r"(?:print\(.*\)|if change\.deleted:)  # (.*)$", re.M)
@@ -31,10 +35,12 @@ def test_guide_names_every_exported_error() -> None:
     assert errors <= set(re.findall(r"`(\w+)`", section))
 
 
-def test_guide_examples_print_their_documented_output(own_etcd: EtcdProcess) -> None:
+@pytest.mark.parametrize("kind", KINDS)
+def test_guide_examples_print_their_documented_output(kind: str, tmp_path: Path) -> None:
     names: dict[str, object] = {}
-    for block in blocks("guides/python-client.md", "python"):
-        printed = StringIO()
-        with redirect_stdout(printed):
-            exec(block.replace("127.0.0.1:2379", own_etcd.endpoint), names)
-        assert printed.getvalue().splitlines() == EXPECTED.findall(block), block
+    with EtcdProcess(command_of(kind), tmp_path) as server:
+        for block in blocks("guides/python-client.md", "python"):
+            printed = StringIO()
+            with redirect_stdout(printed):
+                exec(block.replace("127.0.0.1:2379", server.endpoint), names)
+            assert printed.getvalue().splitlines() == EXPECTED.findall(block), block

@@ -18,6 +18,7 @@ from typing import Any
 import pytest
 
 from pyetcd.client import AsyncClient, Client, Instance, LeaseLost, NotAcquired, NotHeld, put
+from pyetcd.client.core.leases import ClientLease
 from pyetcd.client.sync import transport
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
@@ -71,10 +72,23 @@ def test_lease_object_can_be_entered_again_only_after_its_previous_with_block_ha
         assert client.get("a") is None
 
 
-def test_lease_is_kept_alive_inside_with_block(client: Client) -> None:
-    with client.lease(2) as lease:
+def test_lease_is_kept_alive_inside_with_block(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The test shortens the pauses between renewals instead of the TTL, so a slow machine cannot lose the lease."""
+    pauses: SimpleQueue[tuple[float, float]] = SimpleQueue()
+    sleep = ClientLease._sleep
+
+    async def sleep_briefly(self: ClientLease, seconds: float) -> None:
+        if self._session is client._space.session:
+            pauses.put((seconds, self._expires_at))
+        await sleep(self, 0.01)
+
+    monkeypatch.setattr(ClientLease, "_sleep", sleep_briefly)
+    monkeypatch.setattr(f"{ClientLease.__module__}.REVOKE_TIMEOUT", TIMEOUT)
+    with client.lease(600) as lease:
         client.put("a", "1", lease=lease)
-        time.sleep(lease.ttl + 2)
+        seconds, deadlines = zip(*(pauses.get(timeout=TIMEOUT) for _ in range(3)), strict=True)
+        assert max(seconds) < lease.ttl / 2
+        assert deadlines[0] < deadlines[1] < deadlines[2]  # Only the server's response to a renewal moves the deadline.
         assert client.get("a") is not None
         assert not lease.lost.is_set()
     assert client.get("a") is None

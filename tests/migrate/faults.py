@@ -44,7 +44,7 @@ class Scenario:
 
     def __init__(self, seed: int, folder: Path) -> None:
         self.random = random.Random(seed)
-        self.members = three_member_cluster(TOOLS_DIRECTORY / "etcd", folder)
+        self.members = three_member_cluster(TOOLS_DIRECTORY / "etcd", folder, election_ms=500)
         with ThreadPoolExecutor() as together:
             list(together.map(Server.start, self.members))
         self.endpoints = [member.endpoint for member in self.members]

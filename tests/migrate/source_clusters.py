@@ -19,8 +19,11 @@ def advertising_server(folder: Path, *flags: str) -> Server:
     return server
 
 
-def three_member_cluster(program: Path, folder: Path) -> list[Server]:
-    """Return the three members of a cluster, without starting them."""
+def three_member_cluster(program: Path, folder: Path, *, election_ms: int = 5000) -> list[Server]:
+    """Return the three members of a cluster, without starting them.
+
+    With the default election timeout, a busy machine causes no election. Fault runs tolerate elections, and shorten it.
+    """
     members = [Server((str(program),), folder / f"m{n}") for n in range(3)]
     peers = ",".join(f"m{n}=http://127.0.0.1:{member.peer_port}" for n, member in enumerate(members))
     for n, member in enumerate(members):
@@ -30,7 +33,7 @@ def three_member_cluster(program: Path, folder: Path) -> list[Server]:
             f"--initial-advertise-peer-urls=http://127.0.0.1:{member.peer_port}",
             f"--advertise-client-urls=http://{member.endpoint}",
             "--heartbeat-interval=50",
-            "--election-timeout=500",
+            f"--election-timeout={election_ms}",
         )
     return members
 

@@ -111,7 +111,7 @@ class FaultEnvironment:
     def _start_source(self) -> None:
         self.members = [
             self.stack.enter_context(closing(each))
-            for each in three_member_cluster(source_program(self.program), self.folder)
+            for each in three_member_cluster(source_program(self.program), self.folder, election_ms=500)
         ]
         self.targets = [self._listen_for_backup(each) for each in self.members]
         with ThreadPoolExecutor() as together:

@@ -76,16 +76,14 @@ def test_fault_counts_only_the_writes_of_its_namespace_and_name(plane, api):
 def test_watch_sees_a_write_only_after_the_stale_block(plane, api, name):
     resource = resource_of(api, name)
     created = resource.create(SAMPLES[name])
-    with (
-        closing(resource.watch("default", "a", timeout=60)) as patient,
-        closing(resource.watch("default", "a", timeout=2)) as brief,
-    ):
-        assert next(patient)["type"] == "ADDED"
-        next(brief, None)
+    with closing(resource.watch("default", "a", timeout=600)) as watch, ThreadPoolExecutor(1) as pool:
+        assert next(watch)["type"] == "ADDED"
         with plane.faults.stale_watches(name):
             resource.replace(labeled(created))
-            assert list(brief) == []
-        assert next(patient)["type"] == "MODIFIED"
+            event = pool.submit(next, watch)
+            with pytest.raises(TimeoutError):  # The wait starts after the write, however long the write takes.
+                event.result(timeout=1)
+        assert event.result()["type"] == "MODIFIED"
 
 
 @each_resource
