@@ -27,6 +27,8 @@ CASE_ERRORS = (LookupError, ValueError, TextError, grpc.RpcError)
 """The errors of a case that cannot run. A single-node case can crash a cluster member or make no sense there."""
 SAME, DIFFERENT, SKIPPED, CLUSTER_FAILED = "no difference", "different", "skipped", "cluster failed"
 """The possible results of a case. CLUSTER_FAILED means that a member did not start or that there was no leader."""
+INCOMPLETE = "incomplete"
+"""The result of a case that raised one of CASE_ERRORS. A wrong response can cause that, so the case has not passed."""
 
 SKIPPED_CASES = {
     "kv/request_size_exact": "the request size depends on server-chosen IDs, which differ between the two clusters",
@@ -47,7 +49,7 @@ def run_recorded_cases(names: list[str], seed: int, servers: ServerPair, console
     """Run the named cases on both servers, and return True if the two servers respond differently in any case.
 
     Raises CannotTest if no case could run. Also raises CannotTest if no difference was found, but a cluster did not
-    start or had no leader.
+    start or had no leader, or an error interrupted a case.
     """
     with _with_shared_clusters(servers) as shared:
         outcomes = {case.name: _run_and_report(case, seed, shared, console) for case in load_all(only=names)}
@@ -57,6 +59,11 @@ def run_recorded_cases(names: list[str], seed: int, servers: ServerPair, console
         raise CannotTest(
             "the following test cases could not run, because a cluster did not start or had no leader: "
             f"{', '.join(ended)}. See the error that was printed for each case"
+        )
+    if incomplete := [name for name, outcome in outcomes.items() if outcome == INCOMPLETE]:
+        raise CannotTest(
+            f"an error interrupted the following test cases: {', '.join(incomplete)}. See the error that was printed "
+            "for each case"
         )
     if SAME not in outcomes.values():
         raise CannotTest("none of the selected cases could run. The lines above give the reasons")
@@ -86,7 +93,7 @@ def _with_shared_clusters(servers: ServerPair) -> Iterator[ServerPair]:
 
 
 def _run_and_report(case: Case, seed: int, servers: ServerPair, console: Console) -> str:
-    """Run a test case on both servers, and print the result. Return SAME, DIFFERENT, SKIPPED or CLUSTER_FAILED."""
+    """Run a test case on both servers, and print and return the result."""
     if case.name in SKIPPED_CASES:
         console.print(f"{case.name}: skipped because {SKIPPED_CASES[case.name]}")
         return SKIPPED
@@ -105,7 +112,7 @@ def _run_and_report(case: Case, seed: int, servers: ServerPair, console: Console
         return CLUSTER_FAILED
     except CASE_ERRORS as error:
         console.print(f"{case.name}: could not run: {error}")
-        return SKIPPED
+        return INCOMPLETE
     summary = (
         SAME if divergence is None else f"line {divergence.step.line} {divergence.method}: {divergence.describe()}"
     )

@@ -248,7 +248,12 @@ class StepRunner:
                     f"cannot set the variable ${name} because the step received no response that can be decoded "
                     f"(status: {outcome.status})"
                 )
-            value = at_path(message_type.FromString(outcome.responses[0].body), path)
+            try:
+                value = at_path(message_type.FromString(outcome.responses[0].body), path)
+            except IndexError:
+                if not self.lenient:
+                    raise
+                value = 0  # The comparison of the two responses reports the missing element.
             recorded = value if self.recording else step.captured.get(name, value)
             self.mapping.variables[name] = Variable(recorded, value)
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.case_format.schema import rpc_for
 from pyetcd.conformance.case_format.text_format import parse
 from pyetcd.conformance.cli import main
+from pyetcd.conformance.differential import compare_test_cases
 from pyetcd.conformance.differential.compare_servers import parse_lines
 from pyetcd.conformance.differential.shrink import split
 from pyetcd.conformance.differential.step_generator import GROUPS, ScriptGenerator
@@ -85,3 +87,21 @@ def test_differential_test_finds_and_minimizes_a_rare_difference(two: tuple[str,
 def test_unknown_request_group_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["duel", "--reference", "http://a:1", "--endpoint", "http://b:1", "--only", "nothing"]) == 2
     assert "unknown request group nothing" in capsys.readouterr().err
+
+
+def test_response_without_the_element_that_a_case_captures_is_a_difference(two, capsys):
+    def without_leases(body):
+        response = rpc_pb2.LeaseLeasesResponse.FromString(body)
+        del response.leases[:]
+        return response.SerializeToString()
+
+    with tampering_proxy(two[1], {"Lease.LeaseLeases": without_leases}) as url:
+        assert main(["duel", "--reference", two[0], "--endpoint", url, "--cases", "lock/lock_session"]) == 1
+    assert "Lease.LeaseLeases: leases" in capsys.readouterr().err
+
+
+def test_case_that_raises_an_error_fails_the_command_although_another_case_passes(monkeypatch, capsys):
+    monkeypatch.setattr(compare_test_cases, "compare_case", Mock(side_effect=[None, ValueError("cannot decode")]))
+    cases = ["--cases", "kv/put_arguments", "--cases", "lock/lock_session"]
+    assert main(["duel", "--reference", "false", "--endpoint", "false", *cases]) == 2
+    assert "interrupted the following test cases: lock/lock_session" in capsys.readouterr().err
