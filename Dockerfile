@@ -33,5 +33,7 @@ COPY --chmod=755 tools/image.sh /usr/local/bin/start-pyetcd
 RUN useradd --uid 10001 --no-create-home pyetcd && install --directory --owner=pyetcd --group=pyetcd --mode=700 /data
 USER 10001:10001
 VOLUME /data
+# A configuration file overrides all flags. Without `data-dir`, the server then writes to NAME.etcd in this directory.
+WORKDIR /data
 # There is no HEALTHCHECK, because the port and TLS depend on the flags. A wrong check would mark healthy servers as unhealthy.
 ENTRYPOINT ["start-pyetcd", "--data-dir=/data", "--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://127.0.0.1:2379"]

@@ -211,3 +211,25 @@ def test_environment_variables_override_the_default_server_flags_in_the_containe
     with server, Client(server.endpoint, timeout=120) as client:
         client.put("greeting", "hello")
     assert (server.data_dir / "member" / "wal").is_dir()
+
+
+def test_configuration_file_without_a_data_directory_stores_the_data_in_the_volume(installed, tmp_path):
+    assert "\nWORKDIR /data\n" in DOCKERFILE.split("FROM ")[-1]
+    config = tmp_path / "etcd.yml"
+
+    class Container(EtcdProcess):
+        cwd = tmp_path / "volume"
+
+        def arguments(self):
+            return ["sh", str(ROOT / "tools" / "image.sh"), *DEFAULTS, f"--config-file={config}"]
+
+    server = Container(folder=tmp_path)
+    server.cwd.mkdir()
+    server.environment = {"PATH": f"{Path(installed).parent}{os.pathsep}{os.environ['PATH']}"}
+    config.write_text(
+        f"name: one\nlisten-client-urls: {server.url}\nadvertise-client-urls: {server.url}\n"
+        f"listen-peer-urls: http://127.0.0.1:{server.peer_port}\n"
+    )
+    with server, Client(server.endpoint, timeout=120) as client:
+        client.put("greeting", "hello")
+    assert (server.cwd / "one.etcd" / "member" / "wal").is_dir()
