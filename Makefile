@@ -17,6 +17,7 @@
 #+  make peers               Build etcd, etcdctl and other reference binaries into .peers/bin. Requires Go.
 #+  make engine              Rebuild the Raft extension. Requires Rust.
 #+  make wheel               Build wheels with the Raft extension into dist/. Requires Rust.
+#+  make images              Build both container images, and check that they serve requests. Requires Docker.
 #+  make links               Link the tool packages into pyetcd/ for editors and mypy. Other targets also do this.
 #+  make clean               Delete the virtual environment and all build output.
 #+  Benchmarks:
@@ -31,7 +32,6 @@
 #+  make record-bench        Measure the latency, CPU time and memory of recording and replaying traffic.
 #+                             Example: RECORD="--only latency"
 #+  Compatibility tests:
-#+  make duel                Send the same random requests to etcd and pyetcd, and compare the responses.
 #+  make upstream            Run etcd's own test suites against pyetcd.
 #+                             Example: UPSTREAM="--only Auth --jobs 4", or UPSTREAM=robustness
 #+  make compat              Run third-party clients against etcd and pyetcd.
@@ -53,6 +53,7 @@
 #+  make simulate            Run the deterministic simulation with fault injection.
 #+                             Example: SIMULATE="--cpu-seconds 60 --first 1000"
 #+  make simulate-compiled   Run the simulation with the mypyc build.
+#+  make check-compiled      Run the simulation and the release's smoke test with the mypyc build.
 #+  make simulate-mutations  Plant known bugs, and print how many seeds the simulation needs to find each one.
 #+  make cluster-faults      Inject faults into a three-node cluster.
 #+                             Example: FAULTS="--seconds 1800 --seed 2 --members opp"
@@ -99,7 +100,7 @@ LINKS := $(addprefix pyetcd/,backup compat conformance migrate)
 # Multi-node clusters need the Raft extension, which is written in Rust. A single node does not.
 ENGINE := $(if $(RUST),$(VENV)/.engine)
 
-.PHONY: serve cluster test test-all quick coverage check peers bench bench-tools micro simulate soak duel upstream fuzz round-trip \
+.PHONY: serve cluster test test-all quick coverage check peers bench bench-tools micro simulate soak upstream fuzz round-trip \
   cluster-faults upgrade migrate-faults migrate-bench migrate-kubernetes clean
 .DELETE_ON_ERROR:
 
@@ -171,6 +172,10 @@ docs: $(VENV)/.installed-docs
 wheel: $(VENV)/.installed-dev
 	@$(BIN)/python -m tools.wheel dist
 
+.PHONY: images
+images:
+	sh tools/check_images.sh
+
 peers: $(PEERS)/.built
 
 bench: $(VENV)/.installed-test bytecode $(PEERS)/.built bench-tools
@@ -201,6 +206,10 @@ simulate-compiled: compiled
 	@mkdir -p build/compiled/test-path && ln -sfn $(CURDIR)/tests build/compiled/test-path/tests
 	PYTHONPATH=build/compiled/test-path build/compiled/bin/python -P -m tests.simulation $(SIMULATE)
 
+.PHONY: check-compiled
+check-compiled: $(VENV)/.installed-test simulate-compiled
+	build/compiled/bin/python -P tools/smoke_test.py
+
 upstream: $(VENV)/.installed-test $(PEERS)/.built releases
 	$(BIN)/python -m tests.upstream $(UPSTREAM)
 
@@ -223,14 +232,6 @@ upgrade: $(VENV)/.installed-test bytecode $(PEERS)/.built
 
 round-trip: $(VENV)/.installed-test $(PEERS)/.built
 	PYETCD_ROUND_TRIP_KEYS=200000 $(BIN)/python -m pytest -p no:cacheprovider tests/e2e/test_round_trip.py
-
-# The groups of single-node conformance cases that `make duel` also runs on three members.
-SINGLE_NODE_CASES := auth election kv lease lock maintenance traps txn watch
-
-duel: $(VENV)/.installed-test $(PEERS)/.built
-	$(BIN)/pyetcd conformance duel --reference $(PEERS)/etcd --endpoint $(BIN)/pyetcd --seeds 20 --steps 10000
-	$(BIN)/pyetcd conformance duel --reference $(PEERS)/etcd --endpoint $(BIN)/pyetcd --members 3 --seeds 5 --steps 5000
-	$(BIN)/pyetcd conformance duel --reference $(PEERS)/etcd --endpoint $(BIN)/pyetcd --members 3 $(SINGLE_NODE_CASES:%=--cases %)
 
 fuzz: $(VENV)/.installed-test
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[test,fuzz]'
@@ -341,5 +342,6 @@ $(PEERS)/load: $(wildcard tests/bench/load/*.go) tests/bench/load/go.mod
 
 include backup/backup.mk
 include peers/other_servers.mk
+include conformance/duel.mk
 include compat/compat.mk
 include compat/kubernetes/kubernetes.mk

@@ -16,7 +16,7 @@ from tests import fast_start
 from tests.examples import load_profiles
 from tests.servers import GO_GC_ENVIRONMENT
 
-pytest_plugins = ["tests.plugins.cleanup", "tests.plugins.hangs", "tests.plugins.leaks", "tests.plugins.offline"]
+pytest_plugins = [f"tests.plugins.{name}" for name in ("cleanup", "hangs", "leaks", "offline", "passes", "skips")]
 
 load_profiles()
 os.environ.update(exceptions(os.environ))  # Test servers run on localhost, so they must bypass any proxy.

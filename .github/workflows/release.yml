@@ -87,14 +87,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Build the images
-        run: |
-          docker build --build-arg PYETCD_COMMIT="$GITHUB_SHA" --tag pyetcd .
-          docker build --build-arg PYETCD_COMMIT="$GITHUB_SHA" --target etcd --tag pyetcd-etcd .
-      - name: Test the images
-        run: |
-          docker run --rm --volume "$PWD/tools:/tools:ro" --entrypoint python pyetcd -P /tools/smoke_test.py client judge migration
-          docker run --rm pyetcd-etcd sh -ec 'etcd --version; etcdctl version; etcdutl version'
+      - run: make images
       - name: Push the images
         env:
           TOKEN: ${{ github.token }}

@@ -1,4 +1,4 @@
-# Runs all checks and tests with .ci/run, and runs `make test` on a machine that has only Python.
+# Runs all checks and tests with .ci/run, builds and runs the images, and runs `make test` on a machine that has only Python.
 name: test
 on:
   push:
@@ -24,20 +24,21 @@ jobs:
         with:
           fetch-depth: 0  # The upgrade tests run earlier commits.
           persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - uses: actions/setup-go@v6
-        with:
-          go-version-file: peers/go.mod
-          cache-dependency-path: peers/go.sum
-      - name: Install micromamba
-        run: |
-          "$CONDA/bin/conda" create --yes --quiet --prefix "$RUNNER_TEMP/mamba" --override-channels --channel conda-forge micromamba
-          sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/micromamba
+      - uses: ./.github/actions/toolchains
       - run: .ci/run
         env:
           PYETCD_CHROMIUM: google-chrome
+
+  images:
+    # The release workflow builds and runs the images itself.
+    if: github.workflow == 'test' && (github.event_name != 'pull_request' || github.event.pull_request.head.repo.fork)
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: make images
 
   # A new contributor's setup: Debian's Python and no compiler. Tests that need a compiler are skipped.
   only-python:

@@ -18,6 +18,7 @@ from tools.release import notes, sums
 
 ROOT = Path(__file__).resolve().parents[2]
 WORKFLOWS = ROOT / ".github" / "workflows"
+WORKFLOW_NAMES = sorted(path.name for path in WORKFLOWS.glob("*.yml"))
 CHANGELOG = """# Changelog
 
 ## Unreleased
@@ -125,13 +126,13 @@ def test_release_workflow_commands_produce_notes_and_checksums(tmp_path: Path) -
     assert re.fullmatch(rf"\w{{64}}  pyetcd_server-{version}\.tar\.gz\n", (tmp_path / "dist/SHA256SUMS").read_text())
 
 
-@pytest.mark.parametrize("name", ["test.yml", "release.yml"])
+@pytest.mark.parametrize("name", WORKFLOW_NAMES)
 def test_workflow_permissions_default_to_read_only(name: str) -> None:
     assert workflow(name)["permissions"] == {"contents": "read"}
 
 
 def test_every_workflow_job_has_a_timeout() -> None:
-    for name in ("test.yml", "release.yml"):
+    for name in WORKFLOW_NAMES:
         for job in workflow(name)["jobs"].values():
             assert "uses" in job or job["timeout-minutes"] <= 180
 

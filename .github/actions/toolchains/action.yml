@@ -1,0 +1,21 @@
+name: Install the toolchains
+description: Install the Python versions, Go and micromamba. The runner already has Rust.
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-python@v6
+      with:
+        # The wheel is tested on each version in tests/clusters/python_versions.py. The last version is the default.
+        python-version: |
+          3.13
+          3.12
+          3.11
+    - uses: actions/setup-go@v6
+      with:
+        go-version-file: peers/go.mod
+        cache-dependency-path: peers/**/go.sum
+    - name: Install micromamba
+      shell: bash
+      run: |
+        "$CONDA/bin/conda" create --yes --quiet --prefix "$RUNNER_TEMP/mamba" --override-channels --channel conda-forge micromamba
+        sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/micromamba
