@@ -57,7 +57,7 @@
 #+  make simulate-mutations  Plant known bugs, and print how many seeds the simulation needs to find each one.
 #+  make cluster-faults      Inject faults into a three-node cluster.
 #+                             Example: FAULTS="--seconds 1800 --seed 2 --members opp"
-#+  make migrate-faults      Inject faults into migrations and rollbacks.
+#+  make migrate-faults      Inject faults into migrations, rollbacks and exports, and check what clients observe.
 #+                             Example: MIGRATE="--seeds 20"
 #+  make soak                Check memory, file and disk usage under sustained load and crashes.
 #+                             Example: SOAK="--seconds 600"
@@ -238,7 +238,7 @@ fuzz: $(VENV)/.installed-test
 	$(BIN)/python -m tests.fuzz $(FUZZ)
 
 migrate-faults: $(VENV)/.installed-test bytecode $(PEERS)/.built
-	$(BIN)/python -m tests.migrate.faults $(MIGRATE)
+	$(BIN)/python -m tests.migrate.guarantees --upstream $(MIGRATE)
 	$(BIN)/python -m tests.migrate.replace.faults $(MIGRATE)
 
 migrate-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built

@@ -71,6 +71,15 @@ class Environment:
     def write_for(self, seconds: float) -> None:
         self.under_load(lambda: time.sleep(seconds))
 
+    def disconnect(self) -> None:
+        """Cut the migration off from some or all members for up to two seconds."""
+        proxies = [proxy for cluster in self.clusters.values() for proxy in cluster.proxies]
+        for proxy in self.random.sample(proxies, self.random.randint(1, len(proxies))):
+            proxy.cut()
+        time.sleep(self.random.uniform(0.1, 2.0))
+        for proxy in proxies:
+            proxy.mend()
+
     def catch_up(self) -> None:
         self.migration.await_revision(self.app.read().revision)
 

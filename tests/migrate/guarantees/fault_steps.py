@@ -51,18 +51,7 @@ class FaultSteps:
         self._resume()
 
     def cut_network(self) -> None:
-        proxies = [proxy for cluster in self.env.clusters.values() for proxy in cluster.proxies]
-        cut = self.random.sample(proxies, self.random.randint(1, len(proxies)))
-        seconds = self.random.uniform(0.1, 2.0)
-
-        def interrupt() -> None:
-            for proxy in cut:
-                proxy.cut()
-            time.sleep(seconds)
-            for proxy in cut:
-                proxy.mend()
-
-        self.env.under_load(interrupt)
+        self.env.under_load(self.env.disconnect)
 
     def restart_member(self) -> None:
         cluster = self.random.choice(list(self.env.clusters.values()))
@@ -76,6 +65,9 @@ class FaultSteps:
             root.ensure("KV/Put", rpc.PutRequest(key=key, value=b"foreign"))
         else:
             root.ensure("KV/DeleteRange", rpc.DeleteRangeRequest(key=key))
+        if self.env.standby == "new":  # a target keeps the change until the source writes the key
+            self.app.small_writes()
+            self.app.put([key.decode()])
 
     def fill_disk(self) -> None:
         if not self.env.disk.is_small:

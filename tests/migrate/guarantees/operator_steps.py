@@ -103,14 +103,16 @@ class OperatorSteps:
         self._switch("rollback")
 
     def killed_cutover(self) -> None:
-        self.verify()
-        if not self._kill_during("cutover", f"--fence={self.plan.fence}"):
-            self.cutover()
+        self._interrupt("cutover", self.migration.kill)
 
     def killed_rollback(self) -> None:
-        self.env.catch_up()
-        if not self._kill_during("rollback"):
-            self.rollback()
+        self._interrupt("rollback", self.migration.kill)
+
+    def disconnected_cutover(self) -> None:
+        self._interrupt("cutover", self.env.disconnect)
+
+    def disconnected_rollback(self) -> None:
+        self._interrupt("rollback", self.env.disconnect)
 
     def end_export(self) -> None:
         self.env.catch_up()
@@ -155,29 +157,37 @@ class OperatorSteps:
     def _lockstep(self, name: str, result: dict[str, Any]) -> bool | None:
         return (name, self.plan.method) == ("cutover", "mirror") or result.get("lockstep")
 
-    def _kill_during(self, name: str, *flags: str) -> bool:
-        """Kill and restart the migration during a command, and return whether the switch has happened."""
-        state_file, delay = self.migration.data_dir / "migrate" / "state.json", self.random.expovariate(30)
+    def _interrupt(self, name: str, fault: Callable[[], object]) -> None:
+        """Inject a fault during a cutover or rollback, and repeat the command unless the switch has happened."""
+        is_cutover = name == "cutover"
+        flags = [f"--fence={self.plan.fence}"] if is_cutover else []
+        state_file = self.migration.data_dir / "migrate" / "state.json"
+        # A saved change marks a critical part of the command, regardless of the machine's speed.
+        awaits_save = self.random.random() < 0.6
+        delay = self.random.expovariate(30 if awaits_save else 4)
 
-        def interrupt() -> str:
-            # The command's first saved change marks the critical part, regardless of the machine's speed.
+        def run_command() -> dict[str, Any]:
             with ThreadPoolExecutor(1) as pool:
                 before = state_file.read_bytes()
                 command = pool.submit(self.migration.subcommand, name, *flags)
-                eventually(f"the {name}", lambda: command.done() or state_file.read_bytes() != before, 0.003)
+                if awaits_save:
+                    eventually(f"the {name}", lambda: command.done() or state_file.read_bytes() != before, 0.003)
                 time.sleep(delay)
-                self.migration.kill()
-            self.migration.launch()
-            return self.migration.await_replication()
+                fault()
+            if self.migration.process is None:
+                self.migration.launch()
+            return command.result()
 
-        switched = (self._while_switching(interrupt) == "reversing") == (name == "cutover")
-        self.env.reached.add(f"killed {name} {'finished' if switched else 'undone'}")
-        if switched:
+        (self.verify if is_cutover else self.env.catch_up)()
+        result = self._while_switching(run_command)
+        switched = (self.migration.await_replication() == "reversing") == is_cutover
+        self.env.reached.add(f"interrupted {name} {'finished' if switched else 'undone'}")
+        if switched or result["exit_status"] == 0:
             eventually("the removal of the fence", lambda: self._accepts_writes(self.env.standby))
-            self._move_application(name, self._lockstep(name, {}), warned=False)
+            self._move_application(name, self._lockstep(name, result), warned=False)
         else:
             self._await_writes()
-        return switched
+            getattr(self, name)()
 
     def _await_writes(self) -> None:
         eventually("the primary to accept writes after a failed command", self.app.put_marker)

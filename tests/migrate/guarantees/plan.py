@@ -61,7 +61,7 @@ def generate(seed: int, scenario: str, *, upstream: bool = False) -> Plan:
         return [*steps, "small_writes"]
 
     def switch(command: str) -> str:
-        return f"killed_{command}" if random.random() < 0.25 else command
+        return random.choices((f"killed_{command}", f"disconnected_{command}", command), (25, 15, 60))[0]
 
     steps = ["small_writes", "hold_lease", *random.sample(WORKLOAD, 2)]
     steps += [step for step in ("contend_for_lock", "compact") if random.random() < 0.6]
