@@ -10,6 +10,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient, normalize_endpoint
 
 from .errors import MigrateError
+from .replication.failover import prepare_failover
 from .state_file import StateFile
 from .states import Membership, SourceMember
 
@@ -47,12 +48,13 @@ def _on_host(urls: Iterable[str], host: str) -> list[str]:
 
 
 def save_membership(source: ClusterClient, state_file: StateFile, endpoints: Sequence[str]) -> None:
-    """Save the source's member list if it has changed."""
+    """Save the source's member list if it has changed, and let the client fail over to those members."""
     known = state_file.get("membership", {})
     current = Membership(endpoints=list(endpoints), members=read_members(source) or known.get("members", []))
     if current != known:
         source.identity.check_still_same()
         state_file.save(membership=current)
+    prepare_failover(source, state_file, current["members"])
 
 
 def known_endpoints(state_file: StateFile) -> list[str]:

@@ -98,6 +98,7 @@ def compare_next_page(
     if len(mirror_page) > PAGE_BYTES:
         request.limit = keys_that_fit(rpc.RangeResponse.FromString(mirror_page).kvs)
         mirror_page = member.range(request)
+    source.fatal_reads.expect_small(request)
     compare_pages(diff, without_header(source.call(RANGE, request, bytes, timeout=30.0)), mirror_page)
 
 

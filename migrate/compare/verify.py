@@ -19,7 +19,7 @@ from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supe
 
 from ..background_task_names import VERIFICATION_FILE
 from ..errors import MigrateError
-from ..replication.auth_sync import AuthSync, normalize_auth
+from ..replication.auth_sync import AuthSync, is_same_auth
 from ..replication.lease_sync import LeaseSync
 from ..state_file import VERIFY_JSON, StateFile
 from .diff import Diff, run_diff
@@ -196,7 +196,7 @@ class Verification:
             if remote != local:  # the users have changed since they were last replicated
                 self.users.replace(fresh)
                 mirrored, local = self.member.auth(), remote
-            equal = normalize_auth(fresh) == normalize_auth(mirrored)
+            equal = is_same_auth(fresh, mirrored)
         return _users_result(equal, remote or local, local, len(mirrored.users))
 
 

@@ -16,6 +16,8 @@ from pyetcd.remote_cluster.client import ClusterClient
 
 from ..mirror_interface import MirrorMember
 
+BCRYPT_SALT_END = 29
+
 
 class AuthSync:
     """Replicates users and roles from the source cluster to the pyetcd member during a migration.
@@ -101,10 +103,24 @@ def permissions(perms: Any) -> list[tuple[int, str, str]]:
     return sorted((int(p.permType), p.key.hex(), p.range_end.hex()) for p in perms)
 
 
-def normalize_auth(auth: mirror.MirroredAuth) -> dict[str, Any]:
+def is_same_auth(one: mirror.MirroredAuth, other: mirror.MirroredAuth) -> bool:
+    """Return whether two members have the same users, passwords and roles."""
+    hashes = {user.name: user.password for user in other.users}
+    return _normalize_auth(one) == _normalize_auth(other) and all(
+        _may_be_same_password(user.password, hashes[user.name]) for user in one.users
+    )
+
+
+def _may_be_same_password(one: bytes, other: bytes) -> bool:
+    # Each member of etcd 3.4 salts a password itself, and keeps that hash after an upgrade. Such hashes cannot be
+    # compared, but a changed password also changes the auth revision.
+    return one == other or (len(one) == len(other) and one[:BCRYPT_SALT_END] != other[:BCRYPT_SALT_END])
+
+
+def _normalize_auth(auth: mirror.MirroredAuth) -> dict[str, Any]:
     """Return the users and roles of ``auth`` in a form that can be compared regardless of their order."""
     return {
         "status": (auth.enabled, auth.revision),
-        "users": {user.name: (sorted(user.roles), user.password) for user in auth.users},
+        "users": {user.name: sorted(user.roles) for user in auth.users},
         "roles": {role.name: permissions(role.keyPermission) for role in auth.roles if role.name != b"root"},
     }

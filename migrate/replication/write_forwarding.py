@@ -83,15 +83,15 @@ class WriteForwarder:
         The callback ``on_response`` runs on an arbitrary thread. It receives (response body, 0, "") on success, or
         (b"", gRPC status code, error message) on failure.
         """
-        if self.source.identity.is_verified(self.source.endpoint) and not self._is_fenced():
-            return partial(_cancel, self._forward(path, message, on_response, logs_in=False))
+        endpoint = self.source.endpoint
+        if self.source.identity.is_verified(endpoint) and not self._is_fenced():
+            return partial(_cancel, self._forward(endpoint, path, message, on_response, logs_in=False))
         write = _Write(path, message, on_response, Future())
         self._writes.submit(write)
         return partial(_cancel, write.canceled)
 
-    def _forward(self, path: str, message: bytes, on_response: OnResponse, *, logs_in: bool) -> Any:
-        endpoint = self.source.endpoint
-        future = self.source.forward(path, message, logs_in=logs_in)
+    def _forward(self, endpoint: str, path: str, message: bytes, on_response: OnResponse, *, logs_in: bool) -> Any:
+        future = self.source.forward(endpoint, path, message, logs_in=logs_in)
         future.add_done_callback(lambda done: self._done(endpoint, done, on_response))
         return future
 
@@ -101,18 +101,18 @@ class WriteForwarder:
         try:
             self.source.identity.check_still_same(endpoint)
             while waiting:
-                self._forward_unless_canceled(waiting[0])
+                self._forward_unless_canceled(endpoint, waiting[0])
                 waiting.popleft()
         except Exception as error:  # clients are waiting, so report every kind of error
             status = self._handle_error(endpoint, error)
             for each in waiting:
                 each.on_response(b"", *status)
 
-    def _forward_unless_canceled(self, write: _Write) -> None:
+    def _forward_unless_canceled(self, endpoint: str, write: _Write) -> None:
         if write.canceled.done():
             write.on_response(b"", UNAVAILABLE, CANCELED)
         else:
-            future = self._forward(write.path, write.message, write.on_response, logs_in=self._is_fenced())
+            future = self._forward(endpoint, write.path, write.message, write.on_response, logs_in=self._is_fenced())
             write.canceled.add_done_callback(lambda _: future.cancel())
 
     def request_revision(self, on_revision: OnRevision) -> None:

@@ -36,6 +36,15 @@ class ReloadingChannels:
     def __getitem__(self, target: str) -> grpc.Channel:
         return self._channels[target]
 
+    def add(self, endpoint: Endpoint) -> None:
+        """Open a channel to ``endpoint`` unless one exists. Raises the same errors as the constructor."""
+        with self._lock:
+            if endpoint.target not in self._channels and not self._is_closed:
+                self._contents[endpoint.target] = self._read_files() if endpoint.secure else ()
+                credentials = channel_credentials(*self._files) if endpoint.secure else None
+                self._endpoints[endpoint.target] = endpoint
+                self._channels[endpoint.target] = open_channel(endpoint, credentials, KEEPALIVE)
+
     def reload(self, target: str) -> None:
         """Replace the channel to ``target`` if the TLS files have changed.
 

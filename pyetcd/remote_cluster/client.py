@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from copy import copy
 from dataclasses import replace
 from typing import Any, TypeVar
@@ -12,6 +13,7 @@ from typing import Any, TypeVar
 import grpc
 
 from pyetcd.grpc_client.batched_stream import BatchedStream
+from pyetcd.grpc_client.credentials import BadCertificate
 from pyetcd.grpc_client.https import GetResponse
 from pyetcd.pb import rpc_pb2 as rpc
 
@@ -19,8 +21,8 @@ from . import kine
 from .connection_settings import AccessSettings as AccessSettings  # Callers import it together with the client.
 from .connection_settings import read_endpoints
 from .endpoint_check import IdentityCheck, NoIdentityCheck
-from .errors import ClusterUnavailable, WrongCluster
-from .fatal_reads import FatalReads
+from .errors import ClusterError, ClusterUnavailable, WrongCluster
+from .fatal_reads import FatalReads, deleted_at_compaction
 
 T = TypeVar("T")
 TIMEOUT = 7.0  # seconds for one unary call
@@ -60,6 +62,7 @@ class ClusterClient:
         access: The credentials and TLS settings.
 
     Attributes:
+        discovered: The URLs of the other members to which the client fails over, by endpoint.
         is_kine: Whether the server is kine, an etcd-compatible server that is backed by an SQL database. If true, the
             client adapts Range requests to kine.
         has_quorum: Whether the cluster has a quorum. If false, the client sends serializable Range requests, which read
@@ -79,8 +82,10 @@ class ClusterClient:
         self.identity: IdentityCheck = NoIdentityCheck()
         self.has_comparable_history = True  # False if the mirror was copied key by key, so that hashes cannot match
         self.is_kine, self.has_quorum = False, True
-        self._fatal_reads = FatalReads(self._addresses)
-        self._current = 0
+        self.fatal_reads = FatalReads(self._addresses)
+        self.discovered: dict[str, str] = {}
+        self._current = self.endpoints[0]
+        self._parent: ClusterClient | None = None  # set by ``for_endpoint``
         self._tokens: dict[str, str] = {}  # by user
         self._responded = threading.Event()
         self._explains_no_response = True
@@ -95,7 +100,8 @@ class ClusterClient:
         The new client retries a failed request for at most ``retry_timeout`` seconds.
         """
         one = copy(self)
-        one.endpoints, one._current, one._explains_no_response = [endpoint], 0, False
+        one.endpoints, one._current, one._explains_no_response = [endpoint], endpoint, False
+        one.discovered, one._parent = {}, self._parent or self
         one.identity, one.retry_timeout = NoIdentityCheck(), min(self.retry_timeout, retry_timeout)
         return one
 
@@ -124,7 +130,30 @@ class ClusterClient:
     @property
     def endpoint(self) -> str:
         """The endpoint in use."""
-        return self.endpoints[self._current]
+        return self._current
+
+    @property
+    def all_endpoints(self) -> list[str]:
+        """The given endpoints, followed by the discovered endpoints."""
+        return [*self.endpoints, *self.discovered]
+
+    def add_address(self, url: str) -> str:
+        """Prepare a URL for ``for_endpoint``, and return its endpoint. Return "" if it is unusable or drops TLS."""
+        try:
+            address = self.access.parse_endpoints([url])[0]
+            if not address.secure and any(self._addresses[each].secure for each in self.endpoints):
+                return ""
+            self._channels.add(address)
+        except (ClusterError, BadCertificate, OSError):
+            return ""
+        return self._addresses.setdefault(address.target, address).target
+
+    def set_discovered(self, urls: Sequence[str]) -> None:
+        found = {endpoint: url for url in urls if (endpoint := self.add_address(url)) not in ("", *self.endpoints)}
+        with self._lock:
+            self.discovered = found
+            if self._current not in self.all_endpoints:
+                self._current = self.endpoints[0]
 
     @property
     def url(self) -> str:
@@ -137,11 +166,13 @@ class ClusterClient:
         """Switch to the next endpoint, unless another thread has already switched away from ``failed``."""
         with self._lock:
             if self.endpoint == failed:
-                self._current = (self._current + 1) % len(self.endpoints)
+                endpoints = self.all_endpoints
+                self._current = endpoints[(endpoints.index(failed) + 1) % len(endpoints)]
 
     def switch_to(self, endpoint: str) -> None:
         with self._lock:
-            self._current = self.endpoints.index(endpoint)
+            if endpoint in self.all_endpoints:
+                self._current = endpoint
 
     def switch_to_leader(self) -> None:
         """Switch to the leader's endpoint if it responds promptly, so that writes do not have to be forwarded."""
@@ -256,17 +287,27 @@ class ClusterClient:
             request = rpc.RangeRequest.FromString(request.SerializeToString())
             request.serializable = True
         if path == RANGE:
-            self._fatal_reads.check(request)
+            self.fatal_reads.check(request, lambda: self._deleted_at_compaction(metadata))
         method = self._channels[endpoint].unary_unary(path)
         try:
             body: bytes = method(request.SerializeToString(), metadata=metadata, timeout=timeout)
         except grpc.RpcError as error:
             if path == RANGE:
-                self._fatal_reads.record(endpoint, request, error)
+                self.fatal_reads.record(endpoint, request, error)
             self.record_failure(endpoint, error)
             raise
         self._responded.set()
+        if path == RANGE:
+            self.fatal_reads.record_success(request)
         return kine.clean_range(body) if path == RANGE and self.is_kine else body
+
+    def _deleted_at_compaction(self, metadata: Metadata) -> list[bytes] | None:
+        """Implement ``fatal_reads.DeletedKeys`` with the first member that responds."""
+        *others, last = (self._parent or self).all_endpoints
+        for endpoint in others:
+            with suppress(grpc.RpcError):
+                return deleted_at_compaction(self._channels[endpoint], metadata)
+        return deleted_at_compaction(self._channels[last], metadata)
 
     def record_failure(self, endpoint: str, error: grpc.RpcError) -> None:
         """Record that a request to ``endpoint`` failed with ``error``.
@@ -365,14 +406,14 @@ class ClusterClient:
     def _is_stale_token(self, error: grpc.RpcError) -> bool:
         return bool(self.access.user) and any(text in error_message(error) for text in STALE_TOKEN_ERRORS)
 
-    def forward(self, path: str, message: bytes, *, logs_in: bool = False) -> Any:
-        """Start forwarding a client's serialized request to the current endpoint, without a timeout.
+    def forward(self, endpoint: str, path: str, message: bytes, *, logs_in: bool = False) -> Any:
+        """Start forwarding a client's serialized request to a verified endpoint, without a timeout.
 
         Return a future that resolves to the serialized response. The request has only the rights of an anonymous
         client, unless ``logs_in`` is true. A login can block.
         """
-        metadata = self.metadata(self.endpoint) if logs_in else WITHOUT_IDENTITY
-        return self._channels[self.endpoint].unary_unary(path).future(message, metadata=metadata)
+        metadata = self.metadata(endpoint) if logs_in else WITHOUT_IDENTITY
+        return self._channels[endpoint].unary_unary(path).future(message, metadata=metadata)
 
     # -- common requests --------------------------------------------------------------------------------------------
 

@@ -20,7 +20,7 @@ ClusterIdentity has three checks:
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from threading import Lock, RLock
@@ -34,6 +34,7 @@ from .client import TXN, ClusterClient
 from .cluster_fingerprint import MAX_CHANGES, ClusterFingerprint, ModRevisions, has_change, read_mod_revision
 from .endpoint_check import EXPIRING_RPCS, READS
 from .errors import ClusterError, ClusterUnavailable, MemberExited, UnverifiedCluster, WrongCluster
+from .member_discovery import MemberDiscovery
 from .track_external_writes import ExternalWrites
 
 CHECK_VALID_SECONDS = 0.2
@@ -87,11 +88,13 @@ class ClusterIdentity:
         self._verified: set[str] = set()
         self._last_check = "", 0.0  # the last endpoint that was checked, and the time of the check
         self._on_external_overwrite: Callable[[bytes, int], None] = lambda _key, _revision: None
+        self._discovery = MemberDiscovery(client)
         self._read(state_file.get(name, {}))
         client.identity = self
 
     def _read(self, record: dict[str, Any]) -> None:
         self.cluster_id = int(record["id"], 16) if record else None
+        self.client.set_discovered(record.get("members", ()))
         self.revision = int(record.get("revision", 0))  # the cluster has reached at least this revision
         self.external_writes = ExternalWrites(record.get("written", 0), map(bytes.fromhex, record.get("strays", ())))
         self.fingerprint = ClusterFingerprint(
@@ -262,9 +265,22 @@ class ClusterIdentity:
         """Check that ``endpoint`` belongs to the expected cluster, by comparing the cluster ID, revision and history.
 
         Raises WrongCluster if the endpoint belongs to a different cluster. Raises UnverifiedCluster if there is too
-        little history to decide.
+        little history to decide. For a discovered endpoint, both cases raise ClusterUnavailable instead.
         """
         self.mark_unverified(endpoint)
+        if endpoint in self.client.endpoints:
+            self._verify(endpoint)
+            return
+        # The user did not choose this endpoint, so another cluster there gets no password and is only an outage. A
+        # cluster without any history cannot be told apart from another one.
+        header = self.client.for_endpoint(endpoint).unauthenticated_header()
+        if header is not None and header.cluster_id == self.cluster_id and self.revision > 1:
+            with suppress(WrongCluster):
+                self._verify(endpoint)
+                return
+        raise ClusterUnavailable(f"cannot reach or recognize the cluster at its advertised address {endpoint}")
+
+    def _verify(self, endpoint: str) -> None:
         cluster, before = self.client.for_endpoint(endpoint), self.revision
         header = self._header(cluster, endpoint)
         if header.revision < before:
@@ -398,6 +414,11 @@ class ClusterIdentity:
         self.update_fingerprint(self.client.for_endpoint(self.client.endpoint))
         self.state_file.save(**self.as_dict())
 
+    def discover_members(self, advertised: Mapping[str, int]) -> None:
+        self._discovery.update(advertised)
+        if list(self.client.discovered.values()) != self.state_file.get(self.name, {}).get("members", []):
+            self.state_file.save(**self.as_dict())
+
     def as_dict(self) -> dict[str, Any]:
         with self._lock:
             if self.cluster_id is None:
@@ -408,6 +429,8 @@ class ClusterIdentity:
                 "strays": [key.hex() for key in list(self.external_writes.keys)],
             }
             known = {"id": f"{self.cluster_id:x}", "revision": self.revision, "changes": changes}
+            if self.client.discovered:
+                known["members"] = list(self.client.discovered.values())
             return {self.name: {**known, **foreign}}
 
     def reset(self) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -48,6 +48,9 @@ class IdentityCheck(Protocol):
 
         If ``endpoint`` is empty, all endpoints are marked.
         """
+
+    def discover_members(self, advertised: Mapping[str, int]) -> None:
+        """Let the client fail over to the URLs that prove to lead to the members with these IDs."""
 
     def txn_guard(self) -> rpc.Compare | None:
         """Return a transaction condition that is true only in the expected cluster.
@@ -103,6 +106,8 @@ class NoIdentityCheck:
 
     def txn_guard(self) -> rpc.Compare | None:
         return None
+
+    def discover_members(self, advertised: Mapping[str, int]) -> None: ...
 
     def record_guard_failure(self) -> None: ...
 

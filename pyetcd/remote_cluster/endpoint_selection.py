@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from typing import TypeAlias
 
@@ -34,7 +35,7 @@ def connect(source: ClusterClient, seconds: float = 15.0, *, without_quorum: boo
     """
     began = time.monotonic()
     while True:
-        probes = probe_endpoints(source)
+        probes = probe_endpoints(source) | _probe_discovered(source)
         waited = time.monotonic() - began
         if choose_endpoint(source, probes, without_quorum=without_quorum and waited >= min(seconds, ELECTION_SECONDS)):
             return
@@ -61,6 +62,16 @@ def probe_endpoints(source: ClusterClient) -> dict[str, ProbeResult]:
         error = _log_in(source, rejected[start:] + rejected[:start])
         probes.update({each: _probe(source, each) if error is None else error for each in rejected})
     return probes
+
+
+def _probe_discovered(source: ClusterClient) -> dict[str, ProbeResult]:
+    """Return the status of the endpoint in use if the client has failed over to a discovered member."""
+    if source.discovered:
+        with suppress(grpc.RpcError, ClusterUnavailable):
+            source.status()  # This request fails over, and verifies the identity of the cluster.
+            if (endpoint := source.endpoint) in source.discovered:
+                return {endpoint: source.status(endpoint)}
+    return {}
 
 
 def _log_in(source: ClusterClient, endpoints: list[str]) -> grpc.RpcError | None:

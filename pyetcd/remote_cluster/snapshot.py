@@ -69,7 +69,7 @@ def stream_snapshot(source: ClusterClient, save: Callable[[Iterator[bytes]], Non
         ClusterError: If the server rejects the request, or if the data does not match the snapshot's SHA-256 checksum.
     """
     problem, before = "", progress.cumulative
-    for _ in source.endpoints:
+    for _ in source.all_endpoints:
         endpoint = source.endpoint
         try:
             save(_chunks(source, endpoint, progress))

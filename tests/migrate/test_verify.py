@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.migrate.compare.diff import Diff, compare_pages
 from pyetcd.migrate.compare.verify import Verification
-from pyetcd.migrate.replication.auth_sync import AuthSync
+from pyetcd.migrate.replication.auth_sync import AuthSync, is_same_auth
 from pyetcd.migrate.replication.lease_sync import LeaseSync
 from pyetcd.migrate.state_file import StateFile
 
@@ -19,6 +19,7 @@ from pyetcd.durable_files import write_atomically
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.pb.mirror_pb2 import MirroredAuth
 from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
@@ -108,3 +109,18 @@ def test_verification_passes_under_load_and_resumes_after_crash(tmp_path: Path) 
     finally:
         mirror.kill()
         source.kill()
+
+
+@pytest.mark.parametrize(
+    ("password", "revision", "is_same"),
+    [
+        (b"$2a$10$" + b"b" * 53, 3, True),
+        (b"$2a$10$" + b"b" * 53, 4, False),
+        (b"$2a$10$" + b"a" * 52 + b"b", 3, False),
+        (b"", 3, False),
+    ],
+)
+def test_password_hashes_may_differ_only_by_their_salt_at_the_same_auth_revision(password, revision, is_same):
+    source = MirroredAuth(revision=3, users=[{"name": b"root", "password": b"$2a$10$" + b"a" * 53}])
+    mirrored = MirroredAuth(revision=revision, users=[{"name": b"root", "password": password}])
+    assert is_same_auth(source, mirrored) == is_same
