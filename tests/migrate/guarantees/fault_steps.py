@@ -41,14 +41,21 @@ class FaultSteps:
         self._resume()
 
     def long_outage(self) -> None:
-        """Stop the migration until the destination has expired the application's leases."""
+        """Stop, kill or disconnect the migration until the destination has expired the application's leases."""
         self.env.catch_up()
-        self.migration.kill()
+        destination = self.env.destination()
+        if end_process := self.random.choice((self.migration.stop, self.migration.kill, None)):
+            end_process()
+        for proxy in destination.proxies:
+            proxy.cut()
         if self.env.plan.upstream:
             self.env.write_for(SHORT_TTL + 1)
-        self.env.destination().expire(self.app.leases)
+        destination.expire(self.app.leases)
         self._work_without_migration()
-        self._resume()
+        for proxy in destination.proxies:
+            proxy.mend()
+        if end_process:
+            self._resume()
 
     def cut_network(self) -> None:
         self.env.under_load(self.env.disconnect)
