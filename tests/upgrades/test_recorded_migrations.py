@@ -1,32 +1,89 @@
 """A migration that an earlier version began can be finished from every phase."""
 
+from itertools import product
+
 import pytest
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import StateRecord
 
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.leases import REVOKE
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.phases import PHASES, expected_value, saved_state, value_at
-from tests.migrate.workload import Client
+from tests.migrate.workload import Client, until
 from tests.servers import Server, command_under_test
+from tests.upgrades.migration_scenarios import (
+    CRASHES,
+    EXPORTS,
+    FAST_ELECTION,
+    contents,
+    export_servers,
+    exporting,
+    replace_and_roll_back,
+)
 from tests.upgrades.record_migrations import MIGRATIONS, extract
+from tests.upstream_tools import require_raft_extension
+
+pytestmark = pytest.mark.all
+LATEST = MIGRATIONS / "7fdb9dd.tar.xz"
+STATES = PHASES | CRASHES
 
 
-@pytest.mark.all
-@pytest.mark.parametrize("phase", PHASES)
-@pytest.mark.parametrize("version", ["9cf9ee7"])
+def succeeds(verb, mirror):
+    result = run_subcommand(verb, mirror.data_dir, check=False)
+    print(result)  # pytest shows the reason if a test fails.
+    return result["exit_status"] == 0
+
+
+@pytest.mark.parametrize(("version", "phase"), [*product(["9cf9ee7"], PHASES), *product(["7fdb9dd"], STATES)])
 def test_migration_of_an_earlier_version_resumes_and_completes(version, phase, tmp_path):
-    extract(MIGRATIONS / f"{version}.tar.xz", phase, tmp_path)
-    source = upstream_server(tmp_path / "source", "--heartbeat-interval=10", "--election-timeout=100")
+    source = upstream_server(tmp_path / "source", *FAST_ELECTION)
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
-    assert saved_state(mirror) == PHASES[phase]
+    extract(MIGRATIONS / f"{version}.tar.xz", phase, tmp_path, SOURCE=source.endpoint)
+    expected = b"new" if phase.startswith(("rollback", "diverged")) else expected_value(phase)
+    assert saved_state(mirror) == STATES[phase]
     assert StateFile(mirror.data_dir).as_dict().keys() <= StateRecord.__annotations__.keys()
     if phase != "done":
         with source, mirror:
-            if phase == "reversing":
-                assert run_subcommand("rollback", mirror.data_dir)["lockstep"]
-            assert run_subcommand("verify", mirror.data_dir)["passed"]
+            if STATES[phase] == "reversing":
+                expected = b"resumed"
+                Client(mirror.endpoint).put(b"key", expected, 7)
+                assert run_subcommand("rollback", mirror.data_dir)["lockstep"] or "diverged" in phase
+            assert until(lambda: succeeds("verify", mirror))  # A diverged mirror copies the source again first.
+            assert contents(source) == {b"key": (expected, 7)}
+            Client(source.endpoint).put(b"unfenced", b"1")
             run_subcommand("cutover", mirror.data_dir)
             run_subcommand("stop", mirror.data_dir, "--complete")
     with Server(command_under_test(), mirror.folder) as server:
-        assert value_at(server) == expected_value(phase)
+        assert value_at(server) == expected
         assert Client(server.endpoint).time_to_live(7).keys == [b"key"]
+
+
+@pytest.mark.parametrize("phase", EXPORTS)
+def test_export_of_an_earlier_version_resumes_and_still_owns_its_keys_and_leases(phase, tmp_path):
+    source, target = export_servers(tmp_path)
+    extract(LATEST, phase, tmp_path)
+    with source, target:
+        here, there = Client(source.endpoint), Client(target.endpoint)
+        here.txn({b"k/new": b"1"}, [b"k/2/0"])
+        # Until its first copy was complete, 7fdb9dd saved nothing by which the target can be recognized.
+        flags = ["--overwrite"] * (phase == "export-copying")
+        with exporting(command_under_test(), phase, source, target, *flags) as process:
+            assert until(lambda: process.poll() is not None or contents(source) == contents(target))
+            assert process.poll() is None
+            if phase == "export-lockstep":
+                assert here.get_all().kvs == there.get_all().kvs
+            here.txn({}, [b"k/0/0"])
+            here.call(REVOKE, rpc.LeaseRevokeRequest(ID=7), rpc.LeaseRevokeResponse)
+            assert until(lambda: contents(source) == contents(target))
+            if phase == "export-prefix":
+                assert there.get_all().kvs[-1].key == b"other"
+            else:
+                assert until(lambda: there.time_to_live(7).TTL == -1)
+
+
+def test_rolling_replacement_continues_from_each_state_file_of_an_earlier_version(tmp_path):
+    require_raft_extension()
+    replace_and_roll_back(
+        command_under_test(), tmp_path, lambda phase, state, values: extract(LATEST, phase, state.parent, **values)
+    )
