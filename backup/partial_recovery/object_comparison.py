@@ -38,7 +38,7 @@ def find_changes(archived: ArchivedObject, current: Object, *, with_status: bool
         keep_assigned_addresses(old["spec"], current)
     ignored: list[tuple[str, ...]] = [] if with_status else [("status",)]
     if kind == CLAIM:
-        ignored.append(("spec", "volumeName"))
+        ignored.append(("spec", "volumeName"))  # VolumeBinding compares this field, which cannot be reverted.
         if "storageClassName" not in old["spec"]:  # Kubernetes or the recovery assigns the class later.
             ignored.append(("spec", "storageClassName"))
     elif kind == ("", "Pod"):

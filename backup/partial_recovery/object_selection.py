@@ -18,6 +18,7 @@ from ..kubernetes.encryption import EncryptionKeys, decrypt
 from ..kubernetes.object_format import is_object
 from ..kubernetes.protobuf_objects import MAGIC, Object, decode_object
 from ..value_format import format_key
+from .claim_users import generated_claims
 from .kind_names import Aliases, aliases_of, names_kind
 from .kubernetes_api import ObjectID
 
@@ -25,6 +26,7 @@ SYSTEM_NAMESPACE = b"/namespaces/kube-system"
 """Every cluster has this key, so it reveals the API server's --etcd-prefix."""
 DEFINITIONS = b"/apiextensions.k8s.io/customresourcedefinitions/"
 VOLUMES = b"/persistentvolumes/"
+CLAIMS = b"/persistentvolumeclaims/"
 NAMESPACES = b"/namespaces/"
 IGNORED = (b"/events/", b"/masterleases/", b"/peerserverleases/", b"/ranges/")
 """Events and the API server's internal records are never recovered."""
@@ -115,7 +117,7 @@ class ObjectSelector:
     def select(self, query: ObjectQuery, discovered: Iterable[tuple[str, Object]] = ()) -> list[ArchivedObject]:
         """Return the objects that match ``query``, together with their dependents (the objects that they own).
 
-        The result also includes any Namespaces, CustomResourceDefinitions and PersistentVolumes that the returned
+        The result also includes any Namespaces, CustomResourceDefinitions, volumes and generated claims that these
         objects need. ``discovered`` is the result of API discovery, which provides plural and short names.
 
         Raises BackupError if ``query`` has a kind and a name, and more than one object matches. Also raises
@@ -202,6 +204,9 @@ class ObjectSelector:
             yield from self._prerequisite(path)
         if dependent.id[:2] == ("v1", "PersistentVolumeClaim"):
             yield from self._prerequisite(VOLUMES + dependent.fields["spec"].get("volumeName", "").encode())
+        for name in generated_claims(dependent.fields):
+            for claim in self._prerequisite(CLAIMS + f"{dependent.id.namespace}/{name}".encode()):
+                yield from (claim, *self._prerequisites(claim))
 
     @cached_property
     def _definition_paths(self) -> dict[tuple[str, str], bytes]:

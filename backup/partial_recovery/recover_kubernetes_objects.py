@@ -14,7 +14,7 @@ next run recognizes the object by that label and completes the second pass.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
@@ -24,12 +24,12 @@ from pyetcd.launch.polling import poll
 from ..errors import BackupError
 from ..kubernetes.protobuf_objects import Object
 from .finish_objects import find_owner, finish_object, owner_id
+from .held_workloads import HeldWorkloads
 from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID, retry_conflicts
 from .kubernetes_manifests import (
     CLAIM,
     CRD,
     NAMESPACE,
-    POLICIES,
     QUOTA,
     SERVICE,
     UNFINISHED,
@@ -44,11 +44,12 @@ from .kubernetes_manifests import (
 )
 from .object_comparison import Changes, find_changes, revert
 from .object_selection import ArchivedObject
+from .orphans import find_orphans
 from .overwrite_object import overwrite_object
 from .results import RecoveryAction as Action
 from .results import RecoveryOutcome, Result
 from .service_addresses import release_rejected_address
-from .volume_binding import VolumeBinding
+from .volume_binding import VolumeBinding, claim_of
 from .workload_state import has_running_deployment, is_past_run, needs_old_revision
 
 OVERWRITTEN = "overwritten"
@@ -65,7 +66,13 @@ class ObjectRecovery:
     """
 
     def __init__(
-        self, api: KubernetesAPI, objects: list[ArchivedObject], *, overwrite: bool = False, dry_run: bool = False
+        self,
+        api: KubernetesAPI,
+        objects: list[ArchivedObject],
+        *,
+        overwrite: bool = False,
+        dry_run: bool = False,
+        unreadable: Iterable[str] = (),
     ) -> None:
         self._api = api
         self._objects = in_creation_order(objects)
@@ -74,8 +81,8 @@ class ObjectRecovery:
         self._overwrite = overwrite
         self._dry_run = dry_run
         self._unfinished: list[ArchivedObject] = []
-        self._missing_policies: dict[str, ObjectID] = {}  # by namespace
-        self._missing_dependents: dict[str, ObjectID] = {}  # by the archived UID of the owner
+        self._held = HeldWorkloads(unreadable)
+        self._orphans: dict[ObjectID, str] = {}
         self._quotas: list[ObjectID] = []  # not yet known to be enforced
         self._quota_deadline = 0.0
         self._new_kinds: set[tuple[str, str]] = set()
@@ -91,16 +98,16 @@ class ObjectRecovery:
           before anything is changed.
         """
         self._check_namespaces()
+        self._orphans = find_orphans(self._api, self._selected)
+        for orphan in self._orphans:
+            del self._selected[orphan.key]
         postponed: dict[ObjectID, ArchivedObject] = {}
         for archived in self._objects:
             try:
                 action, detail = retry_conflicts(partial(self._recover, archived))
             except APIRequestRejected as error:
                 action, detail = Action.FAIL, str(error)
-            if action == Action.FAIL and self._is_missing(archived.id):
-                self._missing_dependents.update((owner["uid"], archived.id) for owner in archived.owners)
-                if group_kind(archived) in POLICIES:
-                    self._missing_policies[archived.id.namespace] = archived.id
+            self._hold_workloads(archived, action)
             if action == Action.FAIL and self._is_generated(archived):
                 # The label on the namespace tells the next run that it may replace the generated account.
                 postponed.pop(ObjectID("v1", "Namespace", "", archived.id.namespace), None)
@@ -130,6 +137,20 @@ class ObjectRecovery:
             )
             yield RecoveryOutcome(Action.FAIL, str(archived.id), detail)
 
+    def _hold_workloads(self, archived: ArchivedObject, action: Action) -> None:
+        kind = group_kind(archived)
+        if action != Action.FAIL:
+            # A deleted claim remains until its Pods have ended, so the archived workload may still have used it.
+            if kind == CLAIM and archived.fields["metadata"].get("deletionTimestamp") and self._is_missing(archived.id):
+                self._held.add_unusable_claim(archived.id)
+        elif kind == VOLUME:
+            self._held.add_unusable_claim(claim_of(archived))
+        elif kind == CLAIM:
+            if not self._volumes.is_intact(archived):
+                self._held.add_missing(archived)
+        elif self._is_missing(archived.id) or self._held.claim_reason(archived):
+            self._held.add_missing(archived)
+
     def _is_missing(self, object_id: ObjectID) -> bool:
         try:
             return self._api.get(object_id) is None
@@ -155,7 +176,7 @@ class ObjectRecovery:
                 )
 
     def _recover(self, archived: ArchivedObject) -> Result:
-        reason = skip_reason(archived, self._selected)
+        reason = self._orphans.get(archived.id) or skip_reason(archived, self._selected)
         if reason and not needs_old_revision(self._api, archived, self._selected):
             return Action.SKIP, reason
         archived = self._in_served_version(archived)
@@ -166,10 +187,23 @@ class ObjectRecovery:
             if error.status == HTTPStatus.FORBIDDEN and is_needed_by_others:
                 return Action.SKIP, "the user in the kubeconfig file may not read this object, so it was not checked"
             raise
-        is_resumed = current is not None and marker_of(current) == archived.uid
-        if group_kind(archived) == VOLUME and archived.is_prerequisite and not is_resumed:
-            return self._volumes.recover_volume(archived, current, self._create)
-        return self._create(archived) if current is None else self._handle_existing(archived, current)
+        if group_kind(archived) == VOLUME and not (current and marker_of(current) == archived.uid):
+            return self._recover_volume(archived, current)
+        if current is None:
+            return self._create(archived)
+        other_volume = self._volumes.check_volume(archived, current) if group_kind(archived) == CLAIM else None
+        if other_volume and other_volume[0] == Action.FAIL:
+            return other_volume
+        return _combine(self._handle_existing(archived, current), other_volume)
+
+    def _recover_volume(self, archived: ArchivedObject, current: Object | None) -> Result:
+        if current is None and not archived.is_prerequisite:
+            return self._create(archived)
+        binding = self._volumes.recover_volume(archived, current, self._create)
+        if current is None or archived.is_prerequisite:
+            return binding
+        compared = self._handle_existing(archived, self._api.get(archived.id) or current)
+        return _combine(binding, compared) if compared[0] == Action.SKIP else _combine(compared, binding)
 
     def _in_served_version(self, archived: ArchivedObject) -> ArchivedObject:
         """Convert an object to a version that the API server serves, if its stored version is not served."""
@@ -202,16 +236,8 @@ class ObjectRecovery:
             )
         if has_running_deployment(self._api, archived, self._selected):
             manifest["spec"]["replicas"] = 0  # The Deployment decides whether this revision runs.
-        if kind in WORKLOADS and (policy := self._missing_policies.get(archived.id.namespace)):
-            return Action.FAIL, (
-                f"the workload was not started, because {policy} is missing; fix that failure and run the command "
-                f"again, or pass --kind {archived.id.kind} to recover the workload alone"
-            )
-        if archived.is_custom and (dependent := self._missing_dependents.get(archived.uid)):
-            return Action.FAIL, (
-                f"the object was not created, because its operator could generate a replacement for {dependent}; fix "
-                "that failure or create that dependent yourself, and run the command again"
-            )
+        if reason := self._held.reason(archived):
+            return Action.FAIL, reason
         notes = [self._volumes.choose_volume(archived, manifest) if kind == CLAIM else ""]
         if lost := ", ".join(f"{each['kind']} {each['name']}" for each in self._lost_owners(archived)):
             notes.append(f"the recovered object omits the ownerReferences to these deleted owners: {lost}")
@@ -291,6 +317,8 @@ class ObjectRecovery:
         paths = ", ".join(".".join(path) for path in list(changes)[:10]) + (" and more" if len(changes) > 10 else "")
         is_written = changes and (is_generated or self._overwrite)
         notes = [paths and f"the object differed in {paths}", _describe_unknown_fields(archived)]
+        if is_written and any(path[0] == "spec" for path in changes) and (held := self._held.claim_reason(archived)):
+            return Action.FAIL, held  # The change could scale up a workload that the user has stopped.
         if is_written:
             marker = archived.uid if is_generated or marker == archived.uid else OVERWRITTEN
             send = partial(overwrite_object, self._api, current, dry_run=self._dry_run)
@@ -336,6 +364,13 @@ class ObjectRecovery:
             if kept != present or _names(archived.owners) - _names(kept) - _names(self._lost_owners(archived)):
                 changes["metadata", "ownerReferences"] = kept  # The second pass adds the missing references.
         return changes
+
+
+def _combine(first: Result, second: Result | None) -> Result:
+    """Merge two results for one object. The first action counts, unless it says that nothing happened."""
+    if second is None:
+        return first
+    return (second if first[0] == Action.UNCHANGED else first)[0], "; ".join(filter(None, (first[1], second[1])))
 
 
 def _names(references: list[Object]) -> set[tuple[str, str]]:

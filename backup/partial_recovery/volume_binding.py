@@ -31,8 +31,7 @@ class VolumeBinding:
         re-created, unless its storage was deleted too. For an existing volume, the UID of the old claim is removed from
         ``claimRef``.
         """
-        claim = archived.fields["spec"].get("claimRef") or {}
-        claim_id = ObjectID("v1", CLAIM[1], claim.get("namespace", ""), claim.get("name", ""))
+        claim_id = claim_of(archived)
         if not is_recovered(claim_id, self._selected):
             return Action.UNCHANGED, ""
         existing = self._api.get(claim_id)  # An earlier run may have created the claim, and failed on the volume.
@@ -57,6 +56,32 @@ class VolumeBinding:
             )
         return Action.REBIND, f"the volume is reserved for {claim_id}"
 
+    def check_volume(self, claim: ArchivedObject, current: Object) -> Result | None:
+        """Return what to report if an existing claim does not have its archived volume."""
+        name, now = claim.fields["spec"].get("volumeName"), current["spec"].get("volumeName")
+        if not name or name == now:
+            return None
+        difference = f"spec.volumeName is {now or 'not set'}, but the claim had volume {name} in the backup"
+        with suppress(APIRequestRejected):  # A volume that the user may not read can still have the data.
+            if self._is_gone(name, self._api.get(ObjectID("v1", VOLUME[1], "", name))):
+                return Action.SKIP, f"{difference}; that volume and its data are gone"
+        return Action.SKIP if claim.is_prerequisite else Action.FAIL, (
+            f"{difference}; to return to that volume, stop the workloads that use the claim, save any newer data, "
+            "delete the claim, and run the command again"
+        )
+
+    def is_intact(self, claim: ArchivedObject) -> bool:
+        """Return whether a claim exists with its archived volume."""
+        with suppress(APIRequestRejected):
+            current = self._api.get(claim.id)
+            if current is not None and not current["metadata"].get("deletionTimestamp"):
+                return self.check_volume(claim, current) is None
+        return False
+
+    def _is_gone(self, name: str, current: Object | None) -> bool:
+        archived = self._selected.get((*VOLUME, "", name))
+        return current is None and (archived is None or _was_deleted_with_claim(archived))
+
     def choose_volume(self, claim: ArchivedObject, manifest: Object) -> str:
         """Remove the volume name from a PersistentVolumeClaim's manifest if the volume's storage no longer exists.
 
@@ -65,13 +90,12 @@ class VolumeBinding:
         name = manifest["spec"].get("volumeName")
         if not name:
             return ""
-        archived = self._selected.get((*VOLUME, "", name))
         try:
             current = self._api.get(ObjectID("v1", VOLUME[1], "", name))
         except APIRequestRejected as error:
             advice = f"cannot check the claim's volume: {error}; run the command as a user who may update that volume"
             raise APIRequestRejected(error.status, advice) from None
-        if current is None and (archived is None or _was_deleted_with_claim(archived)):
+        if self._is_gone(name, current):
             del manifest["spec"]["volumeName"]
             return f"volume {name} and its data are gone, so the claim gets a new, empty volume"
         if current is not None and not _is_usable(current, claim.id):
@@ -85,6 +109,11 @@ class VolumeBinding:
                 if self._api.create(manifest, dry_run=True)["spec"].get("storageClassName"):
                     manifest["spec"]["storageClassName"] = ""
         return f"the claim reuses its original PersistentVolume {name}"
+
+
+def claim_of(volume: ArchivedObject) -> ObjectID:
+    claim = volume.fields["spec"].get("claimRef") or {}
+    return ObjectID("v1", CLAIM[1], claim.get("namespace", ""), claim.get("name", ""))
 
 
 def _was_deleted_with_claim(volume: ArchivedObject) -> bool:

@@ -164,3 +164,26 @@ def test_cutover_succeeds_while_kine_deletes_expired_keys(kine: Kine, tmp_path: 
             assert run_subcommand("verify", mirror.data_dir)["passed"]
         assert run_subcommand("cutover", mirror.data_dir)["revision"] >= last_write
         assert b"/registry/last" in {kv.key for kv in Client(mirror.endpoint).get_all().kvs}
+
+
+def test_compare_finds_the_keys_that_differ_between_kine_and_etcd(kine, source):
+    def compare(*options):
+        command = [*command_under_test(), "migrate", "compare", f"--from={kine.endpoint}", f"--to={source.endpoint}"]
+        done = subprocess.run([*command, *options], capture_output=True, text=True, timeout=120)
+        return done.returncode, done.stdout + done.stderr
+
+    for endpoint, lease in ((kine.endpoint, 3600), (source.endpoint, Client(source.endpoint).grant(3600))):
+        for name in (b"a", b"B", b"a/b", b"a-b", b"a_b", b"ab", *(b"%d" % n for n in range(30))):
+            create(endpoint, b"/registry/app/" + name, lease * (name == b"a"))
+    for prefix, count in (("/registry/app/", 36), ("/registry/app/a", 5)):
+        status, output = compare(f"--prefix={prefix}")
+        assert status == 0 and f"Keys: {count} compared" in output, output
+    status, output = compare()
+    assert status == 1 and "1 missing from the target\n  missing from the target: /registry/health" in output, output
+
+
+def test_backup_from_kine_fails_without_creating_an_archive(tmp_path):
+    with Kine(tmp_path / "kine") as kine:
+        command = [*command_under_test(), "backup", "run", f"--from={kine.endpoint}", str(tmp_path / "archive")]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 1 and "SQL database" in done.stderr and not (tmp_path / "archive").exists()

@@ -115,7 +115,9 @@ def _recover_objects(args: argparse.Namespace) -> int:
         )
 
     def outcomes(api: KubernetesAPI) -> Iterable[RecoveryOutcome]:
-        yield from ObjectRecovery(api, objects, overwrite=args.overwrite, dry_run=args.dry_run).run()
+        yield from ObjectRecovery(
+            api, objects, overwrite=args.overwrite, dry_run=args.dry_run, unreadable=selector.unreadable
+        ).run()
         for key, reason in (selector.unreadable | selector.unchecked).items():
             yield RecoveryOutcome(RecoveryAction.SKIP, key, reason)
 

@@ -109,11 +109,16 @@ def _run_maintenance(
 def _cluster_id(source: ClusterClient, log: PlainLog) -> int:
     """Return the cluster ID, retrying until the cluster responds.
 
-    Raises ClusterError if the cluster rejects the request.
+    Raises ClusterError if the cluster rejects the request or runs kine.
     """
     while True:
         try:
             connect(source)
+            if source.is_kine:
+                raise ClusterError(
+                    f"cannot back up {source.endpoint}, because it runs kine, which does not support snapshots. Back "
+                    "up kine's SQL database instead"
+                )
             return int(source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header.cluster_id)
         except ClusterUnavailable as problem:
             log.warn("cannot reach the cluster yet; retrying", problem=problem)

@@ -223,3 +223,82 @@ def test_overwrite_reverts_a_pod_that_was_resized_in_place(namespace):
     namespace.kubectl("set image pod/a app=new")
     assert namespace.recover(overwrite=True, dry_run=True) == namespace.recover(overwrite=True) == {"Pod": "overwrite"}
     assert not namespace.recover()
+
+
+def add_volume(namespace, name):
+    spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}}
+    name = f"{namespace.name}-{name}"
+    return namespace.create("v1", "PersistentVolume", name, spec=spec | {"storageClassName": namespace.name})
+
+
+def bound_volumes(namespace):
+    claims = namespace.list("persistentvolumeclaims")
+    return [each["spec"]["volumeName"] for each in claims if each["status"]["phase"] == "Bound"]
+
+
+@pytest.fixture
+def volume(namespace):
+    """Return the retained volume of a StatefulSet that was backed up and then deleted with its claim."""
+    found = add_volume(namespace, "data")
+    template = {"metadata": {"name": "data"}, "spec": CLAIM | {"storageClassName": namespace.name}}
+    namespace.create("apps/v1", "StatefulSet", spec=WORKLOAD | {"volumeClaimTemplates": [template]})
+    assert until(lambda: bound_volumes(namespace))
+    namespace.back_up()
+    namespace.kubectl("delete statefulset a --cascade=foreground")
+    namespace.kubectl("delete pvc data-a-0")
+    assert until(lambda: namespace.api.get(found)["status"]["phase"] == "Released")
+    return found
+
+
+@pytest.mark.parametrize("overwrite", [False, True])
+def test_claim_with_another_volume_fails_and_holds_back_its_workload_until_it_is_deleted(namespace, volume, overwrite):
+    empty = add_volume(namespace, "empty")
+    namespace.create("v1", "PersistentVolumeClaim", "data-a-0", spec=CLAIM | {"storageClassName": namespace.name})
+    if overwrite:
+        spec = ObjectSelector(namespace.stored, "", []).select(ObjectQuery(namespace.name))
+        spec = next(each.fields["spec"] for each in spec if each.id.kind == "StatefulSet")
+        namespace.create("apps/v1", "StatefulSet", spec=spec | {"replicas": 0})
+    assert until(lambda: bound_volumes(namespace) == [empty.name])
+    actions = namespace.recover(overwrite=overwrite)
+    assert actions["PersistentVolumeClaim"] == actions["StatefulSet"] == "fail"
+    namespace.kubectl("delete pvc data-a-0")
+    assert "fail" not in namespace.recover(overwrite=overwrite).values()
+    assert until(lambda: bound_volumes(namespace) == [volume.name] and namespace.images())
+
+
+@pytest.mark.parametrize("kind", ["", "sts"])
+def test_workload_is_not_created_if_its_volume_belongs_to_another_claim(namespace, volume, kind):
+    namespace.api.patch(volume, {"spec": {"claimRef": {"name": "other"}}})
+    assert namespace.recover(kind)["StatefulSet"] == "fail"
+    assert not namespace.list("statefulsets", "apis/apps/v1")
+
+
+def test_workload_is_not_created_if_its_archived_claim_is_unreadable(namespace, volume):
+    key = f"/registry/persistentvolumeclaims/{namespace.name}/data-a-0"
+    del namespace.stored[key.encode()]
+    assert namespace.recover(unreadable=[key])["StatefulSet"] == "fail"
+
+
+@pytest.mark.parametrize("kind", ["pv,pvc", "sts"])
+def test_claim_gets_its_retained_volume_with_any_selection(namespace, volume, kind):
+    stored = {key: value for key, value in namespace.stored.items() if namespace.name.encode() in key}
+    objects = ObjectSelector(stored, "/registry", []).select(ObjectQuery("", kind), namespace.api.discover())
+    assert "rebind" in [each.action for each in ObjectRecovery(namespace.api, objects).run()]
+    assert until(lambda: bound_volumes(namespace) == [volume.name])
+
+
+@pytest.mark.parametrize("kind", ["", "cm"])
+def test_dependents_of_a_skipped_pod_are_recovered_only_while_the_pod_exists(namespace, kind):
+    namespace.create("apps/v1", "ReplicaSet", spec=WORKLOAD)
+    assert until(namespace.images)
+    owner = namespace.list("pods")[0] | {"kind": "Pod"}
+    for name in ("lock", "child"):
+        reference = {"apiVersion": "v1", "kind": owner["kind"], **{n: owner["metadata"][n] for n in ("name", "uid")}}
+        created = namespace.create("v1", "ConfigMap", name, {"ownerReferences": [reference]})
+        owner = namespace.api.get(created)
+    namespace.back_up()
+    namespace.kubectl("delete configmap child lock")
+    assert namespace.recover(kind) == {"ConfigMap": "create"}
+    namespace.kubectl("delete replicaset a")
+    assert until(lambda: namespace.api.get(created) is None)
+    assert "ConfigMap" not in namespace.recover(kind)
