@@ -31,7 +31,7 @@ from .compare.verify import Verification
 from .copy.auth import AuthReader
 from .copy.full_resync import FullResync
 from .copy.prepare_data_dir import DataDirPreparer
-from .cutover.coordinator import MAX_LAG, CutoverCoordinator
+from .cutover.coordinator import CutoverCoordinator
 from .cutover.fence_removal import ActiveFence
 from .cutover.operation_mutex import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.options import CutoverOptions
@@ -349,11 +349,12 @@ class Migration:
         ``request`` holds the command's options. If the ``dry_run`` option is set, the method only checks the
         preconditions and returns the results.
         """
-        limits = {name: request[name] for name in ("max_lag", "max_pause") if name in request}
+        names = "max_lag", "max_pause", "accept_renumbering"
+        options = CutoverOptions.from_json({name: request[name] for name in names if name in request})
         self.wait_until_serving()
         if request.get("dry_run"):
-            return self.coordinator.plan_rollback(limits.get("max_lag", MAX_LAG), poll=True)
-        return self.coordinator.rollback(**limits)
+            return self.coordinator.plan_rollback(options, poll=True)
+        return self.coordinator.rollback(options)
 
     def stop(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle ``pyetcd migrate stop``: stop this process and its member, so that the migration can be resumed later.

@@ -2,9 +2,6 @@
 
 pyetcd/server/mirror/migration_interface.py implements these protocols without importing this module. mypy still checks
 that the implementation matches, because the command-line code passes the server's objects to the migration.
-
-``pyetcd migrate export`` replicates between two remote clusters and has no member of its own. The export code
-implements only ``Replica`` and ``ReplicationSource``.
 """
 
 from __future__ import annotations
@@ -19,16 +16,12 @@ from pyetcd.pb import rpc_pb2 as rpc
 from .replication.write_forwarding import WriteForwarder
 
 
-class Replica(Protocol):
-    """The interface of a replication destination, which is a pyetcd member or the target cluster of an export."""
+class TransactionSink(Protocol):
+    """The interface of a member or a queue that receives the transactions of a watch."""
 
     @property
     def revision(self) -> int:
         """The last revision that is completely applied and on disk."""
-
-    @property
-    def compact_revision(self) -> int:
-        """The compact revision, or -1 if there has been no compaction."""
 
     def apply_changes(self, requests: Sequence[bytes]) -> list[str]:
         """Apply changes from the source cluster in order.
@@ -38,6 +31,14 @@ class Replica(Protocol):
         After each change, the replica checks that the key has the same state as in the source cluster. Return the keys
         that differ, in hex. A nonempty list means that this replica has diverged from the source cluster.
         """
+
+
+class Replica(TransactionSink, Protocol):
+    """The interface of a copy that has the same history as its source."""
+
+    @property
+    def compact_revision(self) -> int:
+        """The compact revision, or -1 if there has been no compaction."""
 
     def compact(self, revision: int) -> None:
         """Compact this replica at ``revision``, to match a compaction in the source cluster."""
@@ -50,25 +51,7 @@ class Replica(Protocol):
         """
 
 
-class ReplicationSource(Protocol):
-    """The interface of a member or cluster whose data is replicated to another cluster."""
-
-    @property
-    def revision(self) -> int:
-        """The latest revision of the data that is being replicated."""
-
-    def range(self, request: rpc.RangeRequest) -> bytes:
-        """Execute a Range request, and return the serialized RangeResponse without its header.
-
-        If the requested revision has been compacted, the error depends on the implementation. A local pyetcd member
-        raises Compacted, and a remote cluster raises grpc.RpcError.
-        """
-
-    def leases(self) -> dict[int, int]:
-        """Return the granted TTL of each lease, by ID."""
-
-
-class MirrorMember(Replica, ReplicationSource, Protocol):
+class MirrorMember(Replica, Protocol):
     """The interface through which a migration controls a running pyetcd member and blocks client writes to it.
 
     All methods are synchronous and thread-safe. They raise EtcdError if the member reports an error, and TimeoutError
@@ -78,6 +61,12 @@ class MirrorMember(Replica, ReplicationSource, Protocol):
     @property
     def lease_count(self) -> int:
         """The number of leases that exist now."""
+
+    def range(self, request: rpc.RangeRequest) -> bytes:
+        """Execute a Range request, and return the serialized RangeResponse without its header. Raises Compacted."""
+
+    def leases(self) -> dict[int, int]:
+        """Return the granted TTL of each lease, by ID."""
 
     def page_limit(self, key: bytes, max_keys: int, max_bytes: int) -> int:
         """Return how many current keys, beginning at ``key``, can be read within both limits."""
@@ -105,6 +94,9 @@ class MirrorMember(Replica, ReplicationSource, Protocol):
 
         An empty ``reason`` ends the suspension, and so does ``accept_writes``. The event loop may call this method.
         """
+
+    def stop_reads(self, reason: str) -> None:
+        """End all watches, and reject reads with the message ``reason`` until a restart or ``accept_writes``."""
 
     def set_write_policy(self, policy: str) -> None:
         """Set how the member handles client writes.

@@ -66,6 +66,15 @@ class Membership(TypedDict):
     members: list[SourceMember]
 
 
+class DestinationRecord(TypedDict, total=False):
+    """What the engine knows about the cluster to which it writes."""
+
+    written: int  # The destination's revision up to which every change is explained.
+    strays: list[str]  # The keys, in hex, that other clients have changed.
+    leases: list[int]  # The leases that the engine owns.
+    inherited: int  # The origin's revision when both sides were last handed over. Older keys need no higher revision.
+
+
 class StateRecord(TypedDict, total=False):
     """The entries of state.json. Saving None deletes an entry.
 
@@ -110,6 +119,7 @@ class StateRecord(TypedDict, total=False):
     lockstep: bool | None  # Whether both clusters have the same revision numbers.
     foreign_writes: int | None  # The number of writes that clients sent directly to the old cluster.
     unmended: bool | None  # Whether all keys must be compared before replication continues.
+    destination: DestinationRecord | None
     position: int | None  # The last exported revision.
     prefix_hex: str | None  # The --prefix of an export.
     target: dict[str, Any] | None  # The identity of an export's target.
@@ -119,6 +129,6 @@ StateKey = Literal[
     "state", "failure", "once", "ports", "quota", "warnings", "home", "source", "endpoint", "cluster", "membership",
     "is_etcd", "is_kine", "base", "next_ready", "moved_in", "recopies", "synced_at", "suspended", "claim", "fence",
     "closed", "left_fence", "cutover", "rollback", "reverse_at", "lockstep", "foreign_writes", "unmended", "position",
-    "prefix_hex", "target", "source_tls",
+    "prefix_hex", "target", "source_tls", "destination",
 ]  # fmt: skip
 """The keys of StateRecord, which a type checker cannot derive."""

@@ -52,7 +52,7 @@ def _replication_fields(replication: Replication, state: State) -> Iterator[tupl
         yield "transactions", lag.transactions
         yield "synced_at", max(replication.health.synced_at, replication.state_file.get("synced_at", 0.0)) or None
     yield "leases", replication.member.lease_count
-    yield "reverse", reverse.status() if reverse is not None and state is State.REVERSING else None
+    yield "reverse", reverse.status(reverse.lag) if reverse is not None and state is State.REVERSING else None
 
 
 def summarize_data(member: MirrorMember) -> dict[str, Any]:

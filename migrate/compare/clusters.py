@@ -65,7 +65,7 @@ def compare_keys(
         if end != b"\0" and start >= end:
             continue
         sides = _read(source, start, end, source_revision, set_total), _read(target, start, end, target_revision)
-        for key, left, right in _pair_by_key(*sides):
+        for key, left, right in pair_by_key(*sides):
             if left is None or right is None or not _is_same(left, right, with_revisions, has_lease_ids):
                 diff.add_difference(key, left, right, max_samples)
             if seen_leases is not None:
@@ -88,7 +88,7 @@ def _read(
         yield from page.kvs
 
 
-def _pair_by_key(
+def pair_by_key(
     lefts: Iterator[kv.KeyValue], rights: Iterator[kv.KeyValue]
 ) -> Iterator[tuple[bytes, kv.KeyValue | None, kv.KeyValue | None]]:
     """Join two sorted sequences. A side that lacks a key contributes None."""

@@ -192,7 +192,9 @@ class DataDirPreparer:
         )
         if self.state_file.state is State.REVERSING:
             self.identity.adopt_or_verify()
-            self.state_file.save(lockstep=False, unmended=True, **replaced)
+            self.state_file.save(
+                lockstep=False, unmended=True, destination={"written": self.identity.revision}, **replaced
+            )
             return
         if self.state_file.state is State.CUTTING_OVER:
             self.state_file.enter_state(State.FOLLOWING)

@@ -19,6 +19,7 @@ from ..preflight.detect_source_clients import observe_usage
 from ..preflight.facts import ClusterFacts
 from ..preflight.source_checks import KINE_WARNING
 from ..replication_direction import Replication
+from ..reverse.handover import Review, require_accepted, review_switch, settle
 from ..state_file import StateFile
 from ..states import State
 from .cutover import Cutover
@@ -43,7 +44,6 @@ from .rollback import Rollback
 
 SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear
 POLL_SECONDS = 0.1
-MAX_LAG = 1000  # revisions
 
 
 class CutoverCoordinator:
@@ -121,15 +121,23 @@ class CutoverCoordinator:
             else {**plan, **current_loss(self.replication, options.bump_revision)}
         )
 
-    def plan_rollback(self, max_lag: int = MAX_LAG, *, poll: bool = False) -> dict[str, Any]:
+    def plan_rollback(self, options: CutoverOptions, *, poll: bool = False) -> dict[str, Any]:
         """Check whether a rollback is possible, without starting the rollback.
 
         Return the rollback's preconditions, and a message for each unmet precondition. If ``poll`` is true, the method
         first queries the health of the old cluster and the new member.
         """
         if poll:
-            self._wait_for_conditions(partial(self._rollback_conditions, max_lag))
-        return conditions_as_json(self._rollback_conditions(max_lag))
+            self._wait_for_conditions(partial(self._rollback_conditions, options.max_lag))
+        conditions = self._rollback_conditions(options.max_lag)
+        review = self._review() if poll and all(each.met for each in conditions) else Review([], [])
+        conditions += [Precondition(False, text) for text in review.blockers(options.accept_renumbering)]
+        return {**conditions_as_json(conditions), "warnings": review.notices(options.accept_renumbering)}
+
+    def _review(self) -> Review:
+        assert self.replication is not None and self.replication.reverse is not None
+        settle(self.replication.reverse, self._lock.raise_if_shutting_down)
+        return review_switch(self.replication.reverse.destination, may_compact=True)
 
     def _cutover_conditions(self, options: CutoverOptions) -> list[Precondition]:
         return cutover_preconditions(self._state_file.state, self.replication, self.verification, options)
@@ -223,7 +231,7 @@ class CutoverCoordinator:
         wanted = options.fence, options.command, options.undo
         return make_fence(self._fence.source, self._state_file, *wanted, forwarder, self._lock.shutdown)
 
-    def rollback(self, max_lag: int = MAX_LAG, max_pause: float = 10.0) -> dict[str, Any]:
+    def rollback(self, options: CutoverOptions) -> dict[str, Any]:
         """Roll back the migration so that the old cluster takes over again, and return a report of the rollback.
 
         Raises MigrateError in these cases:
@@ -232,12 +240,13 @@ class CutoverCoordinator:
         - The previous cutover or rollback has not finished, or the process is shutting down.
         - A step of the rollback fails. The old cluster then does not take over from this member.
         """
-        conditions = partial(self._rollback_conditions, max_lag)
+        conditions = partial(self._rollback_conditions, options.max_lag)
         self._wait_for_conditions(conditions)
         with self._lock.operation():
             require_all(conditions())
             assert self.replication is not None and self.replication.reverse is not None
-            return Rollback(self.replication, self.replication.reverse, max_lag, max_pause).run()
+            require_accepted(self._review(), options.accept_renumbering)
+            return Rollback(self.replication, self.replication.reverse, options).run()
 
     def complete(self, unfence: bool) -> dict[str, Any]:
         """Complete the migration by stopping replication to the old cluster, and return a report for the user.

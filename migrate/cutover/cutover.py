@@ -192,6 +192,8 @@ class Cutover:
             cutover={**report, "at": time.time()},
             reverse_at=last,
             lockstep=True,
+            unmended=None,
+            destination={"written": last, "leases": list(remaining)},
             closed=None,
             suspended=None,
         )

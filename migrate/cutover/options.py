@@ -20,6 +20,7 @@ class CutoverOptions:
     max_lag_seconds: float = 5.0
     verify_age: float = 3600.0
     max_pause: float = 10.0
+    accept_renumbering: bool = False
     assume_source_lost: bool = False  # This option and the next apply only to a forced cutover.
     bump_revision: int = 0
 

@@ -14,15 +14,21 @@ from pyetcd.remote_cluster.recent_errors import describe_error
 from ..compare.hashes import compare_hashes
 from ..errors import MigrateError
 from ..replication_direction import Replication
+from ..reverse.handover import hand_over, require_accepted, review_switch
 from ..reverse.reverse_replication import ReverseReplicator
 from ..states import State
 from .cutover import HASH_SECONDS, describe_different_hashes, pause_exceeded
+from .options import CutoverOptions
 
 POLL_SECONDS = 0.005
 ACCEPTABLE_LAG = 20  # an acceptable lag in revisions, which takes the old cluster a few syncs
 MEASURE_SECONDS = 0.25
 MAX_THROTTLE_SECONDS = 10.0
 MIN_WRITE_RATE = 10.0  # minimum throttled rate, in writes per second
+OUTDATED = (
+    "the mirror does not serve reads while it copies the source again after a rollback; try again, or connect to the "
+    "source"
+)
 
 
 class Rollback:
@@ -30,17 +36,16 @@ class Rollback:
 
     Args:
         reverse: The replicator that copies the new member's writes to the old cluster. It must be running.
-        max_lag: The largest allowed lag of the old cluster, in revisions.
-        max_pause: The longest time for which client writes may be blocked, in seconds.
     """
 
-    def __init__(self, replication: Replication, reverse: ReverseReplicator, max_lag: int, max_pause: float) -> None:
+    def __init__(self, replication: Replication, reverse: ReverseReplicator, options: CutoverOptions) -> None:
         self.replication = replication
         self.reverse = reverse
         self.member = replication.member
         self.state_file = replication.state_file
-        self.max_lag = max_lag
-        self.max_pause = max_pause
+        self.max_lag = options.max_lag
+        self.max_pause = options.max_pause
+        self.accept_renumbering = options.accept_renumbering
 
     def run(self) -> dict[str, Any]:
         """Switch back from the new pyetcd member to the old cluster, and return a report for the user.
@@ -68,6 +73,8 @@ class Rollback:
                 f"the rollback failed and was undone after {self._pause_ms()} ms, so writes still go to this pyetcd "
                 f"member: {describe_error(error)}"
             ) from error
+        if not self.reverse.lockstep:
+            self.member.stop_reads(OUTDATED)
         self.replication.fence.try_remove()
         report["pause_ms"] = self._pause_ms()
         self.replication.log.info("mirror: rollback finished; the old cluster accepts writes again", **report)
@@ -122,20 +129,20 @@ class Rollback:
         return {**hashes, "seconds": round(time.monotonic() - began, 3), "taken": "before the fence"}
 
     def _compare_hashes(self, revision: int) -> dict[str, Any]:
-        self.reverse.sync_compaction()
+        self.reverse.destination.sync_compaction()
         hashes = compare_hashes(self.replication.source, self.member, revision)
         if hashes["equal"] is False:
             raise MigrateError(describe_different_hashes(revision))
         return hashes
 
     def _catch_up_and_commit(self, last: int, early_hashes: dict[str, Any]) -> dict[str, Any]:
-        while self.reverse.position < last:
-            if time.monotonic() - self._began > self.max_pause:
-                raise pause_exceeded(self.max_pause, self.reverse.stall_reason)
-            self._wait()
-        self.reverse.stop()
-        self.reverse.leases.ensure_all_granted()  # a lease may not have any keys yet
+        self.reverse.catch_up(last, self._check_deadline)
+        hand_over(self.reverse, self._check_deadline, may_compact=True)
+        review = review_switch(self.reverse.destination, may_compact=True)
+        require_accepted(review, self.accept_renumbering)  # A lock may have become contended since the last review.
         report: dict[str, Any] = {"revision": last, "lockstep": self.reverse.lockstep}
+        if warnings := review.notices(self.accept_renumbering):
+            report["warnings"] = warnings
         if self.reverse.lockstep:  # every transaction since the early hash got the same revision on both sides
             slow = early_hashes.get("seconds", 0.0) > HASH_SECONDS
             report["hash"] = early_hashes if slow else self._compare_hashes(last)
@@ -164,6 +171,11 @@ class Rollback:
             replication.replicator.resync.begin(
                 MigrateError("the revision numbers of the two clusters diverged after the cutover")
             )
+
+    def _check_deadline(self) -> None:
+        if time.monotonic() - self._began > self.max_pause:
+            raise pause_exceeded(self.max_pause, self.reverse.stall_reason)
+        self.replication.lock.raise_if_shutting_down()
 
     def _pause_ms(self) -> int:
         return round((time.monotonic() - self._began) * 1000)

@@ -21,12 +21,18 @@ def sync_compaction(source: ClusterClient, replica: Replica) -> None:
     low, high = max(replica.compact_revision, 1), replica.revision
     if low >= high or not is_revision_compacted(source, low):
         return
+    high = first_readable_revision(source, low, high)
+    if high > replica.compact_revision and not is_revision_compacted(source, high):
+        source.identity.check_still_same()  # check that the responses came from the source
+        replica.compact(high)
+
+
+def first_readable_revision(source: ClusterClient, low: int, high: int) -> int:
+    """Return the cluster's compact revision if it lies between ``low`` and ``high``, and otherwise the nearer bound."""
     while low < high:  # binary search for the first revision that is not compacted
         middle = (low + high) // 2
         if is_revision_compacted(source, middle):
             low = middle + 1
         else:
             high = middle
-    if high > replica.compact_revision and not is_revision_compacted(source, high):
-        source.identity.check_still_same()  # check that the responses came from the source
-        replica.compact(high)
+    return high

@@ -17,7 +17,7 @@ from pyetcd.remote_cluster.client import WATCH, ClusterClient, error_message
 from pyetcd.remote_cluster.errors import ClusterUnavailable, Diverged
 from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler, check_readable, raise_if_ended
 
-from ..mirror_interface import Replica
+from ..mirror_interface import TransactionSink
 from .lag import LagTracker
 from .lease_sync import LeaseSync
 
@@ -33,14 +33,14 @@ class ReplicationSession:
     """Replicates transactions from the source cluster through one watch, until the watch is stopped or fails.
 
     The watch uses a single endpoint. The session applies the transactions to ``replica``. In a migration, the replica
-    is the new pyetcd member. In ``pyetcd migrate export``, the replica is the target cluster.
+    is the new pyetcd member. In ``pyetcd migrate export``, the replica is a queue for the target.
 
     If a key's lease does not exist on the replica, the session first copies that lease through the ``leases`` object.
     Pass ``leases=None`` if the replica creates missing leases itself.
     """
 
     def __init__(
-        self, source: ClusterClient, replica: Replica, leases: LeaseSync | None, lag: LagTracker, gapless: bool
+        self, source: ClusterClient, replica: TransactionSink, leases: LeaseSync | None, lag: LagTracker, gapless: bool
     ) -> None:
         self.source = source
         self.replica = replica

@@ -1,81 +1,145 @@
-"""Make the old cluster match this member by comparing all keys, when incremental replication cannot continue."""
+"""Make the destination's keys match the origin's keys, when replicating transactions is not enough."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Iterable
+from itertools import zip_longest
+from typing import NamedTuple
 
+from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.pages import FIRST_PAGE_KEYS, read_pages
 
-from ..mirror_interface import ReplicationSource
-from .leases import LeaseReplicator
-from .target_writer import write
+from .cluster_relation import Pair
+from .lock_queues import group_queues, is_candidate, parent
+from .operations import MAX_BYTES, delete, put
+from .ownership import MAX_FOREIGN_KEYS
+from .target_writer import TargetWriter
 
-
-def reconcile(
-    cluster: ClusterClient,
-    original: ReplicationSource,
-    leases: LeaseReplicator,
-    should_keep: Callable[[Any, bool], bool],
-    key_range: tuple[bytes, bytes] = (b"\0", b"\0"),
-) -> int:
-    """Make the keys of ``cluster`` match the keys of ``original``, by writing only the differences.
-
-    Args:
-        cluster: The cluster to update, which is the old cluster after a cutover or the target of an export.
-        original: The member or cluster that has the correct data.
-        leases: The object that grants missing leases in ``cluster``.
-        should_keep: A callback that can protect a key in ``cluster`` from being overwritten or deleted, by returning
-            True. The callback receives the KeyValue, and a flag that is true if ``original`` does not have the key.
-        key_range: The start and the end of the keys to compare. The default is all keys.
-
-    Returns:
-        The revision at which ``original`` was read.
-
-    Raises:
-        ClusterUnavailable: If a cluster does not respond.
-        grpc.RpcError: If a remote cluster rejects a request, for example because the revision has been compacted.
-        Compacted: If ``original`` is a local pyetcd member and compacts the revision that is being read.
-    """
-    revision = original.revision
-    start, range_end = key_range
-
-    def read_original(request: rpc.RangeRequest) -> rpc.RangeResponse:
-        return rpc.RangeResponse.FromString(original.range(request))
-
-    for local in read_pages(read_original, start, range_end, revision=lambda: revision):
-        end, expected = local.kvs[-1].key + b"\0" if local.more else range_end, list(local.kvs)
-        for remote in read_pages(cluster.range, start, end, max(len(expected), FIRST_PAGE_KEYS)):
-            covered = sum(kv.key <= remote.kvs[-1].key for kv in expected) if remote.more else len(expected)
-            write(cluster, _differences(remote.kvs, expected[:covered], leases, should_keep))
-            del expected[:covered]
-        start = end
-    return revision
+STEP_KEYS = 1000
 
 
-def _differences(
-    actual_kvs: Any, expected_kvs: Any, leases: LeaseReplicator, should_keep: Callable[[Any, bool], bool]
-) -> list[rpc.RequestOp]:
-    """Return the puts and deletes that bring one key range of the destination cluster up to date.
+class Queued(NamedTuple):
+    """The create revisions of a key whose order matters. ``actual`` is 0 if the key must be created."""
+
+    wanted: int
+    actual: int
+
+
+class Reconciliation:
+    """Writes the differences of one comparison.
 
     Args:
-        actual_kvs: The KeyValues that the destination has in the range.
-        expected_kvs: The KeyValues that the destination should have in the range.
-        leases: The destination's lease manager. If an expected key uses a lease that the destination lacks, the
-            function grants that lease.
-        should_keep: A callback that returns True for a destination key that must stay unchanged.
+        read: Returns a key of the origin at the revision of the comparison.
+        should_keep: Returns whether a key that differs must stay as it is.
+        is_too_low: Takes a revision of the origin and the corresponding revision of the destination, and returns
+            whether the key must be written again to get a higher number.
+        on_progress: Is called between writes with the numbers of bytes and keys since the last call.
+
+    Attributes:
+        candidates: The origin's create revision of each candidate of a lock or an election.
+        kept: The keys for which ``should_keep`` was true, up to just above MAX_FOREIGN_KEYS.
     """
-    wanted = {kv.key: (kv.value, kv.lease) for kv in expected_kvs}
-    leases.ensure_granted({lease for _, lease in wanted.values() if lease})
-    operations = []
-    for kv in actual_kvs:
-        expected = wanted.get(kv.key)
-        if expected == (kv.value, kv.lease) or should_keep(kv, expected is None):
-            wanted.pop(kv.key, None)
-        elif expected is None:
-            operations.append(rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=kv.key)))
-    for key, (value, lease) in wanted.items():
-        operations.append(rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value, lease=lease)))
-    return operations
+
+    def __init__(
+        self,
+        writer: TargetWriter,
+        read: Callable[[bytes], kvpb.KeyValue | None],
+        should_keep: Callable[[Pair], bool],
+        is_too_low: Callable[[int, int], bool],
+        on_progress: Callable[[int, int], object],
+    ) -> None:
+        self.candidates: dict[bytes, int] = {}
+        self.kept: set[bytes] = set()
+        self._writer = writer
+        self._read = read
+        self._should_keep = should_keep
+        self._is_too_low = is_too_low
+        self._on_progress = on_progress
+        self._queued: dict[bytes, Queued] = {}
+        self._sessions: set[tuple[bytes, int]] = set()
+        self._deletes: list[rpc.RequestOp] = []
+        self._puts: list[rpc.RequestOp] = []
+        self._bytes = self._keys = 0
+
+    def run(self, pairs: Iterable[Pair]) -> None:
+        for pair in pairs:
+            self._compare(pair)
+            self._count(len(pair[0]) if pair[1] is None else pair[1].ByteSize())
+        self._flush()
+        self._create_in_order()
+
+    def _compare(self, pair: Pair) -> None:
+        key, wanted, actual = pair
+        is_ordered = wanted is not None and wanted.lease != 0 and self._note_leased(wanted)
+        is_equal = _contents(wanted) == _contents(actual)
+        if is_equal:
+            self._writer.ownership.disown([key])
+        elif self._should_keep(pair):
+            if len(self.kept) <= MAX_FOREIGN_KEYS:
+                self.kept.add(key)
+            return
+        if actual is not None and (wanted is None or self._is_too_low(wanted.create_revision, actual.create_revision)):
+            self._deletes.append(delete(key))
+            actual = None
+        if wanted is None:
+            return
+        if is_ordered:
+            self._queued[key] = Queued(wanted.create_revision, 0 if actual is None else actual.create_revision)
+        if actual is None:
+            is_due = not is_ordered
+        else:
+            is_due = not is_equal or self._is_too_low(wanted.mod_revision, actual.mod_revision)
+        if is_due:
+            self._puts.append(put(key, wanted.value, wanted.lease))
+
+    def _note_leased(self, kv: kvpb.KeyValue) -> bool:
+        """Return whether the key's creation order must be kept.
+
+        A custom lock can use any names, but it has one key for each session. Ordering the other keys of a lease, such
+        as Kubernetes Events, would only cost one transaction each.
+        """
+        session = parent(kv.key), kv.lease
+        is_first = session not in self._sessions
+        self._sessions.add(session)
+        self._writer.leases.owned.add(kv.lease)
+        if is_candidate(kv):
+            self.candidates[kv.key] = kv.create_revision
+        return is_first or kv.key in self.candidates
+
+    def _create_in_order(self) -> None:
+        tails = [self._out_of_order(queue) for queue in group_queues(self._queued)]
+        for key in (key for tail in tails for key in reversed(tail) if self._queued[key].actual):
+            self._deletes.append(delete(key))
+            self._count(len(key))
+        for keys in zip_longest(*tails):  # Different queues can share a revision.
+            for kv in filter(None, map(self._read, filter(None, keys))):
+                self._puts.append(put(kv.key, kv.value, kv.lease))
+                self._count(kv.ByteSize())
+            self._flush()
+
+    def _out_of_order(self, queue: list[bytes]) -> list[bytes]:
+        """Return a queue in the origin's order, beginning at the first key that is missing or misplaced."""
+        queue.sort(key=self._queued.__getitem__)
+        previous = Queued(0, 0)
+        for index, key in enumerate(queue):
+            current = self._queued[key]
+            if not current.actual or (current.actual <= previous.actual and current.wanted > previous.wanted):
+                return queue[index:]
+            previous = current
+        return []
+
+    def _count(self, size: int) -> None:
+        self._bytes += size
+        self._keys += 1
+        if self._bytes >= MAX_BYTES or self._keys >= STEP_KEYS:
+            self._flush()
+
+    def _flush(self) -> None:
+        self._writer.write(self._deletes)
+        self._writer.write(self._puts)
+        self._on_progress(self._bytes, self._keys)
+        self._deletes, self._puts, self._bytes, self._keys = [], [], 0, 0
+
+
+def _contents(kv: kvpb.KeyValue | None) -> tuple[bytes, int] | None:
+    return None if kv is None else (kv.value, kv.lease)

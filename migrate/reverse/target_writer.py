@@ -1,135 +1,160 @@
-"""Write changes to another cluster through its client API.
+"""Send every write of keys to the destination.
 
-The writes stay within that cluster's request limits, and no change is applied twice.
+Each transaction has a condition that prevents a write to the wrong cluster. The condition uses a key that was seen
+earlier in the intended cluster, and checks that the key's mod revision has not changed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from typing import Any, TypeVar
 
 import grpc
-from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, error_message
+from pyetcd.remote_cluster.cluster_fingerprint import MAX_CHANGES
 from pyetcd.remote_cluster.errors import UnexpectedWrite, WriteOutcomeUnknown
 
+from ..compare.diff import format_key
+from ..errors import MigrateError
 from .leases import LeaseReplicator
+from .operations import is_put, nest, operation_key
+from .ownership import Ownership
 
-MAX_OPS = 128  # --max-txn-ops of the other cluster
-MAX_BYTES = 1 << 20
+T = TypeVar("T")
+PUT = "/etcdserverpb.KV/Put"
 RESPONSE_TIMEOUT_SECONDS = 5.0
 IN_DOUBT_SECONDS = 8.0  # etcd abandons a request after 5 s plus two election timeouts
-Changes = Sequence[tuple[bool, bytes]]
-"""The changes of one transaction: (deleted, KeyValue)."""
+LIMIT_ERRORS = ("request is too large", "too many operations", "larger than max")
+Guards = list[rpc.Compare]
+"""The comparisons that must hold for a transaction to be applied."""
 
 
-def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
-    """Apply ``operations`` to ``cluster`` in one or more transactions, and return the resulting revision.
+class TooLarge(MigrateError):
+    """The destination has rejected a request because of its size or its number of operations."""
 
-    If possible, each transaction has a condition that prevents a write to the wrong cluster. The condition uses a key
-    that was seen earlier in the intended cluster, and checks that the key's mod revision has not changed.
 
-    Raises:
-        UnexpectedWrite: If that condition is false, for example because another client has modified the key. The failed
-            transaction wrote nothing.
-        WriteOutcomeUnknown: If a transaction got no response, so its outcome is unknown. Wait IN_DOUBT_SECONDS before a
-            retry. Until then, etcd could still apply the unanswered transaction and overwrite a later write.
+class TargetWriter:
+    """Writes to ``cluster``, grants the leases that the writes need, and reports each write to ``ownership``.
+
+    The methods raise WriteOutcomeUnknown if a request gets no response. Wait IN_DOUBT_SECONDS before a retry. Until
+    then, etcd could still apply the unanswered request and overwrite a later write.
     """
-    revision = 0
-    for part in split_operations(operations):
-        request = rpc.TxnRequest(compare=identity_guards(cluster), success=part)
+
+    def __init__(self, cluster: ClusterClient, leases: LeaseReplicator, ownership: Ownership) -> None:
+        self.cluster = cluster
+        self.leases = leases
+        self.ownership = ownership
+
+    def identity_guards(self) -> Guards:
+        condition = self.cluster.identity.txn_guard()
+        if condition is not None and condition.range_end:  # No key is known, but a new verification may find one.
+            self.cluster.identity.check_still_same()
+            condition = self.cluster.identity.txn_guard()
+        return [condition] if condition is not None else []
+
+    def write(self, operations: list[rpc.RequestOp]) -> None:
+        """Apply ``operations`` in as few transactions as the cluster allows, even if other clients are writing."""
+        if not operations:
+            return
         try:
-            response = cluster.call_once(TXN, request, rpc.TxnResponse.FromString, timeout=RESPONSE_TIMEOUT_SECONDS)
-        except grpc.RpcError as error:
-            if error.code() in RETRYABLE_CODES:
-                raise WriteOutcomeUnknown(error_message(error)) from None
-            raise
+            for _ in range(MAX_CHANGES):  # Each failure verifies the cluster again, and selects another guard.
+                with suppress(UnexpectedWrite):
+                    self.write_atomically(operations)
+                    return
+            self.write_atomically(operations)
+        except TooLarge as error:
+            if len(operations) == 1:
+                raise TooLarge(
+                    f"{self.cluster.endpoint} rejects the key {format_key(operation_key(operations[0]))}, which needs "
+                    f"{operations[0].ByteSize()} bytes ({error}). Raise --max-request-bytes on that cluster"
+                ) from None
+            self.write(operations[: len(operations) // 2])
+            self.write(operations[len(operations) // 2 :])
+
+    def write_atomically(
+        self,
+        operations: list[rpc.RequestOp],
+        guards: Sequence[rpc.Compare] = (),
+        sent_as: list[rpc.RequestOp] | None = None,
+    ) -> int:
+        """Apply ``operations`` in one revision, and return that revision, or 0 if they changed nothing.
+
+        ``sent_as`` is a shorter list with the same effect. Raises TooLarge, or UnexpectedWrite if a guard fails.
+        """
+        self.announce(operations)
+        request = rpc.TxnRequest(compare=[*self.identity_guards(), *guards], success=nest(sent_as or operations))
+        try:
+            response = self.send(TXN, request, rpc.TxnResponse.FromString)
+        except TooLarge:
+            if len(operations) > 1 or not is_put(operations[0]):
+                raise
+            # A value just below the limit leaves no room for guards. The client checks the identity before a put.
+            header = self.send(PUT, operations[0].request_put, rpc.PutResponse.FromString).header
+            return self.record(operations, header.revision)
         if not response.succeeded:
-            cluster.identity.record_guard_failure()
+            self.cluster.identity.record_guard_failure()
             raise UnexpectedWrite(
-                f"the data at {cluster.endpoint} changed unexpectedly; another client is writing to that cluster"
+                f"the data at {self.cluster.endpoint} changed unexpectedly; another client is writing to that cluster"
             )
-        revision = response.header.revision
-        cluster.identity.record_write(part, revision)
-    return revision
+        return self._record_response(operations, response)
+
+    def write_pipelined(self, transactions: Sequence[tuple[list[rpc.RequestOp], Guards]]) -> Iterator[int]:
+        """Send transactions concurrently, and yield their revisions up to the first one that was not applied.
+
+        If a request fails, the method waits for the other requests before it raises an exception.
+        """
+        self.announce([each for operations, _ in transactions for each in operations])
+        requests = [rpc.TxnRequest(success=operations, compare=guards) for operations, guards in transactions]
+        responses = self.cluster.call_pipelined(TXN, requests, rpc.TxnResponse.FromString, RESPONSE_TIMEOUT_SECONDS)
+        for (operations, _), response in zip(transactions, responses, strict=True):
+            if isinstance(response, grpc.RpcError) or not response.succeeded:
+                break
+            yield self._record_response(operations, response)
+        raise_first_error(responses)
+
+    def announce(self, operations: list[rpc.RequestOp]) -> None:
+        """Prepare for sending ``operations``."""
+        puts = [each.request_put for each in operations]
+        self.leases.ensure_granted({each.lease for each in puts} - {0})
+        self.ownership.sent.add(
+            (put.key or each.request_delete_range.key, put.value) for put, each in zip(puts, operations, strict=True)
+        )
+
+    def send(self, path: str, request: Any, decode: Callable[[bytes], T]) -> T:
+        try:
+            return self.cluster.call_once(path, request, decode, timeout=RESPONSE_TIMEOUT_SECONDS)
+        except grpc.RpcError as error:
+            raise _translate(error) from None
+
+    def record(self, operations: list[rpc.RequestOp], revision: int) -> int:
+        """Record that ``operations`` were applied at ``revision``, and return that revision."""
+        self.cluster.identity.record_write(operations, revision)
+        self.ownership.record_own(revision, map(operation_key, operations))
+        return revision
+
+    def _record_response(self, operations: list[rpc.RequestOp], response: rpc.TxnResponse) -> int:
+        # If nothing has changed, the header has the revision of an earlier write, which may be foreign.
+        return self.record(operations, response.header.revision) if _has_changes(response) else 0
 
 
-def identity_guards(cluster: ClusterClient) -> list[rpc.Compare]:
-    """Return the conditions that make a transaction fail if it is sent to the wrong cluster.
-
-    The list has one condition, or none if the client ``cluster`` does not verify the cluster's identity.
-    """
-    condition = cluster.identity.txn_guard()
-    return [condition] if condition is not None else []
+def raise_first_error(responses: Sequence[object]) -> None:
+    """Raise WriteOutcomeUnknown if any request may still be applied, and otherwise the first error, if there is one."""
+    errors = [_translate(each) for each in responses if isinstance(each, grpc.RpcError)]
+    if errors:
+        raise max(errors, key=lambda error: isinstance(error, WriteOutcomeUnknown))
 
 
-def write_merged(
-    cluster: ClusterClient, leases: LeaseReplicator, changes: Sequence[tuple[int, Changes]]
-) -> Iterator[int]:
-    """Merge the transactions in ``changes`` into batches, and write each batch to ``cluster``.
-
-    Each item of ``changes`` is a pair of a revision and that revision's changes. After writing a batch, yield the
-    revision of the batch's last item.
-
-    To avoid writing to the wrong cluster, each write normally checks that a previously seen key still has the same mod
-    revision. Raises UnexpectedWrite if that check fails, which also happens if another client has modified the key.
-    Raises WriteOutcomeUnknown if a write gets no response.
-    """
-    for revision, each in merge_transactions(changes):
-        operations, needed = as_operations(each)
-        leases.ensure_granted(needed)
-        write(cluster, operations)
-        yield revision
+def _translate(error: grpc.RpcError) -> Exception:
+    text = error_message(error)
+    if error.code() in RETRYABLE_CODES:
+        return WriteOutcomeUnknown(text)
+    return TooLarge(text) if any(each in text for each in LIMIT_ERRORS) else error
 
 
-def merge_transactions(changes: Sequence[tuple[int, Changes]]) -> Iterator[tuple[int, Changes]]:
-    """Merge consecutive transactions into batches of up to MAX_OPS changes. Yield (last revision, batch) pairs.
-
-    The function never splits a transaction. A transaction with more than MAX_OPS changes forms a batch by itself.
-    """
-    batch: list[tuple[bool, bytes]] = []
-    last = 0
-    for revision, each in changes:
-        if batch and len(batch) + len(each) > MAX_OPS:
-            yield last, batch
-            batch = []
-        batch = [*batch, *each]
-        last = revision
-    if batch:
-        yield last, batch
-
-
-def as_operations(changes: Changes) -> tuple[list[rpc.RequestOp], set[int]]:
-    """Convert a transaction's changes to put and delete operations.
-
-    Return ``(operations, lease_ids)``, where ``lease_ids`` is the set of leases used by the puts. If the same key was
-    modified twice, only the last change is kept, because etcd rejects duplicate keys in a transaction.
-    """
-    last: dict[bytes, rpc.RequestOp] = {}
-    leases: set[int] = set()
-    for deleted, body in changes:
-        kv = kvpb.KeyValue.FromString(body)
-        last.pop(kv.key, None)  # order the keys by their last change
-        if deleted:
-            last[kv.key] = rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=kv.key))
-        else:
-            put = rpc.PutRequest(key=kv.key, value=kv.value, lease=kv.lease)
-            last[kv.key] = rpc.RequestOp(request_put=put)
-            if kv.lease:
-                leases.add(kv.lease)
-    return list(last.values()), leases
-
-
-def split_operations(operations: list[rpc.RequestOp]) -> Iterator[list[rpc.RequestOp]]:
-    """Split ``operations`` into consecutive groups that each stay within MAX_OPS and MAX_BYTES, if possible."""
-    part: list[rpc.RequestOp] = []
-    size = 0
-    for operation in operations:
-        operation_size = operation.ByteSize()
-        if part and (len(part) == MAX_OPS or size + operation_size > MAX_BYTES):
-            yield part
-            part, size = [], 0
-        part.append(operation)
-        size += operation_size
-    if part:
-        yield part
+def _has_changes(response: rpc.TxnResponse) -> bool:
+    return any(
+        each.HasField("response_put") or each.response_delete_range.deleted or _has_changes(each.response_txn)
+        for each in response.responses
+    )

@@ -22,52 +22,50 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
-import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, error_message
-from pyetcd.remote_cluster.errors import WriteOutcomeUnknown
 
-from .leases import LeaseReplicator
-from .target_writer import MAX_BYTES, MAX_OPS, RESPONSE_TIMEOUT_SECONDS, Changes, as_operations, identity_guards, write
+from .large_deletions import write_in_one_revision
+from .operations import MAX_BYTES, MAX_OPS, as_operations, is_put, operation_key
+from .origin import Changes
+from .target_writer import Guards, TargetWriter, TooLarge
 
 MAX_IN_FLIGHT = 64  # maximum number of transactions in flight
-Guards = list[rpc.Compare]
-"""The comparisons that must hold for a transaction to be applied."""
 
 
 class PendingTxn(NamedTuple):
     """A transaction that is waiting to be replicated to the destination cluster.
 
-    ``atomic`` is true if the transaction can be sent unchanged, as one request. Such a transaction fits within the
-    destination's request limits and changes no key twice.
+    ``is_exact`` is false if the transaction changes a key twice, which a request cannot do. ``is_small`` is true if the
+    transaction is also certain to fit within etcd's default request limits.
     """
 
     revision: int
     operations: list[rpc.RequestOp]
-    leases: set[int]
-    atomic: bool
+    is_exact: bool
+    is_small: bool
 
 
 class LockstepWriter:
-    """Replicates transactions to ``cluster`` without merging them, so that they keep their revision numbers.
+    """Replicates transactions without merging them, so that they keep their revision numbers.
 
     Several transactions can be in flight at the same time. ``self.window_size`` is the current maximum number of
     transactions in flight.
     """
 
-    def __init__(self, cluster: ClusterClient, leases: LeaseReplicator) -> None:
-        self.cluster = cluster
-        self.leases = leases
+    def __init__(self, writer: TargetWriter) -> None:
+        self.writer = writer
         self.window_size = 1
 
     def write_all(self, changes: Iterable[tuple[int, Changes]]) -> Iterator[tuple[int, int]]:
         """Write the transactions in ``changes`` to the destination cluster, in order.
 
         For each written transaction, yield (original revision, revision in the destination). The two revisions are
-        equal unless another client writes to the destination or a transaction has to be split. Before the method raises
-        an error, it yields every transaction that is known to be written.
+        equal unless another client writes to the destination. The second revision is 0 if the destination cannot apply
+        the transaction as one revision. Before the method raises an error, it yields every transaction that is known to
+        be written.
 
         Raises:
             WriteOutcomeUnknown: If a write got no response, so its outcome is unknown.
@@ -79,8 +77,7 @@ class LockstepWriter:
         """
         waiting = deque(make_pending_txn(revision, each) for revision, each in changes)
         while waiting:
-            window = next_window(waiting, self.window_size, identity_guards(self.cluster))
-            self.leases.ensure_granted({lease for txn, _ in window for lease in txn.leases})
+            window = next_window(waiting, self.window_size, self.writer.identity_guards())
             written = 0
             for revision in self._write(window):
                 written += 1
@@ -88,10 +85,15 @@ class LockstepWriter:
             self._adjust_window(len(window), written)
 
     def _write(self, window: Sequence[tuple[PendingTxn, Guards]]) -> Iterator[int]:
-        if len(window) == 1:
-            yield write(self.cluster, window[0][0].operations)
+        first, _ = window[0]
+        if len(window) > 1:
+            guarded = [(txn.operations, [*guards, _not_applied_guard(txn)]) for txn, guards in window]
+            with suppress(TooLarge):  # The window shrinks until the rejected transaction is sent alone.
+                yield from self.writer.write_pipelined(guarded)
+        elif first.is_exact:
+            yield write_in_one_revision(self.writer, first.operations, [_not_applied_guard(first)])
         else:
-            yield from _write_pipelined(self.cluster, window)
+            yield 0
 
     def _adjust_window(self, sent: int, written: int) -> None:
         if written < sent:
@@ -101,9 +103,10 @@ class LockstepWriter:
 
 
 def make_pending_txn(revision: int, changes: Changes) -> PendingTxn:
-    operations, leases = as_operations(changes)
+    operations, _ = as_operations(changes)
     fits = len(operations) <= MAX_OPS and sum(operation.ByteSize() for operation in operations) <= MAX_BYTES
-    return PendingTxn(revision, operations, leases, fits and len(operations) == len(changes))
+    is_exact = len(operations) == len(changes)
+    return PendingTxn(revision, operations, is_exact, is_exact and fits)
 
 
 def next_window(waiting: Iterable[PendingTxn], limit: int, first_guards: Guards) -> list[tuple[PendingTxn, Guards]]:
@@ -124,10 +127,10 @@ def next_window(waiting: Iterable[PendingTxn], limit: int, first_guards: Guards)
     size = 0
     for txn in waiting:
         size += sum(operation.ByteSize() for operation in txn.operations)
-        if window and (guards is None or not txn.atomic or size > MAX_BYTES or len(window) == limit):
+        if window and (guards is None or not txn.is_small or size > MAX_BYTES or len(window) == limit):
             break
         window.append((txn, guards or []))
-        guards = builder.add(txn) if txn.atomic else None
+        guards = builder.add(txn) if txn.is_small else None
     return window
 
 
@@ -179,33 +182,7 @@ def _mod_revision_guard(key: bytes, revision: int) -> rpc.Compare:
     return rpc.Compare(result=rpc.Compare.EQUAL, target=rpc.Compare.MOD, key=key, mod_revision=revision)
 
 
-def is_put(operation: rpc.RequestOp) -> bool:
-    """Return whether an operation is a put, as opposed to a delete."""
-    return operation.HasField("request_put")
-
-
-def operation_key(operation: rpc.RequestOp) -> bytes:
-    """Return the key of a put or a delete."""
-    return operation.request_put.key if is_put(operation) else operation.request_delete_range.key
-
-
-def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[PendingTxn, Guards]]) -> Iterator[int]:
-    """Send all transactions in ``window`` concurrently, and yield the revision of each applied transaction.
-
-    If a request fails, the function waits for the other requests before it raises an exception. The exception is
-    WriteOutcomeUnknown if the outcome of any request is unknown, and otherwise the first grpc.RpcError.
-    """
-    requests = [rpc.TxnRequest(success=txn.operations, compare=guards) for txn, guards in window]
-    responses = cluster.call_pipelined(TXN, requests, rpc.TxnResponse.FromString, RESPONSE_TIMEOUT_SECONDS)
-    errors = [response for response in responses if isinstance(response, grpc.RpcError)]
-    for (txn, _), response in zip(window, responses, strict=True):
-        if isinstance(response, grpc.RpcError) or not response.succeeded:
-            break
-        cluster.identity.record_write(txn.operations, response.header.revision)
-        yield response.header.revision
-    # WriteOutcomeUnknown takes priority, because the caller must let such a write finish before it retries.
-    for error in errors:
-        if error.code() in RETRYABLE_CODES:
-            raise WriteOutcomeUnknown(error_message(error)) from None
-    if errors:
-        raise errors[0]
+def _not_applied_guard(txn: PendingTxn) -> rpc.Compare:
+    """Return a guard against repeating ``txn`` in the origin, which passes all other guards of its exact copy."""
+    key = operation_key(max(txn.operations, key=is_put))
+    return rpc.Compare(result=rpc.Compare.LESS, target=rpc.Compare.MOD, key=key, mod_revision=txn.revision)

@@ -78,7 +78,7 @@ def conditions(migration: Migration) -> list[dict[str, Any]]:
     """
     switches = migration.coordinator
     reversing = migration.state_file.state is State.REVERSING
-    planned = switches.plan_rollback() if reversing else switches.plan_cutover(CutoverOptions())
+    planned = switches.plan_rollback(CutoverOptions()) if reversing else switches.plan_cutover(CutoverOptions())
     return [{**each, "text": each["text"].replace(VERIFY, "click Verify now")} for each in planned["conditions"]]
 
 

@@ -35,7 +35,6 @@ from .cluster_fingerprint import MAX_CHANGES, ClusterFingerprint, ModRevisions, 
 from .endpoint_check import EXPIRING_RPCS, READS
 from .errors import ClusterError, ClusterUnavailable, MemberExited, UnverifiedCluster, WrongCluster
 from .member_discovery import MemberDiscovery
-from .track_external_writes import ExternalWrites
 
 CHECK_VALID_SECONDS = 0.2
 """How long a check stays valid for requests whose effect expires automatically. Lease grants can be very frequent."""
@@ -87,7 +86,6 @@ class ClusterIdentity:
         self._verify_lock = RLock()
         self._verified: set[str] = set()
         self._last_check = "", 0.0  # the last endpoint that was checked, and the time of the check
-        self._on_external_overwrite: Callable[[bytes, int], None] = lambda _key, _revision: None
         self._discovery = MemberDiscovery(client)
         self._read(state_file.get(name, {}))
         client.identity = self
@@ -96,7 +94,8 @@ class ClusterIdentity:
         self.cluster_id = int(record["id"], 16) if record else None
         self.client.set_discovered(record.get("members", ()))
         self.revision = int(record.get("revision", 0))  # the cluster has reached at least this revision
-        self.external_writes = ExternalWrites(record.get("written", 0), map(bytes.fromhex, record.get("strays", ())))
+        # Earlier versions saved these entries here, and migrate/reverse/destination.py still needs them.
+        self._earlier_entries = {name: record[name] for name in ("written", "strays") if name in record}
         self.fingerprint = ClusterFingerprint(
             {bytes.fromhex(key): revision for key, revision in record.get("changes", ())}
         )
@@ -152,28 +151,16 @@ class ClusterIdentity:
         self.mark_unverified()
 
     def record_write(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
-        overwritten = self.external_writes.record_write(
-            self.client.for_endpoint(self.client.endpoint), operations, revision
-        )
         with self._lock:
-            for operation in operations:
+            for operation in operations[:-MAX_CHANGES]:  # The fingerprint has room for only a few new keys.
+                self.fingerprint.retire(operation.request_put.key or operation.request_delete_range.key)
+            for operation in operations[-MAX_CHANGES:]:
                 put = operation.request_put
                 self.fingerprint.add(
                     put.key or operation.request_delete_range.key, revision if put.key else 0, put.lease
                 )
             self.revision = revision
         self._last_check = self.client.endpoint, time.monotonic()
-        for key in sorted(overwritten):
-            self._on_external_overwrite(key, revision)
-
-    def on_external_overwrite(self, callback: Callable[[bytes, int], None]) -> None:
-        self._on_external_overwrite = callback
-
-    def is_external(self, kv: Any) -> bool:
-        return kv in self.external_writes
-
-    def mark_own_up_to(self, revision: int) -> None:
-        self.external_writes = ExternalWrites(revision)
 
     def record_event(self, event: Any) -> None:
         with self._lock:
@@ -216,7 +203,6 @@ class ClusterIdentity:
 
     def _adopt_first(self) -> None:
         self.refresh()
-        self.mark_own_up_to(self.revision)
         self.check_endpoints(strict=True)
 
     def check_endpoints(self, *, strict: bool = False) -> None:
@@ -424,14 +410,10 @@ class ClusterIdentity:
             if self.cluster_id is None:
                 return {}
             changes = [[key.hex(), revision] for key, revision in self.fingerprint.all().items()]
-            foreign = {
-                "written": self.external_writes.last_own_revision,
-                "strays": [key.hex() for key in list(self.external_writes.keys)],
-            }
             known = {"id": f"{self.cluster_id:x}", "revision": self.revision, "changes": changes}
             if self.client.discovered:
                 known["members"] = list(self.client.discovered.values())
-            return {self.name: {**known, **foreign}}
+            return {self.name: {**known, **self._earlier_entries}}
 
     def reset(self) -> None:
         """Forget which cluster the endpoints belong to, so that a different cluster can be used."""

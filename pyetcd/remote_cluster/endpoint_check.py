@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -64,18 +64,6 @@ class IdentityCheck(Protocol):
     def record_write(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
         """Record a transaction that this process has committed."""
 
-    def on_external_overwrite(self, callback: Callable[[bytes, int], None]) -> None:
-        """Register a function to call when this process overwrites or deletes a key that another client wrote.
-
-        The function receives the key, and the revision at which this process changed the key.
-        """
-
-    def is_external(self, kv: Any) -> bool:
-        """Return whether the KeyValue ``kv`` was written to the cluster by a client other than this process."""
-
-    def mark_own_up_to(self, revision: int) -> None:
-        """Treat all of the cluster's changes up to ``revision`` as written by this process and not by other clients."""
-
     def record_event(self, event: Any) -> None:
         """Remember the key and mod revision of a watch event (mvccpb.Event), to recognize the cluster later."""
 
@@ -112,13 +100,6 @@ class NoIdentityCheck:
     def record_guard_failure(self) -> None: ...
 
     def record_write(self, operations: Sequence[rpc.RequestOp], revision: int) -> None: ...
-
-    def on_external_overwrite(self, callback: Callable[[bytes, int], None]) -> None: ...
-
-    def is_external(self, kv: Any) -> bool:
-        return True
-
-    def mark_own_up_to(self, revision: int) -> None: ...
 
     def record_event(self, event: Any) -> None: ...
 

@@ -58,6 +58,10 @@ class ErrorTracker:
         if self._remember(f"{context}: {text}"):
             self.log.warn(f"{self._operation}: {context}", problem=text)
 
+    def warn(self, text: str, reason: str) -> None:
+        """Log a warning that is not an error."""
+        self.log.warn(f"{self._operation}: {text}", problem=reason)
+
     def _remember(self, text: str) -> bool:
         """Record an error. Return True if the caller should log it, or False if the same text was logged recently."""
         now = time.time()

@@ -12,13 +12,12 @@ from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.plan import make_plan
 from pyetcd.migrate.replication import lag as lag_module
 from pyetcd.migrate.replication.lag import LagTracker
-from pyetcd.migrate.reverse.target_writer import MAX_OPS, as_operations, merge_transactions, split_operations
+from pyetcd.migrate.reverse.operations import MAX_OPS, as_operations, merge_transactions
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import TRANSITIONS, State
 
 from pyetcd.cli.migrate.command import main
 from pyetcd.pb import kv_pb2 as kv
-from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.key_value_codec import body_of
@@ -175,13 +174,6 @@ def test_batching_keeps_transactions_in_order_and_never_splits_one_across_batche
     assert [revision for revision, _ in groups] == sorted({revision for revision, _ in groups})
     assert all(len(each) <= MAX_OPS or len(each) in sizes for _, each in groups)
     assert not changes or groups[-1][0] == changes[-1][0]
-
-
-def test_operations_are_split_into_transactions_that_fit_the_count_and_size_limits() -> None:
-    operations = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"k%d" % n)) for n in range(300)]
-    assert [len(part) for part in split_operations(operations)] == [128, 128, 44]
-    large = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"k%d" % n, value=b"x" * 600_000)) for n in range(3)]
-    assert [len(part) for part in split_operations(large)] == [1, 1, 1]
 
 
 def test_plan_command_reports_each_endpoint_once_if_the_source_cluster_is_unreachable(tmp_path: Path) -> None:

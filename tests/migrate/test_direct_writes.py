@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import json
 from base64 import b64decode
-from unittest.mock import Mock
 
 import pytest
-from pyetcd.migrate.reverse.save_overwritten_values import ReplacedKeys
 
-from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.workload import Client, until
 
@@ -58,12 +55,13 @@ def test_writes_by_clients_of_the_old_cluster_are_saved_exactly_once_even_if_rev
     replicate(mirror, b"other", b"2")
     replicate(mirror, b"key", b"replicated")
     replicate(mirror, b"key", b"replicated again")
+    assert until(lambda: len(saved(mirror)) > 1)
     assert saved(mirror) == [(b"key", b"first direct"), (b"key", b"second direct")]
 
 
 @pytest.mark.all
 @pytest.mark.parametrize("direct_writes", [0, 1])
-def test_reverse_replication_does_not_count_its_own_split_transaction_as_writes_by_other_clients(
+def test_reverse_replication_does_not_count_its_own_large_transaction_as_writes_by_other_clients(
     old, mirror, direct_writes
 ):
     if direct_writes:
@@ -71,12 +69,4 @@ def test_reverse_replication_does_not_count_its_own_split_transaction_as_writes_
     Client(mirror.endpoint).txn({b"a": bytes(600_000), b"b": bytes(600_000)}, [])
     replicate(mirror, b"other", b"1")
     status = mirror.status()["reverse"]
-    assert (status["lockstep"], status.get("foreign_writes", 0)) == (False, direct_writes)
-
-
-def test_failure_to_back_up_an_overwritten_value_logs_a_warning_with_the_key_and_revision(tmp_path):
-    old_cluster, troubles = Mock(), Mock()
-    old_cluster.range.return_value = rpc.RangeResponse(kvs=[{"key": b"key", "value": b"direct", "mod_revision": 5}])
-    ReplacedKeys(old_cluster, tmp_path / "missing directory", troubles).save_after_overwrite(b"key", 7)
-    fields = troubles.log.warn.call_args.kwargs
-    assert (fields["key"], fields["revision"]) == ("key", 6)
+    assert (status["lockstep"], status.get("foreign_writes", 0)) == (not direct_writes, direct_writes)

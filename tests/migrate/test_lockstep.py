@@ -5,13 +5,15 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Sequence
 from typing import Any, cast
+from unittest.mock import Mock
 
 import grpc
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.migrate.reverse.leases import LeaseReplicator
-from pyetcd.migrate.reverse.target_writer import Changes
+from pyetcd.migrate.reverse.origin import Changes
+from pyetcd.migrate.reverse.target_writer import TargetWriter
 from pyetcd.migrate.reverse.transaction_pipeline import MAX_IN_FLIGHT, LockstepWriter, make_pending_txn, next_window
 
 from pyetcd.pb import kv_pb2 as kv
@@ -47,13 +49,16 @@ class Cluster:
 
     def txn(self, request: rpc.TxnRequest) -> bytes:
         self.calls += 1
-        response = rpc.TxnResponse(
-            succeeded=all(self.held.get(each.key, 0) == each.mod_revision for each in request.compare)
-        )
+        response = rpc.TxnResponse(succeeded=all(map(self.holds, request.compare)))
         if response.succeeded and self.apply(request.success):
             self.revision += 1
+            response.responses.add().response_put.SetInParent()
         response.header.revision = self.revision
         return response.SerializeToString()
+
+    def holds(self, guard: rpc.Compare) -> bool:
+        actual = self.held.get(guard.key, 0)
+        return actual < guard.mod_revision if guard.result == guard.LESS else actual == guard.mod_revision
 
     def apply(self, operations: Sequence[rpc.RequestOp]) -> bool:
         changed = False
@@ -72,7 +77,7 @@ class NoLeases:
 
 
 def way_to(cluster: Cluster) -> LockstepWriter:
-    return LockstepWriter(cast(ClusterClient, cluster), cast(LeaseReplicator, NoLeases()))
+    return LockstepWriter(TargetWriter(cast(ClusterClient, cluster), cast(LeaseReplicator, NoLeases()), Mock()))
 
 
 def history_of(transactions: list[list[tuple[bytes, bool]]]) -> tuple[History, dict[bytes, int]]:

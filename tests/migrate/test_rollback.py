@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from pyetcd.migrate.cutover.options import CutoverOptions
 from pyetcd.migrate.cutover.rollback import Rollback
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.replication_direction import Replication
@@ -21,6 +22,7 @@ class Sides:
         self.did: list[str] = []
         self.member = SimpleNamespace(stop_writes=self._note("close", 5), accept_writes=self._note("open"))
         self.reverse = SimpleNamespace(lag=0, position=4, lockstep=False, stall_reason="", stop=self._note("stop"))
+        self.reverse.catch_up = lambda _, check: list(iter(check, "never"))
         self.replication = SimpleNamespace(
             state_file=SimpleNamespace(state=State.REVERSING),
             forwards=False,
@@ -34,7 +36,7 @@ class Sides:
 
     def roll_back(self, max_pause: float) -> None:
         sides = cast(Replication, self.replication), cast(ReverseReplicator, self.reverse)
-        Rollback(*sides, max_lag=10, max_pause=max_pause).run()
+        Rollback(*sides, CutoverOptions(max_lag=10, max_pause=max_pause)).run()
 
 
 def test_aborted_rollback_never_runs_two_reverse_replication_threads() -> None:

@@ -27,6 +27,7 @@ from pyetcd.migrate.ui.progress_bar import show_progress, verify_progress
 FAILED = 1
 MAX_BUMP = 1 << 60
 CUTOVER_OPTIONS = ("fence", "command", "undo", "max_lag", "max_lag_seconds", "verify_age", "max_pause")
+CONSENTS = ("accept_renumbering",)
 
 
 def run_control_command(args: argparse.Namespace) -> int:
@@ -154,12 +155,24 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
     return 0
 
 
+def _consents(args: argparse.Namespace) -> dict[str, bool]:
+    """Return only the options that are set, because a migration process of an earlier version rejects them."""
+    return {name: True for name in CONSENTS if getattr(args, name)}
+
+
 def _rollback(args: argparse.Namespace, data_dir: Path) -> int:
     dry_run = args.dry_run or args.check
-    result = send_with_retry(data_dir, "rollback", dry_run=dry_run, max_lag=args.max_lag, max_pause=args.max_pause)
+    result = send_with_retry(
+        data_dir, "rollback", dry_run=dry_run, max_lag=args.max_lag, max_pause=args.max_pause, **_consents(args)
+    )
     if dry_run:
         return _print_dry_run(args, result)
-    _print_result(args, result, "The rollback has finished. The old cluster is the primary again.")
+    _print_result(
+        args,
+        result,
+        "The rollback has finished. The old cluster is the primary again.",
+        reports.format_warnings(result),
+    )
     return 0
 
 

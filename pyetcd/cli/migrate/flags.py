@@ -253,6 +253,7 @@ def _add_rollback(group: CommandParser) -> None:
     _control_flags(parser)
     _dry_run_flags(parser, "Check the preconditions")
     _pause_and_lag_flags(parser, "rollback", "the new pyetcd member")
+    _consent_flags(parser)
 
 
 def _add_stop(group: CommandParser) -> None:
@@ -376,6 +377,16 @@ def _control_flags(parser: argparse.ArgumentParser) -> None:
         "current directory and in its direct subdirectories).",
     )
     parser.add_argument("--json", action="store_true", help="Print the output as JSON.")
+
+
+def _consent_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the options with which the operator accepts a risk that would block a cutover or a rollback."""
+    parser.add_argument(
+        "--accept-renumbering",
+        action="store_true",
+        help="Switch even if the other cluster's revision numbers can break a guarantee, for example for a client that "
+        "waits for a lock. The dry run names the risks and the clients that you must restart.",
+    )
 
 
 def _dry_run_flags(parser: argparse.ArgumentParser, purpose: str) -> None:

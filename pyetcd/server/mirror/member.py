@@ -15,11 +15,20 @@ from pyetcd.server.interceptors import Layer
 from pyetcd.server.leader_tasks import LeaderTasks
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.server.mirror.forwarding import Forwarding
-from pyetcd.server.mirror.write_gate import INTERCEPTED, RejectedStream, WriteGate, WritePolicy
+from pyetcd.server.mirror.write_gate import (
+    INTERCEPTED,
+    READS,
+    TXN,
+    RejectedStream,
+    WriteGate,
+    WritePolicy,
+    txn_is_read_only,
+)
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Code, Inbound, Kind, Method, Start
 
 MEMBER_ADD = b"/etcdserverpb.Cluster/MemberAdd"
+KEY_READS = READS | {b"/etcdserverpb.Watch/Watch", b"/v3electionpb.Election/Leader", b"/v3electionpb.Election/Observe"}
 HANDED_OVER = "etcdserver: the migration has moved writes to another cluster; retry the request on that cluster"
 TAKEN_OVER = "etcdserver: lease renewals are no longer forwarded after the cutover; open a new keep-alive stream"
 
@@ -35,6 +44,7 @@ class MirrorRole:
         self.accepts_writes = accepts_writes
         self.forwarding: Forwarding | None = None
         self.admits_others = False
+        self.outdated = ""  # Why the local keys must not be read. Forwarded requests still work.
         self._leader_tasks = leader_tasks
         self.gate = WriteGate(on_error=parts.loop.failed)
         parts.services.router.intercept(Layer.MIRROR, parts.services.router.methods, self._intercept)
@@ -50,7 +60,10 @@ class MirrorRole:
         return partial(self._unless_suspended, method, start)
 
     def _unless_suspended(self, method: Method, start: Start, call: Call, *message: bytes) -> Inbound | None:
-        if not (reason := self.parts.status.suspended):
+        reason = self.parts.status.suspended
+        if self.outdated and (method.path in KEY_READS or (method.path == TXN and txn_is_read_only(*message))):
+            reason = reason or self.outdated
+        if not reason:
             return start(call, *message)
         call.fail(Code.UNAVAILABLE, reason)
         return RejectedStream() if method.kind is Kind.BIDI else None
@@ -81,7 +94,7 @@ class MirrorRole:
 
         Repeated calls have no further effect.
         """
-        self.parts.status.suspended = ""
+        self.parts.status.suspended = self.outdated = ""
         if not self.accepts_writes:
             self.accepts_writes = True
             self._leader_tasks.start()

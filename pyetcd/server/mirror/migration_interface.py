@@ -230,6 +230,10 @@ class MirrorControl:
         if reason:
             self._loop.from_thread(self._mirror.end_streams, reason)
 
+    def stop_reads(self, reason: str) -> None:
+        self._mirror.outdated = reason
+        self._loop.from_thread(self._parts.services.end_streams, reason)
+
     def set_write_policy(self, policy: str) -> None:
 
         def change() -> None:

@@ -1,0 +1,307 @@
+"""Keep a destination equal to its origin, by the rules in engine.py. One thread at a time uses this class."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from pyetcd.pb import kv_pb2 as kvpb
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.compaction import compact
+from pyetcd.remote_cluster.errors import SourceCompacted
+from pyetcd.remote_cluster.pages import prefix_range
+from pyetcd.remote_cluster.progress_meter import Progress
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
+
+from ..compare.clusters import pair_by_key
+from ..state_file import StateFile
+from ..states import DestinationRecord, StateKey, StateRecord
+from .cluster_relation import Pair, is_exact_copy
+from .leases import LeaseReplicator
+from .lock_queues import is_candidate
+from .operations import as_operations, merge_transactions
+from .origin import Changes, History, Origin, count_keys, read_key, read_keys
+from .ownership import Ownership, SentWrites, read_history
+from .reconcile import Reconciliation
+from .remote_origin import as_changes
+from .revision_floor import MAX_PADDING, PADDING_KEY, raise_revision
+from .save_overwritten_values import ReplacedKeys
+from .target_writer import TargetWriter
+from .transaction_pipeline import LockstepWriter
+
+MAX_SUSPECTS = 1000  # Above this number, comparing all keys in pages is cheaper than reading single keys.
+MERGE_ABOVE = 16  # Fewer waiting transactions are written one by one, which needs no padding.
+FOREIGN_CHANGE = "another client wrote to that cluster, or a lease expired there"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rules:
+    """What differs between the uses of the engine."""
+
+    task: str  # The name of the replication in the status.
+    label: str  # What messages call the destination.
+    position_key: StateKey  # The entry of the state file that has the position.
+    identity_key: StateKey  # The entry that has the destination's identity.
+    prefix: bytes = b""  # With a prefix, the destination has other users, so its history is not ours to compact.
+    pads: bool = True  # Whether the destination's revision may be raised.
+    overwrites: bool = False  # Whether a comparison of all keys undoes foreign changes.
+    undoes_at_once: bool = False  # Whether foreign changes are also undone as soon as they are found.
+    saves_foreign_values: bool = True
+
+
+class Destination:
+    """The state of a destination, and the steps that change it.
+
+    Attributes:
+        position: The revision of the origin up to which the destination has all changes.
+        needs_reconcile: Whether all keys must be compared before replication continues.
+        keeps_floor: Whether no change has a lower revision in the destination than in the origin.
+        candidates: The origin's create revision of each candidate of a lock. It is unused in lockstep.
+        on_progress: Is called regularly during long steps. It can raise an exception to interrupt the step.
+    """
+
+    def __init__(
+        self, origin: Origin, cluster: ClusterClient, rules: Rules, state_file: StateFile, errors: ErrorTracker
+    ) -> None:
+        self.origin = origin
+        self.cluster = cluster
+        self.rules = rules
+        self.position: int = state_file.get(rules.position_key, 0)
+        self.lockstep: bool = state_file.get("lockstep", False) and not state_file.get("unmended")
+        self.needs_reconcile = not self.lockstep  # The comparison also determines the next two attributes.
+        self.keeps_floor = True
+        self.candidates: dict[bytes, int] = {}
+        self.progress = Progress()
+        self.on_progress: Callable[[], object] = lambda: None
+        self.leases = LeaseReplicator(cluster, origin, lambda: self.position, errors, only_used=bool(rules.prefix))
+        replaced = ReplacedKeys(state_file.state_dir) if rules.saves_foreign_values else None
+        self.ownership = Ownership(cluster, rules.prefix, SentWrites(state_file.state_dir), replaced)
+        self._errors = errors
+        self._writer = TargetWriter(cluster, self.leases, self.ownership)
+        self._lockstep_writer = LockstepWriter(self._writer)
+        self._padding_key = rules.prefix + PADDING_KEY
+        self._compacted = 1  # the last compaction of the origin that was repeated in the destination
+        # Earlier versions saved "written" and "strays" with the identity.
+        record: DestinationRecord = state_file.get("destination") or state_file.get(rules.identity_key, {})
+        self._inherited = record.get("inherited", 0)
+        self.leases.owned.update(record.get("leases", ()))
+        self.ownership.checked = self.position if self.lockstep else record.get("written", 0)
+        self.ownership.foreign_keys.update(map(bytes.fromhex, record.get("strays", ())))
+        self.ownership.foreign_writes = state_file.get("foreign_writes", 0)
+
+    def record(self) -> StateRecord:
+        """Return the entries of the state file, except for the position."""
+        return StateRecord(
+            lockstep=self.lockstep,
+            unmended=self.needs_reconcile,
+            foreign_writes=self.ownership.foreign_writes,
+            destination=DestinationRecord(
+                written=self.ownership.checked,
+                strays=sorted(key.hex() for key in self.ownership.foreign_keys),
+                leases=sorted(self.leases.owned.copy()),
+                inherited=self._inherited,
+            ),
+        )
+
+    @property
+    def is_consistent(self) -> bool:
+        """Whether the destination's last known revision has exactly the origin's state at ``position``."""
+        ownership = self.ownership
+        return not (self.needs_reconcile or ownership.suspects or ownership.checked < ownership.revision)
+
+    # -- transactions ------------------------------------------------------------------------------------------------
+
+    def apply(self, history: History) -> None:
+        """Write the transactions that follow ``position``, or the first few of them."""
+        if not self.lockstep:
+            self._write_renumbered(history)
+        elif self.ownership.revision > self.position:
+            self._skip_applied(history)
+        else:
+            for revision, got in self._lockstep_writer.write_all(history):
+                if got != revision:
+                    too_large = f"the transaction at revision {revision} cannot be repeated there as one transaction"
+                    self.leave_lockstep(FOREIGN_CHANGE if got else too_large)
+                    return
+                self.position = revision
+
+    def _skip_applied(self, history: History) -> None:
+        """Stay in lockstep if the destination is ahead only because responses were lost or the process was killed."""
+        ahead = self.ownership.revision
+        if ahead > self.origin.revision():
+            self.leave_lockstep(FOREIGN_CHANGE)
+            return
+        expected = [each for each in history if each[0] <= ahead]
+        last = expected[-1][0] if expected else self.position
+        try:
+            found = read_history(self.cluster, self.position, last)
+            is_same = [_effect(as_changes(each.events)) for each in found] == [_effect(each) for _, each in expected]
+        except SourceCompacted:
+            last, is_same = ahead, is_exact_copy(self.origin, self.cluster, ahead)
+        if is_same:
+            self.position = last
+            self.ownership.advance(last)
+            self.leases.owned.update({lease for _, each in expected for lease in as_operations(each)[1]})
+        else:
+            self.leave_lockstep(FOREIGN_CHANGE)
+
+    def recover_from_compaction(self) -> None:
+        """Continue although the origin no longer has the transactions after ``position``."""
+        ahead = self.ownership.revision
+        if self.lockstep and ahead > self.position and is_exact_copy(self.origin, self.cluster, ahead):
+            self.position = ahead
+            self.ownership.advance(ahead)
+        else:
+            self.leave_lockstep("revisions were compacted before they were replicated")
+
+    def _write_renumbered(self, history: History) -> None:
+        selected = [each for each in history if each[1]]
+        for revision, changes in merge_transactions(selected) if len(selected) > MERGE_ABOVE else selected:
+            self.raise_revision(revision - 1)
+            operations, _ = as_operations(changes)
+            self._writer.write(operations)
+            deleted: set[bytes] = set()
+            for is_deleted, body in changes:
+                kv = kvpb.KeyValue.FromString(body)
+                self.candidates.pop(kv.key, None)
+                if is_candidate(kv):
+                    self.candidates[kv.key] = kv.create_revision
+                if kv.key in deleted:  # One transaction has created the key again, which the write did not repeat.
+                    self.ownership.suspects.add(kv.key)
+                if is_deleted:
+                    deleted.add(kv.key)
+            self.position = revision
+        self.position = history[-1][0] if history else self.position
+
+    def leave_lockstep(self, reason: str) -> None:
+        """Give up equal revision numbers, and compare all keys next."""
+        if self.lockstep:
+            self._errors.warn(
+                f"the revision numbers of {self.rules.label} have diverged. Replication continues. Clients that "
+                "switch to that cluster will have to restart their watches",
+                reason,
+            )
+        self.lockstep, self.needs_reconcile = False, True
+
+    # -- repairs -----------------------------------------------------------------------------------------------------
+
+    def audit(self) -> None:
+        """Look for changes that this process has not seen acknowledged. In lockstep, ``apply`` examines them."""
+        self.ownership.revision = self.cluster.revision()
+        if not (self.lockstep or self.ownership.audit()):
+            self.needs_reconcile = True
+
+    def repair(self) -> None:
+        """Compare the keys that may differ from the origin, and write the differences."""
+        suspects = self.ownership.suspects
+        if suspects and not self.needs_reconcile:
+            keys = sorted(suspects)
+            suspects.clear()
+            self.needs_reconcile = True  # This stays set if the shorter repair fails or is not enough.
+            with suppress(SourceCompacted):
+                self._repair_keys(keys)
+        if self.needs_reconcile:
+            self._repair_all()
+
+    def _repair_keys(self, keys: list[bytes]) -> None:
+        if len(keys) > MAX_SUSPECTS:
+            return
+        is_enough = True
+
+        def pairs() -> Iterable[Pair]:
+            nonlocal is_enough
+            for key in keys:
+                wanted = read_key(self.origin.range, key, self.position)
+                if wanted is not None and wanted.lease:  # Its place among other keys can matter.
+                    is_enough = False
+                    return
+                yield key, wanted, read_key(self.cluster.range, key)
+
+        self.raise_revision(self.position - 1)
+        self._reconciliation(self.position, self.rules.undoes_at_once, lambda *_: None).run(pairs())
+        self.needs_reconcile = not is_enough
+
+    def _repair_all(self) -> None:
+        self.cluster.identity.mark_unverified()  # Verify the cluster again, because the comparison deletes keys.
+        self.origin.require_distinct(self.cluster)
+        self.leases.clear_cache()
+        self.audit()
+        self.keeps_floor = True
+        self.progress.begin_phase("raising the revision")
+        self.raise_revision(self.origin.revision())
+        revision, prefix = self.origin.revision(), self.rules.prefix
+        self.origin.retain(revision)
+        self.raise_revision(revision)
+        self.ownership.suspects.clear()
+        self.progress.begin_phase("copying")
+        keys_left = count_keys(self.origin.range, *prefix_range(prefix))
+
+        def count(size: int, keys: int) -> None:
+            nonlocal keys_left
+            self.progress.add(size, max(size, size * keys_left // max(keys, 1)))
+            keys_left -= keys
+            self.on_progress()
+
+        reconciliation = self._reconciliation(revision, self.rules.overwrites, count)
+        earlier = set(self.ownership.foreign_keys)
+        reconciliation.run(
+            pair_by_key(read_keys(self.origin.range, prefix, revision), read_keys(self.cluster.range, prefix))
+        )
+        self.position, self.candidates, self.needs_reconcile = revision, reconciliation.candidates, False
+        self.ownership.foreign_keys -= earlier - self.ownership.suspects
+        self.ownership.foreign_keys |= reconciliation.kept
+
+    def _reconciliation(self, revision: int, overwrites: bool, count: Callable[[int, int], object]) -> Reconciliation:
+        read = partial(read_key, self.origin.range, revision=revision)
+        return Reconciliation(
+            self._writer, read, lambda pair: not overwrites and self._is_foreign(pair), self._is_too_low, count
+        )
+
+    def _is_foreign(self, pair: Pair) -> bool:
+        """Return whether a client of the destination has changed a key more recently than the origin."""
+        key, wanted, actual = pair
+        if wanted is not None and (wanted.mod_revision > self.position or (actual is None and wanted.lease)):
+            return False
+        return key != self._padding_key and self.ownership.is_foreign(key, actual)
+
+    # -- revisions ---------------------------------------------------------------------------------------------------
+
+    def _is_too_low(self, wanted: int, actual: int) -> bool:
+        return self.keeps_floor and wanted > max(actual, self._inherited)
+
+    def raise_revision(self, revision: int) -> None:
+        """Raise the destination's revision to ``revision`` if that is possible, and otherwise give up the floor."""
+        gap = revision - self.ownership.revision
+        if gap <= 0 or not self.keeps_floor:
+            return
+        if self.rules.pads and gap <= MAX_PADDING:
+            try:
+                raise_revision(self._writer, self._padding_key, revision, self.on_progress)
+            except Exception:
+                self.ownership.suspects.add(self._padding_key)
+                raise
+        else:
+            self.keeps_floor = False
+            self._errors.warn(
+                f"{self.rules.label} has lower revision numbers than its source. Restart each client that you switch "
+                "to that cluster, or its watches can miss changes",
+                f"revision {self.ownership.revision} cannot be raised to {revision}",
+            )
+
+    def sync_compaction(self) -> None:
+        """Repeat the origin's last compaction, so that the destination keeps as many revisions as the origin."""
+        if self.rules.prefix or self.needs_reconcile:
+            return
+        wanted = min(self.origin.compact_revision(), self.position)
+        if wanted > self._compacted:
+            revision = wanted if self.lockstep else self.ownership.checked - (self.position - wanted)
+            if revision > 1:
+                compact(self.cluster, revision)
+            self._compacted = wanted
+
+
+def _effect(changes: Changes) -> list[bytes]:
+    """Return changes in a comparable form. The KeyValue of a deletion can have fields that etcd's events lack."""
+    return [kvpb.KeyValue.FromString(body).key if is_deleted else body for is_deleted, body in changes]

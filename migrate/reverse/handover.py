@@ -1,0 +1,135 @@
+"""Prepare a destination for the origin's clients, and name the guarantees that a switch cannot keep."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+from pyetcd.remote_cluster.compaction import compact, is_revision_compacted
+
+from ..compare.diff import format_key
+from ..errors import MigrateError
+from .destination import FOREIGN_CHANGE, Destination
+from .engine import Checkpoint, Engine
+from .leases import renew_leases
+from .lock_queues import group_queues
+from .origin import read_key
+
+MAX_NAMED = 20
+STALL_SECONDS = 10.0
+ACCEPT = "To switch despite this risk, pass --accept-renumbering"
+
+
+class Review(NamedTuple):
+    """The consequences of a switch. ``risks`` can break a guarantee, and ``warnings`` cannot."""
+
+    risks: list[str]
+    warnings: list[str]
+
+    def blockers(self, is_accepted: bool) -> list[str]:
+        return [] if is_accepted else [f"{risk}. {ACCEPT}" for risk in self.risks]
+
+    def notices(self, is_accepted: bool) -> list[str]:
+        return [text[0].upper() + text[1:] for text in self.risks * is_accepted + self.warnings]
+
+
+def name_keys(keys: Iterable[bytes]) -> str:
+    names = sorted(map(format_key, keys))
+    return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")
+
+
+def describe_foreign_keys(destination: Destination) -> list[str]:
+    """Return a message if the destination differs from the origin because of its own clients."""
+    if not (keys := destination.ownership.foreign_keys.copy()):
+        return []
+    return [
+        f"other clients have changed keys in {destination.rules.label} ({name_keys(keys)}). To replace their changes "
+        "with the source's data, stop those clients, and start again with --overwrite"
+    ]
+
+
+def review_switch(destination: Destination, *, may_compact: bool) -> Review:
+    """Return what switching clients to the destination would mean now. The function only reads."""
+    review, label, cluster = Review([], []), destination.rules.label, destination.cluster
+    if destination.lockstep:
+        return review
+    if not destination.keeps_floor:
+        review.risks.append(
+            f"{label} has lower revision numbers than clients have seen (it is at revision "
+            f"{destination.ownership.revision} instead of {destination.position}), so watches can miss changes and "
+            "outdated comparisons can succeed. Restart all clients when they switch"
+        )
+    elif not may_compact and not is_revision_compacted(cluster, destination.position + 1):
+        review.risks.append(
+            f"resumed watches would receive wrong events unless {label} is compacted, which affects its other users. "
+            "Restart the clients when they switch, or let a move compact with --allow-shared-compaction"
+        )
+    else:
+        review.warnings.append(
+            f"{label} has its own revision numbers and key versions, so resumed watches get a compaction error"
+        )
+    candidates = destination.candidates.copy()
+
+    def is_renumbered(key: bytes) -> bool:
+        kv = read_key(cluster.range, key)
+        return kv is None or kv.create_revision != candidates[key]
+
+    queues = group_queues(candidates)
+    if waiting := [key for queue in queues if len(queue) > 1 and any(map(is_renumbered, queue)) for key in queue]:
+        review.risks.append(
+            "a lock or an election could get two holders, because waiting clients remember create revisions that "
+            f"differ in {label} (keys: {name_keys(waiting)}). Stop the waiting clients until after the switch"
+        )
+    if held := [queue[0] for queue in queues if len(queue) == 1]:
+        review.warnings.append(
+            f"the holders of locks and elections keep their keys ({name_keys(held)}), but a holder that checks its "
+            "key's create revision may have to start a new session"
+        )
+    return review
+
+
+def settle(engine: Engine, check: Callable[[], object]) -> Checkpoint:
+    """Wait for any repair that the destination needs. Raises MigrateError if replication stays stalled."""
+    worked_at = time.monotonic()
+
+    def check_progress() -> None:
+        nonlocal worked_at
+        check()
+        if not (reason := engine.stall_reason):
+            worked_at = time.monotonic()
+        elif time.monotonic() > worked_at + STALL_SECONDS:
+            raise MigrateError(f"replication is stalled: {reason}. Fix that problem, and retry")
+
+    return engine.catch_up(engine.position, check_progress)
+
+
+def hand_over(engine: Engine, check: Callable[[], object], *, may_compact: bool) -> int:
+    """Stop an engine that has caught up, make its destination safe for clients, and return the number of leases.
+
+    ``check`` is called during long steps, and can raise an exception. A new engine can continue at any point.
+    """
+    engine.stop()
+    destination = engine.destination
+    destination.on_progress = check
+    # A client may have renewed a lease just now, so each lease needs its full TTL.
+    alive = destination.leases.sync()
+    renew_leases(destination.cluster, list(alive))
+    destination.audit()
+    if destination.lockstep and not destination.is_consistent:
+        destination.leave_lockstep(FOREIGN_CHANGE)
+    try:
+        destination.repair()
+        if not destination.lockstep:
+            # A watch that has every event resumes at the next revision, so that revision must be compacted too.
+            destination.raise_revision(destination.position + 2)
+            if may_compact:
+                compact(destination.cluster, min(destination.position + 2, destination.ownership.revision))
+    finally:
+        engine.save()
+    return len(alive)
+
+
+def require_accepted(review: Review, is_accepted: bool) -> None:
+    if blockers := review.blockers(is_accepted):
+        raise MigrateError("; ".join(blockers))

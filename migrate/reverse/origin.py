@@ -1,0 +1,61 @@
+"""The interface through which the engine reads the data that it replicates."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any, Protocol
+
+from pyetcd.pb import kv_pb2 as kvpb
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.pages import prefix_range, read_pages
+
+IDLE_SECONDS = 0.02
+BATCH = 200  # revisions read at a time
+Changes = Sequence[tuple[bool, bytes]]
+"""The changes of one transaction: (deleted, KeyValue)."""
+History = Sequence[tuple[int, Changes]]
+"""Consecutive transactions with their revisions."""
+Read = Callable[[rpc.RangeRequest], rpc.RangeResponse]
+
+
+class Origin(Protocol):
+    """A local member or a remote cluster. Reading a compacted revision raises SourceCompacted."""
+
+    def revision(self) -> int:
+        """Return a revision that includes every acknowledged write."""
+
+    def range(self, request: rpc.RangeRequest) -> rpc.RangeResponse: ...
+
+    def changes(self, after: int) -> History:
+        """Return the next transactions after a revision. If there are none, wait for up to IDLE_SECONDS."""
+
+    def retain(self, after: int) -> None:
+        """Announce that only the transactions after this revision are still needed."""
+
+    def compact_revision(self) -> int: ...
+
+    def live_leases(self, known: set[int]) -> set[int]:
+        """Return the IDs of all leases. An origin that cannot list its leases returns ``known``."""
+
+    def granted_ttls(self, ids: Iterable[int]) -> dict[int, int]:
+        """Return the granted TTL of each of these leases that still exists."""
+
+    def identity(self) -> dict[str, Any]:
+        """Return the entries of the state file by which a later process recognizes the origin."""
+
+    def require_distinct(self, destination: ClusterClient) -> None:
+        """Raise WrongCluster if requests to ``destination`` reach the origin itself."""
+
+
+def read_keys(read: Read, prefix: bytes, revision: int = 0) -> Iterator[kvpb.KeyValue]:
+    for page in read_pages(read, *prefix_range(prefix), revision=lambda: revision):
+        yield from page.kvs
+
+
+def read_key(read: Read, key: bytes, revision: int = 0) -> kvpb.KeyValue | None:
+    return next(iter(read(rpc.RangeRequest(key=key, revision=revision)).kvs), None)
+
+
+def count_keys(read: Read, key: bytes, range_end: bytes) -> int:
+    return read(rpc.RangeRequest(key=key, range_end=range_end, count_only=True)).count
