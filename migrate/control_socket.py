@@ -147,7 +147,7 @@ def send_command(data_dir: Path, verb: str, timeout: float | None = None, **argu
         return _send_request(connection, {"verb": verb, **arguments})
 
 
-def stop_process(data_dir: Path) -> dict[str, Any]:
+def stop_process(data_dir: Path, **arguments: Any) -> dict[str, Any]:
     """Stop the migration process that uses ``data_dir``, and return its response to the stop request.
 
     The function waits for the process to exit, unless the process cannot be monitored, for example because it runs in
@@ -156,7 +156,7 @@ def stop_process(data_dir: Path) -> dict[str, Any]:
     Raises MigrateError if no such process is running, if the request fails, or if the process does not exit in time.
     """
     with _connect(data_dir, RESPONSE_TIMEOUT_SECONDS) as connection, _peer_pidfd(connection) as process:
-        reply = _send_request(connection, {"verb": "stop"})
+        reply = _send_request(connection, {"verb": "stop", **arguments})
         if process and not _has_exited(process, EXIT_TIMEOUT_SECONDS):
             raise MigrateError(
                 f"the migration process for {data_dir} did not exit within {EXIT_TIMEOUT_SECONDS} seconds of the stop "

@@ -33,6 +33,7 @@ from .copy.full_resync import FullResync
 from .copy.prepare_data_dir import DataDirPreparer
 from .cutover.coordinator import CutoverCoordinator
 from .cutover.fence_removal import ActiveFence
+from .cutover.mirror_target import MirrorTarget
 from .cutover.operation_mutex import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.options import CutoverOptions
 from .cutover.split_brain_guard import RENEW_SECONDS
@@ -40,6 +41,7 @@ from .cutover.unblock_source_after_crash import UNFENCE_TIMEOUT_SECONDS, leftove
 from .errors import MigrateError
 from .mirror_interface import DataDirBuilder, MirrorMember
 from .options import MigrationOptions
+from .plan import FENCES
 from .replication.access_guard import AccessGuard
 from .replication.auth_sync import AuthSync
 from .replication.compaction_sync import sync_compaction
@@ -49,6 +51,7 @@ from .replication_direction import Replication
 from .source_membership import save_membership
 from .state_file import StateFile
 from .states import PRIMARY_STATES, State
+from .status import build_status
 
 LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0
@@ -95,17 +98,26 @@ class Migration:
         self._auth = AuthReader(self.source, state_file, builder, options.max_rate)
         self._lock = OperationLock(self.errors)
         self.fence = ActiveFence(options, self.source, state_file, self.errors, self._lock.shutdown)
-        self.coordinator = CutoverCoordinator(state_file, self.fence, self._lock, self.errors, options.listen_urls)
+        self._target = MirrorTarget(state_file, self.fence, self._lock, options.listen_urls)
+        self.coordinator = CutoverCoordinator(self._target, state_file, self.fence, self._lock, self.errors)
         self._tasks: list[SupervisedThread] = []
         self._has_begun = threading.Event()
 
     @property
     def replication(self) -> Replication | None:
-        return self.coordinator.replication
+        return self._target.replication
 
     @property
     def verification(self) -> Verification | None:
-        return self.coordinator.verification
+        return self._target.verification
+
+    @property
+    def fences(self) -> dict[str, str]:
+        """The available ``--fence`` values and their descriptions."""
+        return {name: text for name, text in FENCES.items() if name != "none" or self.options.forward_writes}
+
+    def status(self) -> dict[str, Any]:
+        return build_status(self)
 
     def _shares_history(self, cluster: ClusterClient) -> bool | None:
         return None if self.replication is None else self.replication.shares_history(cluster)
@@ -177,7 +189,7 @@ class Migration:
 
     def _run(self, member: MirrorMember) -> None:
         self.source.has_comparable_history = self.state_file.get("base") != "range"
-        replication = self.coordinator.replication = self._build_replication(member)
+        replication = self._target.replication = self._build_replication(member)
         self.identity.mark_unverified()  # verify again, now that there is a history to compare
         member.forward_to(replication.forwarder)
         if self.state_file.state not in PRIMARY_STATES:
@@ -199,7 +211,7 @@ class Migration:
 
     def _build_replication(self, member: MirrorMember) -> Replication:
         leases, users = LeaseSync(self.source, member), AuthSync(self.source, member, self._auth.read)
-        self.coordinator.verification = Verification(self.state_file, leases, users, self.errors)
+        self._target.verification = Verification(self.state_file, leases, users, self.errors)
         resync = FullResync(
             self._copy_again, partial(self._request_restart, member), self.errors, self.state_file, self.progress
         )
@@ -316,19 +328,11 @@ class Migration:
 
         If the request has ``dry_run`` set, change nothing, and return the steps, unmet preconditions and warnings.
         """
-        options = CutoverOptions.from_json(
-            {name: value for name, value in request.items() if name not in ("verb", "dry_run", "force")}
-        )
+        options = CutoverOptions.from_request(request)
         self.wait_until_serving()
-        if request.get("force"):
-            return (
-                self.coordinator.plan_forced_cutover(options)
-                if request.get("dry_run")
-                else self._force_cutover(options)
-            )
-        if request.get("dry_run"):
-            return {**self.coordinator.plan_cutover(options, poll=True), **self.coordinator.find_clients(options.fence)}
-        return self.coordinator.cutover(options)
+        if not request.get("force"):
+            return self.coordinator.handle("cutover", request)
+        return self._target.plan_forced_cutover(options) if request.get("dry_run") else self._force_cutover(options)
 
     def _force_cutover(self, options: CutoverOptions) -> dict[str, Any]:
         """Force a cutover to pyetcd after the source cluster has been lost, and return the cutover report."""
@@ -336,7 +340,7 @@ class Migration:
         # tracker would log that as a recovery although the source is still lost.
         log, self.errors.log = self.errors.log, NO_LOG
         try:
-            return self.coordinator.forced_cutover(options)
+            return self._target.forced_cutover(options)
         except Exception:
             self.errors.log = log
             raise
@@ -349,12 +353,8 @@ class Migration:
         ``request`` holds the command's options. If the ``dry_run`` option is set, the method only checks the
         preconditions and returns the results.
         """
-        names = "max_lag", "max_pause", "accept_renumbering"
-        options = CutoverOptions.from_json({name: request[name] for name in names if name in request})
         self.wait_until_serving()
-        if request.get("dry_run"):
-            return self.coordinator.plan_rollback(options, poll=True)
-        return self.coordinator.rollback(options)
+        return self.coordinator.handle("rollback", request)
 
     def stop(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle ``pyetcd migrate stop``: stop this process and its member, so that the migration can be resumed later.

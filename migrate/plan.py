@@ -107,6 +107,10 @@ class Plan(PlanResult):
             return []
         return list(KINE_STEPS) if self.is_kine else cutover_steps(self.fence)
 
+    @property
+    def advice(self) -> tuple[str, ...]:
+        return CHECK_APPLICATIONS
+
     def as_dict(self) -> dict[str, Any]:
         return {
             **self.result_fields(),
@@ -121,7 +125,7 @@ class Plan(PlanResult):
         lines += ["not preserved:", *(f"  {each}" for each in self.not_preserved)]
         if self.steps:
             lines += ["cutover steps:", *(f"  {n}. {step}" for n, step in enumerate(self.steps, 1))]
-        return self.format_with_findings([*lines, *CHECK_APPLICATIONS])
+        return self.format_with_findings([*lines, *self.advice])
 
 
 def cutover_steps(fence: str) -> list[str]:

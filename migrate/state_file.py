@@ -8,6 +8,8 @@ The directory DATA_DIR/migrate/ contains:
 - ``next/``: the data directory that is being built from the snapshot.
 - ``log.jsonl``: the log, if the migration was started on a terminal.
 - ``verify.json``: the result or the progress of the last ``pyetcd migrate verify``.
+- ``sent-writes``: the checksums of the latest writes to another cluster (reverse/ownership.py).
+- ``backlog.db``: the changes that a move has received and not yet written (reverse/backlog.py).
 - ``replaced.jsonl``: a backup of values that replication has overwritten in the old cluster. It holds only values that
   clients wrote directly to the old cluster after the cutover.
 """
@@ -19,7 +21,7 @@ import os
 from errno import ESTALE
 from pathlib import Path
 from threading import RLock
-from typing import Any, Unpack
+from typing import Any, ClassVar, Unpack
 from weakref import finalize
 
 from pyetcd.durable_files import replace, sync_directory, write_atomically
@@ -42,6 +44,8 @@ class StateFile:
 
     The constructor raises MigrateError if the file does not contain a valid state.
     """
+
+    side = "source"  # the cluster that the entries "fence" and "closed" describe
 
     def __init__(self, data_dir: Path) -> None:
         self.data_dir = data_dir
@@ -132,6 +136,36 @@ class StateFile:
 
     def as_dict(self) -> dict[str, Any]:
         return dict(self._record)
+
+
+class TargetStateFile(StateFile):
+    """A view of a move's state file in which the remote target takes the place of the source.
+
+    A rollback fences the target as a cutover fences the source, so this view lets the same code manage both fences.
+    """
+
+    side = "target"
+    NAMES: ClassVar[dict[str, StateKey]] = {
+        "fence": "target_fence",
+        "closed": "target_closed",
+        "cluster": "target",
+        "source": "move_to",
+    }
+
+    def __init__(self, whole: StateFile) -> None:
+        self._whole = whole
+        self.data_dir, self.state_dir = whole.data_dir, whole.state_dir / "target"
+
+    @property
+    def state(self) -> State:
+        return State.FOLLOWING if self._whole.state in PRIMARY_STATES else State.REVERSING
+
+    def get(self, name: StateKey, default: Any = None) -> Any:
+        return self._whole.get(self.NAMES[name], default) if name in self.NAMES else default
+
+    def save(self, **values: Unpack[StateRecord]) -> None:
+        renamed: dict[str, Any] = {self.NAMES[name]: value for name, value in values.items() if name in self.NAMES}
+        self._whole.save(**renamed)
 
 
 def read_record(path: Path) -> dict[str, Any]:

@@ -122,13 +122,21 @@ class StateRecord(TypedDict, total=False):
     destination: DestinationRecord | None
     position: int | None  # The last exported revision.
     prefix_hex: str | None  # The --prefix of an export.
-    target: dict[str, Any] | None  # The identity of an export's target.
+    target: dict[str, Any] | None  # The identity of a remote target.
+
+    # A move to a remote target
+    move_to: list[str] | None  # The --to URLs.
+    seed: dict[str, Any] | None  # The snapshot from which the target must be restored, until the target runs.
+    passwords: dict[str, Any] | None  # What move/security.py knows about password changes.
+    target_fence: dict[str, Any] | None  # Like "fence" and "closed", for the fence that a rollback sets on the target.
+    target_closed: dict[str, Any] | None
 
 
 StateKey = Literal[
     "state", "failure", "once", "ports", "quota", "warnings", "home", "source", "endpoint", "cluster", "membership",
     "is_etcd", "is_kine", "base", "next_ready", "moved_in", "recopies", "synced_at", "suspended", "claim", "fence",
     "closed", "left_fence", "cutover", "rollback", "reverse_at", "lockstep", "foreign_writes", "unmended", "position",
-    "prefix_hex", "target", "source_tls", "destination",
+    "prefix_hex", "target", "source_tls", "destination", "move_to", "seed", "passwords", "target_fence",
+    "target_closed",
 ]  # fmt: skip
 """The keys of StateRecord, which a type checker cannot derive."""

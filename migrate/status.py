@@ -15,6 +15,7 @@ from .states import PRIMARY_STATES, State, StateKey
 if TYPE_CHECKING:
     from .migration import Migration
     from .mirror_interface import MirrorMember
+    from .move.move import Move
     from .replication_direction import Replication
 
 SAVED_FIELDS: tuple[StateKey, ...] = ("cutover", "rollback", "failure", "warnings", "suspended")
@@ -34,6 +35,12 @@ def _fields(m: Migration) -> Iterator[tuple[str, Any]]:
     yield "copy", m.progress.as_dict() if state is State.COPYING else None
     if m.replication is not None:
         yield from _replication_fields(m.replication, state)
+    yield from shared_fields(m)
+
+
+def shared_fields(m: Migration | Move) -> Iterator[tuple[str, Any]]:
+    """Yield the fields that do not depend on the kind of target."""
+    state = m.state_file.state
     yield "verify", None if m.verification is None else m.verification.status()
     yield "old_cluster", m.fence.describe_access() if state in PRIMARY_STATES else None
     yield "stands_still", m.errors.stalls() or None
@@ -87,6 +94,6 @@ def without_passwords(record: dict[str, Any]) -> dict[str, Any]:
 
 
 def _redact(name: str, value: Any) -> Any:
-    if name in ("password", "command", "undo") and value:  # a user-supplied command can contain a password
+    if name in ("password", "passwords", "command", "undo") and value:  # a user-supplied command can contain a password
         return "not shown"
     return without_passwords(value) if isinstance(value, dict) else value

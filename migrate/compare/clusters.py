@@ -23,6 +23,8 @@ from .named_items import find_differences, lasting_differences
 
 PROGRESS_KEYS = 500
 LEASE_BATCH = 1000
+AuthState = tuple[AuthStatus, dict[str, Any]]
+"""The authentication status of a cluster, and the result of ``users_and_roles``."""
 
 
 def compare_keys(
@@ -156,7 +158,11 @@ def compare_auth(source: ClusterClient, target: ClusterClient) -> dict[str, Any]
     ``differences`` has a sentence for each difference. Passwords are not compared, because the API does not return
     their hashes, and equal passwords have different hashes.
     """
-    (source_status, ours), (target_status, theirs) = _read_auth(source), _read_auth(target)
+    return compare_auth_states(read_auth(source), read_auth(target))
+
+
+def compare_auth_states(source: AuthState, target: AuthState) -> dict[str, Any]:
+    (source_status, ours), (target_status, theirs) = source, target
     differences = []
     if source_status[0] != target_status[0]:
         differences.append(f"authentication is enabled only in the {'source' if source_status[0] else 'target'}")
@@ -177,7 +183,7 @@ def compare_auth(source: ClusterClient, target: ClusterClient) -> dict[str, Any]
     }
 
 
-def _read_auth(cluster: ClusterClient) -> tuple[AuthStatus, dict[str, Any]]:
+def read_auth(cluster: ClusterClient) -> AuthState:
     status = read_auth_status(cluster)
     if status is None:
         enabled = None if cluster.is_kine else is_auth_enabled(cluster)

@@ -95,16 +95,23 @@ def equal_hashes(one: ClusterClient, other: ClusterClient, revision: int) -> boo
 
     Return None if the hashes are not comparable.
     """
+    equal: bool | None = compare_remote_hashes(one, other, revision)["equal"]
+    return equal
+
+
+def compare_remote_hashes(one: ClusterClient, other: ClusterClient, revision: int) -> dict[str, Any]:
+    """Compare two remote clusters once. The result has the same fields as that of ``compare_hashes``."""
     request = rpc.HashKVRequest(revision=revision)
     try:
         found = [each.call(HASH_KV, request, rpc.HashKVResponse.FromString, timeout=60.0) for each in (one, other)]
     except grpc.RpcError as error:
         if is_unimplemented(error) or is_compacted(error) or "future revision" in error_message(error):
-            return None
+            return {"equal": None, "revision": revision, "reason": error_message(error)}
         raise
+    result = {"revision": revision, "source": found[0].hash, "mirror": found[1].hash}
     if found[0].compact_revision != found[1].compact_revision:
-        return None
-    return found[0].hash == found[1].hash
+        return {**result, "equal": None, "reason": "the compact revisions differ"}
+    return {**result, "equal": found[0].hash == found[1].hash, "compact_revision": found[0].compact_revision}
 
 
 def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, compact: bool = True) -> dict[str, Any]:

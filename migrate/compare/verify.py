@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import json
 import time
+from abc import ABC, abstractmethod
 from functools import partial
 from typing import Any
 
 from pyetcd.durable_files import write_atomically
 from pyetcd.remote_cluster.auth import NO_USERS
+from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.errors import ClusterUnavailable
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread, run_or_retry_later
@@ -28,22 +30,19 @@ from .named_items import Items, lasting_differences
 
 SAVE_INTERVAL_SECONDS = 1.0  # interval for saving the progress
 NO_PROGRESS_TIMEOUT_SECONDS = 60.0  # after this long without progress, the command fails with the last error
+Part = dict[str, Any]
 
 
-class Verification:
-    """Verifies that the pyetcd member has the same data as the source cluster.
+class VerificationRunner(ABC):
+    """Runs the comparison of a migration's target with the source cluster, and saves the result.
 
     Only one verification runs at a time. An interrupted verification resumes where it stopped.
     """
 
-    def __init__(self, state_file: StateFile, leases: LeaseSync, users: AuthSync, errors: ErrorTracker) -> None:
+    def __init__(self, state_file: StateFile, source: ClusterClient, errors: ErrorTracker) -> None:
         self.path = state_file.state_dir / VERIFY_JSON
         self.errors = errors
-        self._has_snapshots = state_file.get("is_etcd", True)
-        self.source = leases.source
-        self.member = leases.member
-        self.leases = leases
-        self.users = users
+        self.source = source
         self.running: Diff | None = None
         self._saved_at = 0.0
         self._stop = False
@@ -130,11 +129,12 @@ class Verification:
             raise fatal_errors[0]
         return outcome
 
+    @abstractmethod
+    def _compare_parts(self, diff: Diff) -> tuple[Part, Part, Part]:
+        """Compare the keys into ``diff``, and return the results for the hashes, the leases and the users."""
+
     def _compare(self, diff: Diff, started: float) -> dict[str, Any]:
-        hashes = compare_hashes(self.source, self.member, self.member.revision)
-        run_diff(diff, self.source, self.member, self._on_page)
-        leases = lasting_differences(self._read_lease_ids)
-        users = self._compare_auth()
+        hashes, leases, users = self._compare_parts(diff)
         return {
             "passed": diff.equal and hashes["equal"] is not False and leases["equal"] and users["equal"],
             "started": started,
@@ -161,6 +161,24 @@ class Verification:
         run_or_retry_later(
             VERIFICATION_FILE, lambda: write_atomically(self.path, json.dumps(self._last, indent=1)), self.errors
         )
+
+
+class Verification(VerificationRunner):
+    """Verifies that the pyetcd member has the same data as the source cluster."""
+
+    def __init__(self, state_file: StateFile, leases: LeaseSync, users: AuthSync, errors: ErrorTracker) -> None:
+        super().__init__(state_file, leases.source, errors)
+        self._has_snapshots = state_file.get("is_etcd", True)
+        self.member = leases.member
+        self.leases = leases
+        self.users = users
+
+    def _compare_parts(self, diff: Diff) -> tuple[Part, Part, Part]:
+        hashes = compare_hashes(self.source, self.member, self.member.revision)
+        run_diff(diff, self.source, self.member, self._on_page)
+        leases = lasting_differences(self._read_lease_ids)
+        users = self._compare_auth()
+        return hashes, leases, users
 
     def _read_lease_ids(self) -> tuple[Items, Items]:
         if self.source.has_quorum:  # only a leader knows the remaining TTLs

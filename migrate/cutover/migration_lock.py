@@ -52,7 +52,8 @@ class MigrationLock:
     @property
     def key(self) -> bytes:
         known = self.state_file.get("cluster") or {}
-        return LOCK_PREFIX + str(known.get("id", "")).encode()
+        prefix = self.state_file.get("prefix_hex")  # Several prefixes of one cluster can move independently.
+        return LOCK_PREFIX + f"{known.get('id', '')}{f'/{prefix}' if prefix else ''}".encode()
 
     def new_value(self) -> dict[str, Any]:
         """Return a new, unique value for the lock key. Call this method once for each cutover attempt."""
@@ -133,17 +134,22 @@ class MigrationLock:
         """
         if self.state_file.get("claim") is None:
             return
-        found = self._read_from(self.source)
-        if found is not None and found.value == self._value():
-            request = rpc.TxnRequest(compare=[self._unchanged(found.mod_revision)])
-            request.success.add().request_delete_range.key = self.key
-            request.failure.add().request_range.key = self.key  # other implementations also support this form
-            self.source.call(TXN, request, rpc.TxnResponse.FromString)
-        elif time.monotonic() < self._in_doubt_until:
+        if not self.delete_from(self.source) and time.monotonic() < self._in_doubt_until:
             raise WriteOutcomeUnknown(
                 "the source did not respond to the request for the migration lock. The request may still succeed in "
                 "the next few seconds, so the lock cannot be released yet"
             )
+
+    def delete_from(self, cluster: ClusterClient) -> bool:
+        """Delete this migration's lock key or its replicated copy, and return whether the key existed."""
+        found = self._read_from(cluster)
+        if found is not None and found.value == self._value():
+            request = rpc.TxnRequest(compare=[self._unchanged(found.mod_revision)])
+            request.success.add().request_delete_range.key = self.key
+            request.failure.add().request_range.key = self.key  # other implementations also support this form
+            cluster.call(TXN, request, rpc.TxnResponse.FromString)
+            return True
+        return False
 
     def _value(self) -> bytes:
         return json.dumps(self.state_file.get("claim"), sort_keys=True).encode()

@@ -21,8 +21,16 @@ class CutoverOptions:
     verify_age: float = 3600.0
     max_pause: float = 10.0
     accept_renumbering: bool = False
+    accept_auth_differences: bool = False  # This option and the next two apply only to a remote target.
+    allow_shared_fence: bool = False
+    allow_shared_compaction: bool = False
     assume_source_lost: bool = False  # This option and the next apply only to a forced cutover.
     bump_revision: int = 0
+
+    @classmethod
+    def from_request(cls, request: Mapping[str, Any]) -> Self:
+        """Parse the options of a request to the control socket."""
+        return cls.from_json({name: each for name, each in request.items() if name not in ("verb", "dry_run", "force")})
 
     @classmethod
     def from_json(cls, values: Mapping[str, Any]) -> Self:

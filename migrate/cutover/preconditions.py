@@ -14,8 +14,6 @@ from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 from ..compare.verify import Verification
 from ..errors import MigrateError
-from ..preflight.context import Context
-from ..preflight.table import find_blockers
 from ..states import State
 from .health import Outage, is_unavailable
 from .options import CutoverOptions
@@ -67,13 +65,11 @@ def cutover_preconditions(
     lag = replication.replicator.lag
     conditions = [
         Precondition(True, "the mirror is replicating from the source"),
-        *_verification_conditions(verification, options),
+        *verification_conditions(verification.last(), options),
     ]
-    conditions.append(
-        _lag_condition("the mirror", lag.revisions, lag.seconds, options.max_lag, options.max_lag_seconds)
-    )
-    conditions += _health_conditions("the source", replication.health.source_problems, f" ({IF_LOST})")
-    conditions += _health_conditions("this member", replication.health.mirror_problems)
+    conditions.append(lag_condition("the mirror", lag.revisions, lag.seconds, options.max_lag, options.max_lag_seconds))
+    conditions += health_conditions("the source", replication.health.source_problems, f" ({IF_LOST})")
+    conditions += health_conditions("this member", replication.health.mirror_problems)
     claimed = replication.health.lock_conflict
     # This can be transient, because the mirror briefly has a lock that the previous process has just released at the
     # source.
@@ -84,7 +80,7 @@ def cutover_preconditions(
     return (
         conditions
         if is_unavailable(replication.health.source_problems)
-        else [*conditions, *_stall_conditions(replication.errors)]
+        else [*conditions, *stall_conditions(replication.errors)]
     )
 
 
@@ -102,18 +98,16 @@ def rollback_preconditions(state: State, replication: Replication | None, max_la
                 "before you complete the migration",
             )
         ]
-    behind = replication.reverse.lag
-    text = f"the old cluster is {behind} revisions behind (limit: {max_lag})"
     conditions = [
-        Precondition(behind <= max_lag, text, transient=True),
-        *_health_conditions("the old cluster", replication.health.source_problems),
+        rollback_lag_condition(replication.reverse.lag, max_lag),
+        *health_conditions("the old cluster", replication.health.source_problems),
     ]
-    return [*conditions, *_stall_conditions(replication.errors)]
+    return [*conditions, *stall_conditions(replication.errors)]
 
 
-def preflight_conditions(context: Context) -> list[Precondition]:
-    """Return an unmet precondition for each blocker in the table of preflight checks. This queries the cluster."""
-    return [Precondition(False, text) for text in find_blockers(context)]
+def rollback_lag_condition(behind: int, max_lag: int) -> Precondition:
+    text = f"the old cluster is {behind} revisions behind (limit: {max_lag})"
+    return Precondition(behind <= max_lag, text, transient=True)
 
 
 def list_blockers(conditions: Iterable[Precondition]) -> list[str]:
@@ -147,9 +141,7 @@ def all_blockers_transient(conditions: Iterable[Precondition]) -> bool:
     return bool(unmet) and all(each.transient for each in unmet)
 
 
-def _lag_condition(
-    subject: str, revisions: int, seconds: float, max_revisions: int, max_seconds: float
-) -> Precondition:
+def lag_condition(subject: str, revisions: int, seconds: float, max_revisions: int, max_seconds: float) -> Precondition:
     met = revisions <= max_revisions and seconds <= max_seconds
     limits = f"limits: {max_revisions} revisions and {max_seconds:g} s"
     return Precondition(
@@ -157,8 +149,7 @@ def _lag_condition(
     )
 
 
-def _verification_conditions(verification: Verification, options: CutoverOptions) -> Iterator[Precondition]:
-    last = verification.last()
+def verification_conditions(last: dict[str, Any], options: CutoverOptions) -> Iterator[Precondition]:
     if not last.get("passed"):
         yield Precondition(False, f"no verification has passed: {VERIFY}")
         return
@@ -170,7 +161,7 @@ def _verification_conditions(verification: Verification, options: CutoverOptions
         yield Precondition(True, f"the last verification is at most {options.verify_age:.0f} s old")
 
 
-def _health_conditions(subject: str, problems: list[str], if_unavailable: str = "") -> list[Precondition]:
+def health_conditions(subject: str, problems: list[str], if_unavailable: str = "") -> list[Precondition]:
     conditions = [
         Precondition(False, f"{subject} {each}{if_unavailable}", transient=True)
         if isinstance(each, Outage)
@@ -180,7 +171,7 @@ def _health_conditions(subject: str, problems: list[str], if_unavailable: str = 
     return conditions or [Precondition(True, f"{subject} can accept writes")]
 
 
-def _stall_conditions(errors: ErrorTracker) -> list[Precondition]:
+def stall_conditions(errors: ErrorTracker) -> list[Precondition]:
     """Check that none of the migration's background tasks, such as replication, is stalled by repeated errors.
 
     Return one unmet Precondition for each stalled task, or a single met Precondition if no task is stalled. A stalled

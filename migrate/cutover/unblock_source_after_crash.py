@@ -30,7 +30,9 @@ def leftover_fence_message(state_file: StateFile) -> str:
     closed = state_file.get("closed") or {}
     source = ",".join(closed.get("endpoints") or state_file.get("source") or ["of this migration"])
     since = f" at {format_time(closed['since'])}" if closed else ""
-    return f"writes to the source {source} may still be blocked after an interrupted cutover or rollback{since}"
+    return (
+        f"writes to the {state_file.side} {source} may still be blocked after an interrupted cutover or rollback{since}"
+    )
 
 
 def unfence_source(state_file: StateFile, log: Log) -> str:

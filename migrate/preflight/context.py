@@ -10,7 +10,7 @@ from typing import Literal
 from .facts import ClusterFacts
 from .tls_comparison import TLSFlags
 
-Method = Literal["mirror", "replace"]
+Method = Literal["mirror", "replace", "move"]
 Step = Literal["plan", "start", "resume", "cutover", "rollback", "complete"]
 
 

@@ -19,6 +19,7 @@ from ..errors import MigrateError
 from . import machine_checks as machine
 from . import replacement_checks as replacement
 from . import source_checks as source
+from . import target_checks as target
 from .context import Context, Step
 from .facts import UNKNOWN
 from .results import BLOCKER, WARNING, Finding
@@ -33,6 +34,8 @@ BLOCKS_CUTOVER: Severities = {**WARNS_AT_START, "cutover": BLOCKER}
 # A rollback may be the way out of an emergency, so it is refused only if it cannot work.
 BLOCKS_START: Severities = {"plan": BLOCKER, "start": BLOCKER, "rollback": WARNING}
 BLOCKS_ROLLBACK: Severities = {**BLOCKS_START, "rollback": BLOCKER}
+BEFORE_COPY: Severities = {"plan": BLOCKER, "start": BLOCKER}
+BEFORE_WRITES: Severities = {**BEFORE_COPY, "cutover": BLOCKER}
 EVERY_STEP: Severities = {**BLOCKS_ROLLBACK, "resume": BLOCKER, "complete": BLOCKER}
 
 
@@ -69,22 +72,23 @@ class Check:
     if_unknown: str = BLOCKER
     mirror: Severities = field(default_factory=dict)
     replace: Severities = field(default_factory=dict)
+    move: Severities = field(default_factory=dict)
 
 
 CHECKS = (
-    Check("directory", machine.check_directory, always, mirror=PLAN_ONLY),
-    Check("source", source.check_members, always, mirror=WARNS_AT_START),
+    Check("directory", machine.check_directory, always, mirror=PLAN_ONLY, move=PLAN_ONLY),
+    Check("source", source.check_members, always, mirror=WARNS_AT_START, move=BEFORE_COPY),
     Check("members", replacement.check_members, replace=BLOCKS_ROLLBACK),
     Check("versions", lambda context: replacement.check_versions(context.view), replace=BLOCKS_START),
-    Check("endpoints", source.check_one_cluster, mirror=PLAN_ONLY),
+    Check("endpoints", source.check_one_cluster, mirror=PLAN_ONLY, move=PLAN_ONLY),
     Check("base copy", source.check_copy, mirror=PLAN_ONLY),
-    Check("quorum", source.check_quorum, mirror=WARNS_AT_START),
-    Check("alarms", source.check_alarms, if_etcd, mirror=WARNS_AT_START, replace=BLOCKS_START),
-    Check("auth", source.check_auth, if_quorum, mirror=BLOCKS_CUTOVER, replace=BLOCKS_ROLLBACK),
+    Check("quorum", source.check_quorum, mirror=WARNS_AT_START, move=BEFORE_COPY),
+    Check("alarms", source.check_alarms, if_etcd, mirror=WARNS_AT_START, replace=BLOCKS_START, move=WARNS_AT_START),
+    Check("auth", source.check_auth, if_quorum, mirror=BLOCKS_CUTOVER, replace=BLOCKS_ROLLBACK, move=BEFORE_WRITES),
     Check("auth", source.check_auth_changes, if_quorum, mirror=WARNS_AT_START),
-    Check("fence", source.check_fence, mirror=BLOCKS_CUTOVER),
-    Check("leases", source.check_leases, if_etcd, mirror=WARNS_AT_START),
-    Check("migration lock", source.check_migration_lock, if_quorum, mirror=WARNS_AT_START),
+    Check("fence", source.check_fence, mirror=BLOCKS_CUTOVER, move=BLOCKS_CUTOVER),
+    Check("leases", source.check_leases, if_etcd, mirror=WARNS_AT_START, move=WARNS_AT_START),
+    Check("migration lock", source.check_migration_lock, if_quorum, mirror=WARNS_AT_START, move=WARNS_AT_START),
     Check("clocks", replacement.check_clocks, replace=BLOCKS_START),
     Check("new members", replacement.check_new_members, replace=BLOCKS_ROLLBACK),
     Check("TLS", source.check_tls, mirror=WARNS_AT_START),
@@ -92,8 +96,23 @@ CHECKS = (
     Check("disk", machine.check_disk, mirror=WARNS_AT_START, replace=BLOCKS_START),
     Check("quota", machine.check_quota, mirror=WARNS_AT_START, replace=BLOCKS_START),
     Check("memory", machine.check_memory, if_unknown=WARNING, mirror=WARNS_AT_START, replace=BLOCKS_START),
-    Check("v2 API", check_v2, if_etcd, mirror=BLOCKS_START, replace=BLOCKS_START),
-    Check("direct clients", source.check_clients, if_quorum, if_unknown=WARNING, mirror=PLAN_ONLY),
+    Check("v2 API", check_v2, if_etcd, mirror=BLOCKS_START, replace=BLOCKS_START, move=BEFORE_COPY),
+    Check("seed", target.check_seed, move=BEFORE_COPY),
+    Check("prefix", target.check_shared_fence, always, move={"plan": WARNING, "cutover": BLOCKER, "rollback": BLOCKER}),
+    Check("target", target.check_server, always, move=BEFORE_COPY),
+    Check("target", target.check_access, target.if_usable, move=BEFORE_WRITES),
+    Check("target keys", target.check_contents, target.if_new, move=BEFORE_COPY),
+    Check("target revision", target.check_revision, target.if_new, move=BEFORE_COPY),
+    Check("target quota", target.check_quota, target.if_usable, move=BEFORE_COPY),
+    Check("users", target.check_users, target.if_new, if_unknown=WARNING, move=WARNS_AT_START),
+    Check(
+        "TLS",
+        target.check_tls,
+        target.if_usable,
+        WARNING,
+        move={**WARNS_AT_START, "resume": WARNING, "cutover": WARNING},
+    ),
+    Check("direct clients", source.check_clients, if_quorum, if_unknown=WARNING, mirror=PLAN_ONLY, move=PLAN_ONLY),
     Check("ports", lambda context: machine.check_ports(context.listen_urls), always, mirror=PLAN_ONLY),
     Check("clock", source.explain_clocks, mirror=PLAN_ONLY),
 )

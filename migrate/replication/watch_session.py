@@ -193,7 +193,7 @@ class ReplicationSession:
         kine itself deletes the keys that have a TTL, and its delete events do not show the TTL.
         """
         if event.type == kvpb.Event.PUT or self.leases is None:
-            return True
+            return event.type == kvpb.Event.PUT
         current = rpc.RangeResponse.FromString(self.leases.member.range(rpc.RangeRequest(key=event.kv.key)))
         return any(not kv.lease for kv in current.kvs)
 

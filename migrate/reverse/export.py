@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from threading import Event
+from threading import Event, Thread
 from typing import Any
 
 import grpc
@@ -148,7 +148,8 @@ class Export:
         self._warnings = risks
 
     def stop(self) -> None:
-        self._stopped.set()
+        """Stop the export. A signal handler may call this method while ``run`` holds the lock of the event."""
+        Thread(target=self._stopped.set).start()
 
     def status(self, _: dict[str, Any] | None = None) -> dict[str, Any]:
         result: dict[str, Any] = {

@@ -89,8 +89,8 @@ def review_switch(destination: Destination, *, may_compact: bool) -> Review:
     return review
 
 
-def settle(engine: Engine, check: Callable[[], object]) -> Checkpoint:
-    """Wait for any repair that the destination needs. Raises MigrateError if replication stays stalled."""
+def settle(engine: Engine, check: Callable[[], object], revision: int = 0) -> Checkpoint:
+    """Wait for ``revision`` and any necessary repair. Raises MigrateError if replication stays stalled."""
     worked_at = time.monotonic()
 
     def check_progress() -> None:
@@ -101,7 +101,7 @@ def settle(engine: Engine, check: Callable[[], object]) -> Checkpoint:
         elif time.monotonic() > worked_at + STALL_SECONDS:
             raise MigrateError(f"replication is stalled: {reason}. Fix that problem, and retry")
 
-    return engine.catch_up(engine.position, check_progress)
+    return engine.catch_up(revision, check_progress)
 
 
 def hand_over(engine: Engine, check: Callable[[], object], *, may_compact: bool) -> int:

@@ -97,11 +97,6 @@ class LeaseReplicator:
                 self._release({lease for lease, end in self._ended_at.items() if end <= self._position()})
         return alive
 
-    def find_different_ttls(self) -> list[int]:
-        """Return the leases that have another TTL in the destination, because their IDs were in use there."""
-        wanted = self.origin.granted_ttls(set(self.owned))
-        return [each.ID for each in describe_leases(self.destination, wanted) if each.grantedTTL != wanted[each.ID]]
-
     def _sync_unless_stopped(self) -> None:
         self.sync(self._threads[0].stopped.is_set)
 

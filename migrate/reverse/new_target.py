@@ -23,11 +23,7 @@ def examine_target(origin: RemoteOrigin, target: ClusterClient, *, overwrite: bo
     If ``replays`` is true, a new cluster counts as a copy of a source that still has its whole history. Raises
     MigrateError if the target has data of its own and ``overwrite`` is false.
     """
-    if target.is_kine:
-        raise MigrateError(
-            f"the target {target.endpoint} runs kine, which accepts only the transactions of Kubernetes. Use etcd or "
-            "pyetcd as the target"
-        )
+    require_not_kine(target)
     revision, prefix = target.revision(), origin.prefix
     has_keys = count_keys(target.range, *prefix_range(prefix)) > 0
     may_be_copy = not (prefix or origin.cluster.is_kine) and (has_keys or replays or origin.revision() == 1)
@@ -40,6 +36,14 @@ def examine_target(origin: RemoteOrigin, target: ClusterClient, *, overwrite: bo
         if reason := find_own_data(origin, target):
             raise _occupied(f"and {reason}")
     return starting_state(0, revision, [], lockstep=False)
+
+
+def require_not_kine(target: ClusterClient) -> None:
+    if target.is_kine:
+        raise MigrateError(
+            f"the target {target.endpoint} runs kine, which accepts only the transactions of Kubernetes. Use etcd or "
+            "pyetcd as the target"
+        )
 
 
 def starting_state(position: int, written: int, leases: list[int], *, lockstep: bool) -> StateRecord:

@@ -15,10 +15,10 @@ from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamil
 from prometheus_client.registry import Collector
 
 from ..states import State
-from ..status import build_status
 
 if TYPE_CHECKING:
     from ..migration import Migration
+    from ..move.move import Move
 
 GAUGES: dict[str, tuple[str, Callable[[dict[str, Any]], Any]]] = {
     "revision": ("Latest revision that the mirror has on disk.", lambda s: s.get("revision")),
@@ -64,12 +64,12 @@ def render_metrics(collect: Callable[[], Iterable[Metric]]) -> bytes:
     return generate_latest(registry)
 
 
-def render_migration_metrics(migration: Migration) -> bytes:
+def render_migration_metrics(migration: Migration | Move) -> bytes:
     return render_metrics(partial(_migration_metrics, migration))
 
 
-def _migration_metrics(migration: Migration) -> Iterator[Metric]:
-    status = build_status(migration)
+def _migration_metrics(migration: Migration | Move) -> Iterator[Metric]:
+    status = migration.status()
     yield _state(status["state"])
     for name, (text, find) in GAUGES.items():
         value = find(status)
@@ -81,7 +81,7 @@ def _migration_metrics(migration: Migration) -> Iterator[Metric]:
     yield from _counters(migration, status)
 
 
-def _counters(migration: Migration, status: dict[str, Any]) -> Iterator[Metric]:
+def _counters(migration: Migration | Move, status: dict[str, Any]) -> Iterator[Metric]:
     counted = {
         "transactions": ("Number of transactions replicated since startup.", status.get("transactions")),
         "copied_bytes": ("Number of bytes copied since startup.", migration.progress.cumulative),

@@ -7,6 +7,14 @@ const STATES = {
   done: 'Replication has stopped. From its next start, run this member as an ordinary server.',
   failed: 'The initial copy failed. Fix the error, and run the same command again.',
 };
+const MOVE_STATES = {
+  ...STATES,
+  following: 'The source is replicated to the target. The source is still the primary.',
+  reversing: 'The target is the primary. Its writes are replicated to the old cluster, so you can roll back.',
+  done: 'Replication has stopped, and the migration process exits.',
+};
+// Adapts a fixed text about the mirror to a remote target.
+const about = text => picture.status.target ? text.replace(/(t)(his member|he mirror)/gi, '$1he target') : text;
 const STEPS = {reversing: 'primary, can roll back'};  // labels for states whose names are not self-explanatory
 const word = state => STEPS[state] || state;
 const NAMES = {cutover: 'Cutover', rollback: 'Rollback', complete: 'Completion'};
@@ -15,8 +23,9 @@ function draw() {
   const {status} = picture, state = status.state;
   const switched = state === 'reversing' || state === 'done', busy = sending || Boolean(picture.action.running);
   show('main', true);
-  $('headline').textContent = {reversing: 'This member is the primary', done: 'The migration is complete'}[state] || `Mirror of ${status.source.join(', ')}`;
-  $('explained').textContent = STATES[state];
+  $('headline').textContent = {reversing: about('This member is the primary'), done: 'The migration is complete'}[state] || `${status.target ? 'Move' : 'Mirror'} of ${status.source.join(', ')}`;
+  $('explained').textContent = (status.target ? MOVE_STATES : STATES)[state];
+  if (status.target) { $('about-head').textContent = 'Source and target'; $('sample-side').textContent = 'Target revision'; }
   $('steps').replaceChildren(...Object.keys(STATES).filter(each => each !== 'failed' || each === state).map(each => {
     const step = make('li', word(each));
     step.dataset.state = each;
@@ -71,7 +80,7 @@ function drawVerify(status, state, busy) {
   text.className = done ? (now.passed ? 'good' : 'bad') : '';
   text.textContent = now.running ? `Compared ${number(now.compared)} of ${number(now.total)} keys`
     : !done ? ('unfinished' in now ? `Interrupted after ${number(now.unfinished)} keys. The next verification resumes from there.` : 'No verification has run yet.')
-    : (now.passed ? '✓ No differences in ' : '✗ The mirror differs from the source. Compared ') + `${number(now.compared)} keys, ${duration(now.age_seconds)} ago`;
+    : (now.passed ? '✓ No differences in ' : about('✗ The mirror differs from the source. Compared ')) + `${number(now.compared)} keys, ${duration(now.age_seconds)} ago`;
   const equal = yes => yes === null || yes === undefined ? ['not comparable', ''] : yes ? ['equal', ''] : ['different', 'bad'];
   list('verify-result', done && last.keys ? [
     ['Keys', `${number(now.missing)} missing, ${number(now.extra)} extra, ${number(now.different)} different`, now.missing + now.extra + now.different ? 'bad' : ''],
@@ -130,6 +139,8 @@ function drawSwitch(status, state, busy) {
 function drawAbout(status, switched) {
   list('about', [
     [switched ? 'Old cluster' : 'Source', status.source.join(', ')],
+    ...(status.target ? [['Target', status.target.join(', ')]] : []),
+    ...(status.prefix ? [['Prefix', status.prefix]] : []),
     ...(status.source.length > 1 ? [['Current endpoint', status.endpoint]] : []),
     ...(status.leases === undefined ? [] : [['Leases', number(status.leases)]]),
     ...(status.transactions === undefined ? [] : [['Transactions', `${number(status.transactions)} replicated since startup`]])]);
@@ -138,14 +149,14 @@ function drawAbout(status, switched) {
 $('do-verify').onclick = () => send('verify', {});
 $('do-cutover').onclick = async () => {
   const fence = document.querySelector('input[name=fence]:checked').value, pause = Number($('max-pause').value) || 10;
-  const text = `This blocks writes to ${picture.status.source.join(', ')} and makes this member the primary. If writes pause for more than ${pause} s, the cutover is undone.`;
-  if (await confirmed('Cut over to this member?', text, 'Cut over', fence)) send('cutover', {fence, max_pause: pause});
+  const text = `This blocks writes to ${picture.status.source.join(', ')} and makes ${about('this member')} the primary. If writes pause for more than ${pause} s, the cutover is undone.`;
+  if (await confirmed(about('Cut over to this member?'), text, 'Cut over', fence)) send('cutover', {fence, max_pause: pause});
 };
 $('do-rollback').onclick = async () => {
   const text = 'This blocks writes to this member, waits for the old cluster to catch up, and makes the old cluster the primary. This member becomes a mirror again.';
-  if (await confirmed('Roll back to the old cluster?', text, 'Roll back')) send('rollback', {max_pause: Number($('max-pause').value) || 10});
+  if (await confirmed('Roll back to the old cluster?', about(text), 'Roll back')) send('rollback', {max_pause: Number($('max-pause').value) || 10});
 };
 $('do-complete').onclick = async () => {
   const text = 'This stops replication to the old cluster, so you can no longer roll back. This member keeps serving clients.';
-  if (await confirmed('Complete the migration?', text, 'Complete')) send('complete', {});
+  if (await confirmed('Complete the migration?', about(text), 'Complete')) send('complete', {});
 };

@@ -7,6 +7,7 @@ printed as JSON.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
@@ -124,6 +125,7 @@ STATUS: Fields = {
     "lag_revisions": ("Lag", lambda lag: format_count(lag, "revision")),
     "lag_seconds": ("Lag in time", "{:.1f} s".format),
     "synced_at": ("Last in sync", format_past),
+    "lockstep": ("Same revisions", lambda same: "yes" if same else "no"),
     "leases": ("Leases", _number),
     "foreign_keys": ("Keys of other clients", _number),
     "not_carried": ("Not exported", "\n".join),
@@ -141,9 +143,20 @@ STATUS: Fields = {
 }
 
 
+def _about_target(text: str) -> str:
+    """Adapt a fixed text about a mirror to a remote target. The text must not contain keys or user names."""
+    return re.sub("this member|the new member|the mirror", "the target", text.partition(", so after a rollback")[0])
+
+
+def _for_target(field: tuple[str, Callable[[Any], str]]) -> tuple[str, Callable[[Any], str]]:
+    return field[0], lambda value: "; ".join(map(_about_target, field[1](value).split("; ")))
+
+
 def format_status(status: Result, *, terminal: bool) -> str:
-    is_stopped_export = "position" in status  # The state file of an export always has the state "planned".
+    is_stopped_export = "position" in status and "move_to" not in status  # An export stays in the state "planned".
     fields = {name: each for name, each in STATUS.items() if not (is_stopped_export and name == "state")}
+    if "target" in status:
+        fields |= {name: _for_target(fields[name]) for name in fields.keys() & {"state", "reverse"}}
     return format_fields(status, fields, terminal=terminal)
 
 
@@ -156,7 +169,7 @@ def _keys(keys: Result) -> str:
 
 
 def _leases(leases: Result) -> str:
-    ids = {kind: ", ".join(f"{each:x}" for each in leases.get(kind, ())) for kind in ("missing", "extra")}
+    ids = {kind: ", ".join(f"{each:x}" for each in leases.get(kind, ())) for kind in DIFFERENCES}
     found = "; ".join(f"{DIFFERENCES[kind]}: {text}" for kind, text in ids.items() if text)
     if "reason" in leases:
         return f"not compared: {leases['reason']}"
@@ -166,7 +179,8 @@ def _leases(leases: Result) -> str:
 def _auth(auth: Result) -> str:
     if "reason" in auth:
         return f"not compared: {auth['reason']}"
-    return f"{format_count(auth['users'], 'user')}, {'equal' if auth['equal'] else 'DIFFERENT'}"
+    details = "".join(f"\n{each}" for each in auth.get("differences", ()))
+    return f"{format_count(auth['users'], 'user')}, {'equal' if auth['equal'] else 'DIFFERENT'}{details}"
 
 
 VERIFICATION: Fields = {
@@ -178,20 +192,23 @@ VERIFICATION: Fields = {
 
 
 def format_verification_result(outcome: Result, *, terminal: bool) -> str:
-    samples = table((DIFFERENCES[each["kind"]], _sample(each)) for each in outcome["keys"]["samples"])
+    is_remote = "differences" in outcome["auth"]
+    wording: Callable[[str], str] = _about_target if is_remote else str
+    fields = {**VERIFICATION, **{name: _for_target(VERIFICATION[name]) for name in ("keys", "leases") if is_remote}}
+    samples = table((wording(DIFFERENCES[each["kind"]]), _sample(each, wording)) for each in outcome["keys"]["samples"])
     verdict = (
         "passed: the mirror matches the source" if outcome["passed"] else "FAILED: the mirror differs from the source"
     )
     return paragraphs(
-        format_fields(outcome, VERIFICATION, terminal=terminal),
+        format_fields(outcome, fields, terminal=terminal),
         samples and f"Examples of the differences:\n{samples}",
-        f"Verification {verdict}.",
+        f"Verification {wording(verdict)}.",
     )
 
 
-def _sample(sample: Result) -> str:
+def _sample(sample: Result, wording: Callable[[str], str]) -> str:
     sides = (f"revision {sample[side]['mod_revision']} in the {side}" for side in ("source", "mirror") if sample[side])
-    return f"{sample['key']} ({', '.join(sides)})"
+    return f"{sample['key']} ({wording(', '.join(sides))})"
 
 
 # -- cutover, rollback and stop ---------------------------------------------------------------------------------------

@@ -9,9 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from ..cutover.options import CutoverOptions
 from ..cutover.preconditions import VERIFY
-from ..plan import FENCES as FENCE_TEXTS
 from ..states import State
-from ..status import build_status
 from .actions import FENCES, MIGRATION_ACTIONS, ActionRunner, CommandHandler
 from .metrics import render_migration_metrics
 from .page import live_page
@@ -19,9 +17,10 @@ from .server import PageModel
 
 if TYPE_CHECKING:
     from ..migration import Migration
+    from ..move.move import Move
 
 
-def build_page_model(migration: Migration, handlers: Mapping[str, CommandHandler]) -> PageModel:
+def build_page_model(migration: Migration | Move, handlers: Mapping[str, CommandHandler]) -> PageModel:
     """Return the data and the actions for a migration's web UI.
 
     ``handlers`` maps the name of each command, such as ``cutover``, to the function that executes the command.
@@ -36,14 +35,14 @@ def build_page_model(migration: Migration, handlers: Mapping[str, CommandHandler
     )
 
 
-def build_view(migration: Migration, actions: ActionRunner) -> dict[str, Any]:
+def build_view(migration: Migration | Move, actions: ActionRunner) -> dict[str, Any]:
     """Return all data that the web UI shows about a migration.
 
     The data contains no secrets. If a key differs between the source cluster and the pyetcd member, the data includes
     the key and the sizes of both values, but not the values themselves.
     """
     now, action = time.time(), actions.last()  # read first, so that the status reflects a finished action
-    status = build_status(migration)
+    status = migration.status()
     return {
         "at": now,
         "point": [now, *current_lag(status)],
@@ -57,7 +56,7 @@ def build_view(migration: Migration, actions: ActionRunner) -> dict[str, Any]:
     }
 
 
-def plan(migration: Migration, fence: str) -> dict[str, Any]:
+def plan(migration: Migration | Move, fence: str) -> dict[str, Any]:
     """Return the output of ``cutover --dry-run --fence FENCE``, where FENCE is the ``fence`` argument.
 
     The ``--fence`` option selects how the cutover blocks writes to the source cluster.
@@ -65,33 +64,28 @@ def plan(migration: Migration, fence: str) -> dict[str, Any]:
     Raises MigrateError if the value is invalid, or if the value requires an option that is not set. For example,
     ``--fence none`` requires ``--forward-writes``.
     """
-    return {
-        **migration.coordinator.plan_cutover(CutoverOptions(fence=fence)),
-        **migration.coordinator.find_clients(fence),
-    }
+    return migration.coordinator.handle("cutover", {"fence": fence, "dry_run": True})
 
 
-def conditions(migration: Migration) -> list[dict[str, Any]]:
+def conditions(migration: Migration | Move) -> list[dict[str, Any]]:
     """Return the preconditions of the next cutover or rollback, for display in the web UI.
 
     Messages that tell the user to run the verify command are rewritten to refer to the "Verify now" button.
     """
-    switches = migration.coordinator
     reversing = migration.state_file.state is State.REVERSING
-    planned = switches.plan_rollback(CutoverOptions()) if reversing else switches.plan_cutover(CutoverOptions())
-    return [{**each, "text": each["text"].replace(VERIFY, "click Verify now")} for each in planned["conditions"]]
+    found = migration.coordinator.target.conditions("rollback" if reversing else "cutover", CutoverOptions())
+    return [{"met": each.met, "text": each.text.replace(VERIFY, "click Verify now")} for each in found]
 
 
-def fences(migration: Migration) -> dict[str, str]:
+def fences(migration: Migration | Move) -> dict[str, str]:
     """Return the available ``--fence`` values and their descriptions.
 
     Each value selects a method of blocking writes to the source cluster during the cutover.
     """
-    possible = [each for each in FENCES if each != "none" or migration.options.forward_writes]
-    return {each: FENCE_TEXTS[each] for each in possible}
+    return {each: migration.fences[each] for each in FENCES if each in migration.fences}
 
 
-def last_verification(migration: Migration) -> dict[str, Any]:
+def last_verification(migration: Migration | Move) -> dict[str, Any]:
     """Return the result of the last verification, or an empty dictionary if no verification has run."""
     return {} if migration.verification is None else migration.verification.last()
 

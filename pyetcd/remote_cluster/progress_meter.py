@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from threading import Lock
 from typing import Any
 
@@ -16,6 +17,7 @@ class Progress:
     def __init__(self, max_rate: float = 0.0) -> None:
         self.max_rate = max_rate
         self.cumulative = 0  # total across all phases
+        self.interrupt: Callable[[], object] = lambda: None  # can raise an exception to end the transfer
         self._lock = Lock()
         self.begin_phase("")
 
@@ -39,6 +41,7 @@ class Progress:
             self.cumulative += count
             self.total = max(self.total, self.done - count + left_before)
             ahead = self.done / self.max_rate - (time.monotonic() - self.started) if self.max_rate else 0.0
+        self.interrupt()
         if ahead > 0:
             time.sleep(ahead)
 

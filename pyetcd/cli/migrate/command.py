@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from pyetcd.cli.migrate.compare import NOT_COMPARED, add_compare, compare
-from pyetcd.cli.migrate.flags import build_migrate_parser
+from pyetcd.cli.migrate.flags import MOVE_OPTIONS, build_migrate_parser
 from pyetcd.cli.migrate.replacement_flags import build_replace_parser
 from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.command_line.parser import CommandParser
@@ -55,6 +55,10 @@ def build_parser() -> CommandParser:
 
 def _run(args: argparse.Namespace, server_flags: list[str]) -> int:
     """Import and run one subcommand."""
+    if args.verb in ("plan", "start") and (args.to or any(getattr(args, name) for name in MOVE_OPTIONS)):
+        from pyetcd.cli.migrate.move import plan_or_start
+
+        return plan_or_start(args, server_flags)
     if args.verb == "start":
         from pyetcd.cli.migrate.start import start
 

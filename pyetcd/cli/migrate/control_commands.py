@@ -18,8 +18,10 @@ from pyetcd.cli.migrate.find_migration import (
     retry_while_starting,
     send_with_retry,
 )
+from pyetcd.cli.migrate.flags import CONSENTS
 from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, send_command, stop_process
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.status import recorded_status
 from pyetcd.migrate.ui import reports
 from pyetcd.migrate.ui.progress_bar import show_progress, verify_progress
@@ -27,7 +29,6 @@ from pyetcd.migrate.ui.progress_bar import show_progress, verify_progress
 FAILED = 1
 MAX_BUMP = 1 << 60
 CUTOVER_OPTIONS = ("fence", "command", "undo", "max_lag", "max_lag_seconds", "verify_age", "max_pause")
-CONSENTS = ("accept_renumbering",)
 
 
 def run_control_command(args: argparse.Namespace) -> int:
@@ -101,9 +102,15 @@ def _check_force_options(args: argparse.Namespace) -> None:
 
 
 def _cutover(args: argparse.Namespace, data_dir: Path) -> int:
+    target = _remote_target(data_dir)
+    if args.force and target:
+        raise MigrateError(
+            "--force applies only to a mirror. If the source is lost, run 'pyetcd migrate stop', and restart the "
+            f"clients with the URLs of the target ({target})"
+        )
     if args.force:
         return _forced_cutover(args, data_dir)
-    options = {name: getattr(args, name) for name in CUTOVER_OPTIONS}
+    options = {name: getattr(args, name) for name in CUTOVER_OPTIONS} | _if_set(args, *CONSENTS)
     result = send_with_retry(data_dir, "cutover", dry_run=args.dry_run or args.check, **options)
     if args.dry_run or args.check:
         return _print_dry_run(args, result)
@@ -112,8 +119,12 @@ def _cutover(args: argparse.Namespace, data_dir: Path) -> int:
         f"Otherwise, complete the migration: {command_for('stop --complete', data_dir)}"
     )
     can_roll_back = recorded_status(data_dir)["state"] == "reversing"
-    advice = reports.format_warnings(result) or advice * can_roll_back
-    _print_result(args, result, "The cutover has finished. The new member is the primary.", advice)
+    has_differences = result.get("hash_after", {}).get("equal") is False
+    advice = reports.paragraphs(reports.format_warnings(result), advice * (can_roll_back and not has_differences))
+    primary = (
+        f"The target is the primary. Point your clients at {target} now" if target else "The new member is the primary"
+    )
+    _print_result(args, result, f"The cutover has finished. {primary}.", advice)
     return 0
 
 
@@ -130,8 +141,7 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
             print(f"{reports.format_warnings(plan)}\n", flush=True)
 
     dry_run = args.dry_run or args.check
-    # A migration process of an earlier version rejects these options, so send them only if they are set.
-    options = {name: value for name in ("assume_source_lost", "bump_revision") if (value := getattr(args, name))}
+    options = _if_set(args, "assume_source_lost", "bump_revision")
     advice = "The new member accepts writes. Point your clients at the new member."
     try:
         result = send_with_retry(data_dir, "cutover", force=True, dry_run=True, **options)
@@ -155,15 +165,26 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
     return 0
 
 
-def _consents(args: argparse.Namespace) -> dict[str, bool]:
+def _if_set(args: argparse.Namespace, *names: str) -> dict[str, Any]:
     """Return only the options that are set, because a migration process of an earlier version rejects them."""
-    return {name: True for name in CONSENTS if getattr(args, name)}
+    values = {name.replace("-", "_"): getattr(args, name.replace("-", "_"), None) for name in names}
+    return {name: value for name, value in values.items() if value}
+
+
+def _remote_target(data_dir: Path) -> str:
+    """Return the URLs of a move's target, or "" for a mirror."""
+    return ",".join(StateFile(data_dir).get("move_to", ()))
 
 
 def _rollback(args: argparse.Namespace, data_dir: Path) -> int:
     dry_run = args.dry_run or args.check
     result = send_with_retry(
-        data_dir, "rollback", dry_run=dry_run, max_lag=args.max_lag, max_pause=args.max_pause, **_consents(args)
+        data_dir,
+        "rollback",
+        dry_run=dry_run,
+        max_lag=args.max_lag,
+        max_pause=args.max_pause,
+        **_if_set(args, "fence", "command", "undo", *CONSENTS),
     )
     if dry_run:
         return _print_dry_run(args, result)
@@ -177,7 +198,20 @@ def _rollback(args: argparse.Namespace, data_dir: Path) -> int:
 
 
 def _stop(args: argparse.Namespace, data_dir: Path) -> int:
-    if args.complete:
+    is_move = bool(_remote_target(data_dir))
+    if args.complete and is_move:
+        saved = recorded_status(data_dir)
+        if saved["state"] == "done" and "old_cluster" in saved.get("cutover", {}):  # A move from kine has ended itself.
+            result = {
+                "state": "done",
+                "source_fenced": "fence" in saved,
+                "old_cluster": saved["cutover"]["old_cluster"],
+            }
+        else:
+            complete = partial(stop_process, data_dir, complete=True, unfence=args.unfence)
+            result = retry_while_starting(data_dir, complete, at_most_once=True)
+        _print_result(args, result, "The migration is complete, and its process has exited.")
+    elif args.complete:
         result = send_with_retry(data_dir, "stop", complete=True, unfence=args.unfence)
         advice = (
             "The next time you start the member, run it as an ordinary "
@@ -187,7 +221,9 @@ def _stop(args: argparse.Namespace, data_dir: Path) -> int:
     else:
         result = retry_while_starting(data_dir, lambda: stop_process(data_dir))
         advice = "" if result["state"] == "done" else "To resume, run the same 'pyetcd migrate start' command again."
-        _print_result(args, result, "The migration process and its member have stopped.", advice)
+        _print_result(
+            args, result, f"The migration process {'has' if is_move else 'and its member have'} stopped.", advice
+        )
     return 0
 
 

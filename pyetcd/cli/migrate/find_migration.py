@@ -17,8 +17,8 @@ from typing import Any
 from pyetcd.migrate.control_socket import SOCKET_NAME, NotRunning, RequestInterrupted, send_command
 from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message, unfence_source
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.state_file import STATE_DIR, StateFile
-from pyetcd.migrate.states import State
+from pyetcd.migrate.state_file import STATE_DIR, StateFile, TargetStateFile
+from pyetcd.migrate.states import PRIMARY_STATES, State
 
 START_SECONDS = 60.0  # The maximum wait for a response from the process that holds the directory.
 PAUSE_SECONDS = 0.05
@@ -131,6 +131,12 @@ def _is_starting(data_dir: Path) -> bool:
         return False
 
 
+def primary_side(data_dir: Path) -> StateFile:
+    """Return the state of the side that must accept writes."""
+    state_file = StateFile(data_dir)
+    return TargetStateFile(state_file) if state_file.state in PRIMARY_STATES else state_file
+
+
 def remove_leftover_fence(data_dir: Path) -> None:
     """Unblock writes to the source cluster if an interrupted cutover or rollback left them blocked.
 
@@ -138,27 +144,27 @@ def remove_leftover_fence(data_dir: Path) -> None:
     because that process unblocks the writes itself.
     """
     try:
-        if not leftover_fence_message(StateFile(data_dir)):
+        if not leftover_fence_message(primary_side(data_dir)):
             return
     except MigrateError:  # The subcommand reports the error itself.
         return
     from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.operations.logs.logger import Logger, LogOutput
-    from pyetcd.server.datadir.classify import MIGRATE_KINDS
+    from pyetcd.server.datadir.classify import MIGRATE_KINDS, MOVE_KINDS
 
     try:
-        lock_fd = lock_data_dir(str(data_dir), MIGRATE_KINDS)
+        lock_fd = lock_data_dir(str(data_dir), MIGRATE_KINDS | MOVE_KINDS)
     except MigrateError:
         return
     try:
-        state_file = StateFile(data_dir)  # Read the state again, now that the directory is locked.
+        state_file = primary_side(data_dir)  # Read the state again, now that the directory is locked.
         if closed := leftover_fence_message(state_file):
             print(f"Warning: {closed}. Unblocking writes now", file=sys.stderr, flush=True)
             problem = unfence_source(state_file, Logger(LogOutput(())))
             print(
                 f"Warning: failed to unblock writes: {problem}"
                 if problem
-                else "Writes to the source are no longer blocked",
+                else f"Writes to the {state_file.side} are no longer blocked",
                 file=sys.stderr,
             )
     finally:

@@ -9,6 +9,17 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.remote_cluster.connection_flags import add_connection_flags
 
 FENCES = ("auth", "nospace", "corrupt", "command", "none")
+MOVE_OPTIONS = ("seed", "prefix", "to_user", "to_cacert", "to_cert", "accept_renumbering", "accept_auth_differences")
+CONSENTS = {
+    "accept-renumbering": "Continue even if the other cluster's revision numbers can break a guarantee, for example "
+    "for a client that waits for a lock. Without this option, the command names the risks and fails.",
+    "accept-auth-differences": "Continue even if a remote target has other users, roles, passwords or authentication "
+    "settings than the source.",
+    "allow-shared-fence": "In a move with --prefix, allow a fence that also blocks the cluster's other users.",
+    "allow-shared-compaction": "In a move with --prefix, allow compacting the history of the whole cluster to which "
+    "the clients switch.",
+}
+"""The options with which the operator accepts what would otherwise block a command."""
 UI_HELP = "Serve a web UI and Prometheus metrics at this address (default: off). HOST defaults to localhost."
 
 
@@ -19,9 +30,12 @@ def build_migrate_parser() -> CommandParser:
     """
     parser = CommandParser(
         "pyetcd migrate",
-        """Migrate a running etcd cluster to pyetcd, and keep its revisions, leases and users.
+        """Migrate a running etcd cluster to pyetcd or to another cluster, and keep its revisions, leases and users.
 
-        The 'start' command runs a new pyetcd member, called the mirror, that copies the source cluster and replicates
+        With --to, the 'start' command copies the source cluster to another running cluster, called the target. The
+        other commands then treat that target as they treat a mirror.
+
+        Otherwise, 'start' runs a new pyetcd member, called the mirror, that copies the source cluster and replicates
         its changes. The 'cutover' command switches writes from the source cluster to the mirror, and the 'rollback'
         command switches them back. If you omit the command, as in 'pyetcd migrate --from URL', the default is 'start'.
 
@@ -63,6 +77,7 @@ def _add_plan(group: CommandParser) -> None:
         help="Method that the cutover will use to block writes to the source cluster (default: %(default)s). The "
         "command checks that this method can be used. For the methods, see 'pyetcd migrate cutover --help'.",
     )
+    parser.add_argument("--overwrite", action="store_true", help="With --to, plan to replace the keys of the target.")
     parser.add_argument("--json", action="store_true", help="Print the plan as JSON.")
 
 
@@ -75,6 +90,8 @@ def _add_start(group: CommandParser) -> None:
         mirror serves reads and rejects writes. With --forward-writes, the mirror forwards writes to the source
         instead.
 
+        With --to, the command replicates to that cluster instead of a mirror, and takes no server flags.
+
         The command runs until you stop it. With --once, the command exits after the copy. To resume a stopped
         migration, run the same command again.
 
@@ -86,6 +103,10 @@ def _add_start(group: CommandParser) -> None:
         """
         pyetcd migrate start --from http://127.0.0.1:2379 --ui :8080
         pyetcd migrate start --from http://127.0.0.1:2379 --once
+
+        # Move to another etcd cluster, which you restore from seed.db.
+        pyetcd migrate start --from http://10.0.0.1:2379 --to http://10.0.1.1:2379 \\
+          --data-dir move --seed seed.db
 
         # Accept clients from other machines.
         pyetcd migrate start --from http://10.0.0.1:2379 --data-dir new.etcd \\
@@ -102,7 +123,8 @@ def _add_start(group: CommandParser) -> None:
         help=(
             "Resume the migration even if a different cluster now runs at the --from URLs. Warning: This option "
             "discards data. Before the cutover, it overwrites the new pyetcd member with a copy of the cluster at "
-            "--from. After the cutover, it overwrites the cluster at --from with the keys of the new pyetcd member."
+            "--from. After the cutover, it overwrites the cluster at --from with the keys of the new pyetcd member. "
+            "With --to, the option only replaces the keys that the target already has."
         ),
     )
     add("--ui", default="", metavar="[HOST]:PORT", help=UI_HELP)
@@ -204,7 +226,8 @@ def _add_cutover(group: CommandParser) -> None:
             "authentication if necessary. 'nospace' and 'corrupt' raise etcd's NOSPACE or CORRUPT alarm during the "
             "cutover. 'command' runs the shell command that you pass with --fence-command. 'none' does not block the "
             "source. Use 'none' only if all clients already send their writes through the new pyetcd member (see "
-            "--forward-writes in 'pyetcd migrate start --help'). That member pauses their writes during the cutover."
+            "--forward-writes in 'pyetcd migrate start --help'). That member pauses their writes during the cutover. "
+            "With a remote target, use 'none' only if you have stopped the clients."
         ),
     )
     add(
@@ -223,6 +246,7 @@ def _add_cutover(group: CommandParser) -> None:
         "with --fence-command.",
     )
     _pause_and_lag_flags(parser, "cutover", "the source cluster")
+    _consent_flags(parser, *CONSENTS)
     _limit(
         parser,
         "--max-lag-seconds",
@@ -253,7 +277,16 @@ def _add_rollback(group: CommandParser) -> None:
     _control_flags(parser)
     _dry_run_flags(parser, "Check the preconditions")
     _pause_and_lag_flags(parser, "rollback", "the new pyetcd member")
-    _consent_flags(parser)
+    _consent_flags(parser, "accept-renumbering", "allow-shared-fence", "allow-shared-compaction")
+    add = parser.add_argument
+    add("--fence", choices=FENCES, help="How to block writes to a remote target (default: as in the cutover).")
+    add(
+        "--fence-command",
+        dest="command",
+        metavar="COMMAND",
+        help="Shell command that blocks writes to a remote target.",
+    )
+    add("--unfence-command", dest="undo", metavar="COMMAND", help="Shell command that reverses --fence-command.")
 
 
 def _add_stop(group: CommandParser) -> None:
@@ -365,6 +398,28 @@ def _source_flags(parser: argparse.ArgumentParser) -> None:
         metavar="BYTES",
         help="Rate limit for the initial copy, in bytes per second, such as 20MB (default: unlimited).",
     )
+    _target_flags(parser)
+
+
+def _target_flags(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    add(
+        "--to",
+        default="",
+        metavar="URL[,URL]",
+        help="Client URLs of an etcd or pyetcd cluster to move to, instead of a new pyetcd member. --data-dir then "
+        "holds only the progress of the move (default: ./move).",
+    )
+    add(
+        "--seed",
+        default="",
+        metavar="FILE",
+        help="With --to, save a snapshot as FILE, and wait until you have restored the target from it. This keeps "
+        "revisions, versions, users and passwords. Without this option, the target must be running and empty.",
+    )
+    add("--prefix", default="", metavar="PREFIX", help="With --to, move only the keys with this prefix.")
+    add_connection_flags(parser, "to-", "the target")
+    _consent_flags(parser, "accept-renumbering", "accept-auth-differences", "allow-shared-compaction")
 
 
 def _control_flags(parser: argparse.ArgumentParser) -> None:
@@ -379,14 +434,9 @@ def _control_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="Print the output as JSON.")
 
 
-def _consent_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the options with which the operator accepts a risk that would block a cutover or a rollback."""
-    parser.add_argument(
-        "--accept-renumbering",
-        action="store_true",
-        help="Switch even if the other cluster's revision numbers can break a guarantee, for example for a client that "
-        "waits for a lock. The dry run names the risks and the clients that you must restart.",
-    )
+def _consent_flags(parser: argparse.ArgumentParser, *names: str) -> None:
+    for name in names:
+        parser.add_argument(f"--{name}", action="store_true", help=CONSENTS[name])
 
 
 def _dry_run_flags(parser: argparse.ArgumentParser, purpose: str) -> None:

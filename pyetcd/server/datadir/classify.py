@@ -42,6 +42,7 @@ class DirKind(Enum):
     MIRROR = "contains a mirror of another cluster"  # the initial copy may still be in progress
     SUCCESSOR = "contains the data of a member that was the target of a migration cutover"
     EXPORT = "contains the state of 'pyetcd migrate export'"
+    MOVE = "contains the state of 'pyetcd migrate --to'"
     REPLACEMENT = "contains the state of 'pyetcd migrate replace'"
     UNCLEAR = "contains incomplete or conflicting data"
 
@@ -49,11 +50,12 @@ class DirKind(Enum):
 SERVE_KINDS = frozenset((DirKind.EMPTY, DirKind.STRANGE, DirKind.MEMBER, DirKind.OFFICIAL, DirKind.SUCCESSOR))
 MIGRATE_KINDS = frozenset((DirKind.EMPTY, DirKind.MIRROR, DirKind.SUCCESSOR))
 EXPORT_KINDS = frozenset((DirKind.EMPTY, DirKind.EXPORT))
+MOVE_KINDS = frozenset((DirKind.EMPTY, DirKind.MOVE))
 REPLACE_KINDS = frozenset((DirKind.EMPTY, DirKind.REPLACEMENT))
 """The directory kinds that each command accepts.
 
-SERVE_KINDS is for a normal start, MIGRATE_KINDS for ``migrate start``, EXPORT_KINDS for ``migrate export``, and
-REPLACE_KINDS for ``migrate replace``.
+SERVE_KINDS is for a normal start, MIGRATE_KINDS for ``migrate start``, EXPORT_KINDS for ``migrate export``,
+MOVE_KINDS for ``migrate start --to``, and REPLACE_KINDS for ``migrate replace``.
 """
 
 
@@ -188,6 +190,8 @@ def _with_migration(found: DirClassification) -> DirClassification:
         return found._replace(kind=DirKind.UNCLEAR, error=f"cannot read the migration state from {path}: {error!r}")
     if found.kind not in (DirKind.EMPTY, DirKind.MEMBER):
         return found
+    if "move_to" in record and not found.has_member:
+        return found._replace(kind=DirKind.MOVE)
     if state == "planned":
         return found._replace(kind=DirKind.EXPORT) if "position" in record and not found.has_member else found
     if state not in ("reversing", "done"):

@@ -75,7 +75,8 @@ class MirrorBuilder:
         )
         return latest_changes(snapshot)
 
-    def read_auth(self, snapshot: Path) -> mirror.MirroredAuth:
+    @staticmethod
+    def read_auth(snapshot: Path) -> mirror.MirroredAuth:
         """Return the users and roles in a snapshot, password hashes included."""
         with BboltReader(str(snapshot)) as reader:
             switch = dict(reader.rows(Bucket.AUTH))
@@ -110,6 +111,23 @@ class MirrorBuilder:
             return self.from_snapshot(snapshot, data_dir)
         finally:
             snapshot.unlink(missing_ok=True)
+
+
+class SnapshotInspector:
+    """Reads the snapshots that a move to a remote cluster downloads."""
+
+    read_auth = staticmethod(MirrorBuilder.read_auth)
+
+    def read_contents(self, snapshot: Path) -> tuple[int, dict[bytes, int], list[int]]:
+        """Return the revision of a cluster that is restored from the snapshot, its latest puts, and its lease IDs."""
+        with BboltReader(str(snapshot)) as reader:
+            rows = list(islice(reader.rows(Bucket.KEY, backwards=True), RECENT_CHANGES))
+            # A compaction can remove the last revision, if that revision has only deletions.
+            ends = [key for key, _ in rows] + [value for name, value in reader.rows(Bucket.META) if name == SCHEDULED]
+            puts = [kvpb.KeyValue.FromString(body) for key, body in rows if not from_key(key) & TOMBSTONE]
+            leases = [int.from_bytes(key, "big", signed=True) for key, _ in reader.rows(Bucket.LEASE)]
+            revision = max([1, *(int.from_bytes(each[:8], "big") for each in ends)])
+        return revision, latest_changes(snapshot) or {kv.key: kv.mod_revision for kv in reversed(puts)}, leases
 
 
 def latest_changes(snapshot: Path) -> dict[bytes, int]:

@@ -1,0 +1,195 @@
+"""Run a move from the initial copy to completion, and execute commands such as ``verify``."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from threading import Event
+from typing import Any
+
+from pyetcd.remote_cluster.recent_errors import ErrorTracker, Log
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
+
+from ..background_task_names import FINISH_OPERATION, HEALTH_CHECK, IDENTIFIERS, UNFENCE
+from ..compare.diff import format_key
+from ..cutover.coordinator import CutoverCoordinator
+from ..cutover.options import CutoverOptions
+from ..errors import MigrateError
+from ..migration import FENCE_SECONDS, SHUTDOWN_SECONDS, STARTUP_SECONDS
+from ..reverse.engine import Engine
+from ..reverse.handover import hand_over, review_switch, settle
+from ..state_file import StateFile
+from ..states import State
+from ..status import shared_fields
+from .link import Link
+from .options import MoveOptions, SnapshotReader
+from .plan import FENCES
+from .remote_target import RemoteTarget
+from .security import SecurityComparison
+from .startup import Announce, Startup
+from .switch import may_compact
+from .verification import TargetVerification, has_equal_data
+
+POLL_SECONDS = 0.1
+DISCOVERY_SECONDS = 10.0
+
+
+class Move:
+    """A migration to a remote target. It offers the same commands and status as ``Migration``."""
+
+    fences = FENCES
+
+    def __init__(self, options: MoveOptions, state_file: StateFile, reader: SnapshotReader, log: Log) -> None:
+        self.options = options
+        self.state_file = state_file
+        self.errors = ErrorTracker(log, identifiers=IDENTIFIERS)
+        self._link = link = Link(options, state_file, self.errors)
+        self._reader = reader
+        self._security = SecurityComparison(link, reader)
+        self.progress, self.fence, self.stopping = link.progress, link.source.fence, link.lock.shutdown
+        self.progress.interrupt = link.lock.raise_if_shutting_down
+        self.verification = TargetVerification(link, self._security)
+        target = RemoteTarget(link, self.verification, self._security)
+        self.coordinator = CutoverCoordinator(target, state_file, self.fence, link.lock, self.errors)
+        self._has_begun = Event()
+        self._tasks = [
+            SupervisedThread(name, task, self.errors, interval=seconds)
+            for name, task, seconds in (
+                (UNFENCE, self._update_fences, FENCE_SECONDS),
+                (HEALTH_CHECK, target.poll_health, FENCE_SECONDS),
+                ("finding the members of the source", link.source.discover_members, DISCOVERY_SECONDS),
+                ("finding the members of the target", link.target.discover_members, DISCOVERY_SECONDS),
+            )
+        ]
+
+    @property
+    def _engine(self) -> Engine:
+        assert self._link.engine is not None
+        return self._link.engine
+
+    # -- lifecycle ---------------------------------------------------------------------------------------------------
+
+    def copy(self, announce: Announce) -> None:
+        """Return when the target has its initial copy. Raises MigrateError, grpc.RpcError or OSError."""
+        Startup(self._link, self._reader, self._security, announce).run()
+        for each in self._tasks:
+            each.start()
+        if self.state_file.state is State.COPYING:
+            if self.options.once:
+                settle(self._engine, self._link.lock.raise_if_shutting_down)
+            else:
+                self._engine.catch_up(0, self._link.lock.raise_if_shutting_down)
+            self.state_file.enter_state(State.FOLLOWING)
+        self._has_begun.set()
+
+    def follow(self) -> None:
+        """Return when the move is complete or was asked to stop."""
+        while not self.stopping.wait(POLL_SECONDS):
+            if self.state_file.state is State.DONE:
+                with self._link.lock.mutex:  # The command that has completed the move may still be running.
+                    if not self.errors.stall_reason(FINISH_OPERATION):
+                        return
+
+    def finish_once(self) -> dict[str, Any]:
+        """Verify the copy, complete the move if the copy is correct, and return the summary of ``--once``."""
+        outcome, engine = self.verification.run(restart=True), self._engine
+        passed = outcome["passed"] or (self.options.accept_auth_differences and has_equal_data(outcome))
+        warnings = list(self.state_file.get("warnings", ()))
+        if passed:
+            compacts = may_compact(self._link, CutoverOptions())
+            hand_over(engine, self._link.lock.raise_if_shutting_down, may_compact=compacts)
+            warnings += review_switch(engine.destination, may_compact=compacts).notices(is_accepted=True)
+            self.state_file.enter_state(State.DONE)
+        return {
+            "passed": passed,
+            "keys": outcome["keys"]["compared"],
+            "bytes": self._link.target.client.status().dbSize,
+            "revision": engine.position,
+            "lockstep": engine.lockstep,
+            "leases": len(engine.destination.leases.owned),
+            "users": outcome["auth"]["users"],
+            "auth_enabled": outcome["auth"]["mirror"][0],
+            "verify": outcome,
+            "warnings": warnings,
+        }
+
+    def close(self) -> None:
+        """Undo any running switch, and stop replicating."""
+        link = self._link
+        self.verification.stop()
+        link.lock.shut_down(link.source.client, SHUTDOWN_SECONDS)
+        link.lock.shorten_timeout(link.target.client)
+        for each in self._tasks:
+            each.stop()
+        if self.state_file.state is State.DONE:
+            link.delete_backlogs()
+        elif link.engine is not None:
+            with suppress(MigrateError):
+                link.engine.stop()
+        link.close()
+
+    def _update_fences(self) -> None:
+        with self._link.lock.mutex:
+            self._link.update_fences()
+
+    # -- commands ----------------------------------------------------------------------------------------------------
+
+    def _wait_until_begun(self) -> None:
+        if self.state_file.state not in (State.PLANNED, State.COPYING) and not self._has_begun.wait(STARTUP_SECONDS):
+            raise MigrateError("the move is still starting; check its log, and try again")
+
+    def verify(self, request: dict[str, Any]) -> dict[str, Any]:
+        self._wait_until_begun()
+        self.verification.require_following()  # A rejected command must not replace the last result.
+        return self.verification.run(bool(request.get("restart")))
+
+    def cutover(self, request: dict[str, Any]) -> dict[str, Any]:
+        self._wait_until_begun()
+        return self.coordinator.handle("cutover", request)
+
+    def rollback(self, request: dict[str, Any]) -> dict[str, Any]:
+        self._wait_until_begun()
+        fence = self.state_file.get("cutover", {}).get("fence", "auth")
+        if request.get("fence", fence) == "command" and not request.get("command"):
+            raise MigrateError(
+                "the rollback must block writes to the target, but the command of the cutover blocks the source. Pass "
+                "--fence-command and --unfence-command for the target, or another --fence"
+            )
+        return self.coordinator.handle("rollback", {"fence": fence, **request})
+
+    def stop(self, request: dict[str, Any]) -> dict[str, Any]:
+        if request.get("complete"):
+            self._wait_until_begun()
+            return self.coordinator.complete(bool(request.get("unfence")))
+        self.stopping.set()
+        return {"state": self.state_file.state.value}
+
+    def status(self) -> dict[str, Any]:
+        return {name: value for name, value in (*self._fields(), *shared_fields(self)) if value is not None}
+
+    def _fields(self) -> Iterator[tuple[str, Any]]:
+        link, engine, state = self._link, self._link.engine, self.state_file.state
+        yield "state", state.value
+        yield "source", link.source.client.endpoints
+        yield "endpoint", link.source.client.endpoint
+        yield "target", link.target.client.endpoints
+        yield "serves", list(self.options.client_urls)
+        yield "prefix", format_key(self.options.prefix) or None
+        yield "copy", self.progress.as_dict() if state is State.COPYING else None
+        if engine is None or state in (State.COPYING, State.DONE) or engine.destination.cluster is link.primary.client:
+            return
+        lag = link.origin.lag
+        behind = max(lag.source_revision - engine.position, 0)
+        yield "leases", len(engine.destination.leases.owned)
+        if state is State.REVERSING:
+            yield "reverse", engine.status(behind)
+            return
+        yield "revision", engine.position
+        yield "source_revision", engine.position + behind
+        yield "lag_revisions", behind
+        yield "lag_seconds", round(lag.seconds, 3)
+        yield "transactions", lag.transactions
+        yield "synced_at", time.time() - lag.seconds
+        yield "lockstep", engine.status(behind)["lockstep"]
+        yield "foreign_keys", len(engine.destination.ownership.foreign_keys) or None

@@ -1,0 +1,178 @@
+"""``pyetcd migrate plan`` and ``pyetcd migrate start`` with --to, which move a cluster to a remote target."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import signal
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from threading import Thread
+
+from pyetcd.cli.migrate.config import lock_data_dir
+from pyetcd.cli.migrate.find_migration import command_for, primary_side, remove_leftover_fence
+from pyetcd.cli.migrate.terminal_output import LOG_FILE, RESUME, LogFile, indented, print_paragraphs
+from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
+from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message
+from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.move.move import Move
+from pyetcd.migrate.move.options import MoveOptions
+from pyetcd.migrate.move.plan import make_move_plan
+from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.states import State
+from pyetcd.migrate.ui import reports
+from pyetcd.migrate.ui.progress_bar import copy_progress, show_progress, verify_progress
+from pyetcd.operations.logs.logger import Logger, LogOutput
+from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
+from pyetcd.server.datadir.classify import MOVE_KINDS
+from pyetcd.server.datadir.import_snapshot import SnapshotInspector
+from pyetcd.server.process.signals import exit_process
+
+FAILED = 1
+DEFAULT_DIRECTORY = "move"
+
+
+def plan_or_start(args: argparse.Namespace, server_flags: Sequence[str]) -> int:
+    options = _options(args, server_flags)
+    if args.verb == "plan":
+        return _plan(args, options)
+    lock_data_dir(str(options.data_dir), MOVE_KINDS)  # The directory stays locked until the process exits.
+    status = MoveCommand(options, as_json=args.json).run()
+    sys.stdout.flush()
+    exit_process(status)  # Requests to a cluster that is down must not delay the exit.
+
+
+def _options(args: argparse.Namespace, server_flags: Sequence[str]) -> MoveOptions:
+    if not split_endpoints(args.to):
+        raise MigrateError("the options for a remote target, such as --seed and --prefix, require --to URL")
+    for flag in (*server_flags[:1], *["--forward-writes"] * args.forward_writes, *["--copy"] * (args.copy != "auto")):
+        raise MigrateError(f"cannot use {flag.partition('=')[0]} with --to, which starts no pyetcd member; remove it")
+    if args.seed and args.prefix:
+        raise MigrateError("cannot use --seed with --prefix, because a snapshot has all keys; remove one of them")
+    return MoveOptions(
+        endpoints=tuple(split_endpoints(args.source)),
+        name="of a move",
+        client_urls=tuple(split_endpoints(args.to)),
+        data_dir=Path(args.data_dir or DEFAULT_DIRECTORY),
+        access=access_from_args(args),
+        target_access=access_from_args(args, "to-"),
+        max_rate=args.max_rate,
+        once=args.once,
+        accept_v2_loss=args.accept_v2_loss,
+        overwrite=args.overwrite,
+        ui=getattr(args, "ui", ""),
+        seed=Path(args.seed).expanduser() if args.seed else None,
+        prefix=os.fsencode(args.prefix),
+        accept_renumbering=args.accept_renumbering,
+        accept_auth_differences=args.accept_auth_differences,
+        allow_shared_compaction=args.allow_shared_compaction,
+    )
+
+
+def _plan(args: argparse.Namespace, options: MoveOptions) -> int:
+    remove_leftover_fence(options.data_dir)
+    problem = ""
+    try:
+        if options.data_dir.exists():
+            os.close(lock_data_dir(str(options.data_dir), MOVE_KINDS))
+    except MigrateError as error:
+        problem = str(error)
+    plan = make_move_plan(options, args.fence, problem)
+    fields = {**plan.as_dict(), "data_dir": str(options.data_dir), "serves": options.client_urls}
+    print(json.dumps(fields, indent=1) if args.json else plan.text())
+    return 0 if plan.possible else FAILED
+
+
+class MoveCommand:
+    """One run of ``pyetcd migrate start --to``."""
+
+    def __init__(self, options: MoveOptions, *, as_json: bool) -> None:
+        self._options = options
+        self._as_json = as_json
+        self._began = time.monotonic()
+        self._log_file = LogFile() if not as_json and (options.once or sys.stderr.isatty()) else None
+        self._log = Logger() if self._log_file is None else Logger(LogOutput((), sinks=[self._log_file]))
+        self._move = Move(options, StateFile(options.data_dir), SnapshotInspector(), self._log)
+
+    def run(self) -> int:
+        move, status = self._move, 0
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            if number != signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:  # nohup ignores SIGHUP.
+                # The interrupted code may hold the lock of the event, so another thread sets the event.
+                signal.signal(number, lambda *_: Thread(target=move.stopping.set).start())
+        with ExitStack() as closing:
+            try:
+                self._open_controls(closing)
+                closing.callback(move.close)
+                with show_progress(lambda: copy_progress(move.progress.as_dict())):
+                    move.copy(self._announce)
+                if self._options.once:
+                    return self._finish_once()
+                self._show_next_steps()
+                move.follow()
+            except EXPECTED_ERRORS as error:
+                if self._options.once or not move.stopping.is_set():
+                    print(f"Error: {describe_error(error)}", file=sys.stderr)
+                    status = FAILED
+        if problem := leftover_fence_message(primary_side(self._options.data_dir)):
+            self._log.error(f"mirror: {problem}. To unblock them, run: {command_for('status', self._options.data_dir)}")
+        if self._log_file is not None and not status and move.state_file.state is not State.DONE:
+            print_paragraphs(RESUME)
+        return status
+
+    def _open_controls(self, closing: ExitStack) -> None:
+        move, state_file = self._move, self._move.state_file
+        if not state_file.path.exists():
+            state_file.save()
+        if self._log_file is not None:
+            self._log_file.open(state_file.state_dir / LOG_FILE)
+        handlers: dict[str, CommandHandler] = {"status": lambda _: move.status(), "stop": move.stop}
+        if not self._options.once:
+            handlers |= {"verify": move.verify, "cutover": move.cutover, "rollback": move.rollback}
+        closing.callback(ControlSocket(self._options.data_dir, handlers, move.errors).close)
+        if self._options.ui:
+            from pyetcd.migrate.ui.server import WebServer
+            from pyetcd.migrate.ui.view_model import build_page_model
+
+            site = WebServer(self._options.ui, build_page_model(move, handlers), state_file.state_dir, move.errors)
+            closing.callback(site.close)
+            if sys.stdout.isatty():  # Scripts read the URL from the log instead.
+                print_paragraphs(f"Web UI of this migration:\n{site.url}")
+
+    def _announce(self, text: str, items: list[str]) -> None:
+        if self._as_json:
+            self._log.info(f"mirror: {text}", items=items)
+        else:
+            print_paragraphs("\n".join([text, *map(indented, items)]))
+
+    def _show_next_steps(self) -> None:
+        if self._move.state_file.state is State.REVERSING:
+            headline, verbs = "The target is the primary", ["stop --complete", "rollback"]
+        else:
+            self._log.info("mirror follows", target=self._options.client_urls)
+            headline, verbs = "The target follows the source", ["verify", "cutover --dry-run", "cutover"]
+        commands = [command_for(verb, self._options.data_dir) for verb in verbs]
+        self._announce(f"{headline}. Leave this command running, and continue in another terminal:", commands)
+
+    def _finish_once(self) -> int:
+        with show_progress(lambda: verify_progress(self._move.status())):
+            summary = self._move.finish_once()
+        summary |= {"data_dir": str(self._options.data_dir), "seconds": round(time.monotonic() - self._began, 3)}
+        if self._as_json:
+            print(json.dumps(summary))
+        elif summary["passed"]:
+            headline = "The copy is complete and matches the source. The source was not modified."
+            print_paragraphs(headline, reports.format_summary(summary), reports.format_warnings(summary))
+        else:
+            print(reports.format_verification_result(summary["verify"], terminal=True))
+            print(
+                "Error: the target differs from the source. Fix the differences, and run the command again. To accept "
+                "different users and roles, pass --accept-auth-differences",
+                file=sys.stderr,
+            )
+        return 0 if summary["passed"] else FAILED
