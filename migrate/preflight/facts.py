@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar, cast
 
@@ -94,6 +95,11 @@ class ClusterFacts:
         return reported_quota(self.status, lambda: self.metrics)
 
     @Fact
+    def cluster_version(self) -> tuple[int, int] | None:
+        found = re.search(rb'"etcdcluster":\s*"(\d+)\.(\d+)', self.client.http_get("/version") or b"")
+        return (int(found[1]), int(found[2])) if found else None
+
+    @Fact
     def key_count(self) -> int | None:
         return _gauge(self.metrics, "etcd_debugging_mvcc_keys_total")
 
@@ -129,7 +135,8 @@ class ClusterFacts:
 def reported_quota(status: rpc.StatusResponse, metrics: Callable[[], bytes | None]) -> int | None:
     """Return a member's storage quota, which is negative if it is disabled, or None if it is unknown."""
     # Before etcd 3.6, only the metrics have the quota.
-    return status.dbSizeQuota or _gauge(metrics(), "etcd_server_quota_backend_bytes") or None
+    quota = status.dbSizeQuota or _gauge(metrics(), "etcd_server_quota_backend_bytes")
+    return -1 if quota == 0 else quota  # The metric of a pyetcd member can be 0 if the quota is disabled.
 
 
 def _gauge(page: bytes | None, name: str) -> int | None:

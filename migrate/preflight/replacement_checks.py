@@ -5,18 +5,20 @@ If a problem prevents the replacement, the result of the check says how to fix t
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from pyetcd.remote_cluster.versions import parse_version
 
+from ..errors import MigrateError
 from ..replace.launch import is_local_host
 from ..replace.member_http_client import clock_offset
 from ..replace.member_pairing import peer_host
 from ..replace.membership import MembershipClient
 from ..replace.membership_model import ClusterView, MemberAddress, MemberPair, MemberView
 from ..replace.new_member_command_line import oldest_release
+from ..replace.steps import next_step
 from ..replace.tls_settings import check_tls
 from ..ui.formatting import format_size
 from .context import Context, Method
@@ -46,6 +48,13 @@ class ReplacementContext(Context):
     view: ClusterView
     pairs: Sequence[MemberPair]
     settings: Mapping[str, Any]
+    is_rollback: bool  # also true while a rollback resumes
+    validate: Callable[[MemberPair], None] | None  # raises MigrateError if the new member's command line cannot work
+
+    @property
+    def to_start(self) -> list[MemberPair]:
+        """The pairs whose new member may still have to be started or restarted."""
+        return [each for each in self.pairs if next_step(self.view, each) and (each.completes or not each.stays)]
 
     @property
     def size(self) -> int:
@@ -97,7 +106,7 @@ def _has_release(view: ClusterView, release: str) -> bool:
     return any(each.version.startswith(f"{release}.") for each in view.members)
 
 
-def check_versions(view: ClusterView) -> Iterator[Finding]:
+def check_versions(view: ClusterView, runs_pyetcd: bool = True) -> Iterator[Finding]:
     """Check that the cluster's etcd version is compatible with the replacement members."""
     versions = {each.version for each in view.members if each.is_healthy}
     for version in sorted(versions):
@@ -120,7 +129,7 @@ def check_versions(view: ClusterView) -> Iterator[Finding]:
     if len(releases) > 1:
         text = f"the cluster has mixed versions ({', '.join(sorted(releases))}); finish the upgrade or downgrade first"
         yield Finding("versions", BLOCKER, text)
-    elif releases:
+    elif releases and runs_pyetcd:
         yield Finding(
             "versions",
             OK,
@@ -196,3 +205,44 @@ def _check_new_member(membership: MembershipClient, view: ClusterView, address: 
 
 def check_member_tls(context: ReplacementContext) -> Iterator[Finding]:
     return check_tls(context.settings, context.pairs)
+
+
+def check_command_lines(context: ReplacementContext) -> Iterator[Finding]:
+    if context.validate is None:
+        return
+    for pair in context.to_start:
+        try:
+            context.validate(pair)
+        except MigrateError as error:
+            text = (
+                f"{pair.joins.name} cannot start: {error}. Correct --program or the server flags. To discard saved "
+                "flags, pass --reset-flags. If a wrapper completes the command line, pass --skip-flag-check"
+            )
+            yield Finding("command line", BLOCKER, text)
+
+
+def check_etcd_version(context: ReplacementContext) -> Iterator[Finding]:
+    """Check that members with upstream etcd can join, which requires the cluster's minor version or the next one."""
+    if context.runs_pyetcd or not context.to_start:
+        return
+    version = context.settings["version"]
+    program, cluster = parse_version(version), context.source.cluster_version
+    rule = "the cluster's minor version or the next minor version"
+    if program is None or cluster is None:
+        yield Finding("program", WARNING, f"the versions cannot be compared; check that the new members run {rule}")
+        return
+    text = f"the new members run etcd {version}, and the cluster version is {cluster[0]}.{cluster[1]}"
+    if program[:2] == cluster:
+        yield Finding("program", OK, text)
+    elif program[:2] == (cluster[0], cluster[1] + 1):
+        yield Finding("program", WARNING, f"{text}. After the last old member has left, that version cannot rejoin")
+    else:  # etcd rejects an older member. Skipping a version is unsupported, but may be the only way back.
+        level = BLOCKER if program[:2] < cluster or not context.is_rollback else WARNING
+        yield Finding("program", level, f"{text}; pass a --program with {rule}")
+
+
+def check_client_urls(context: ReplacementContext) -> Iterator[Finding]:
+    if not context.runs_pyetcd and context.to_start:
+        urls = ",".join(url for each in context.pairs for url in each.joins.client_urls)
+        text = f"upstream etcd does not take over the old members' addresses; add {urls} to your clients' endpoints"
+        yield Finding("client URLs", WARNING, text)

@@ -10,6 +10,7 @@ import shlex
 import socket
 import subprocess
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
@@ -24,6 +25,7 @@ from .new_member_command_line import quote_command
 RESTART_DELAY_SECONDS = 5.0  # delay before restarting a member that failed
 START_GRACE_SECONDS = 60.0  # delay after a start command that succeeded, because the member may still be starting
 MAX_LOG_LINE = 300
+MAX_FAILED_STARTS = 5  # One start can fail because a port or a peer is briefly unavailable.
 
 
 class Launcher:
@@ -40,6 +42,7 @@ class Launcher:
         self._output = output
         self._started: dict[str, tuple[subprocess.Popen[bytes], float]] = {}
         self._printed: set[str] = set()
+        self._launches: Counter[str] = Counter()
 
     def start(self, address: MemberAddress, argv: Sequence[str], wrapper: Sequence[str] = ()) -> None:
         """Start a new member.
@@ -66,6 +69,15 @@ class Launcher:
             raise MigrateError(f"{address.name} exited with status {process.returncode}: {self._last_line(address)}")
         else:
             raise MigrateError(f"{address.name} was started but does not respond yet (see {self._log_path(address)})")
+
+    def persistent_failure(self, address: MemberAddress) -> str:
+        """Return the last log line of a member that keeps exiting with an error, or "".
+
+        A failure of the ``--run`` command does not count, because it can be a network outage.
+        """
+        if self._template or self._launches[address.name] < MAX_FAILED_STARTS:
+            return ""
+        return self._last_line(address) if (self._started[address.name][0].poll() or 0) > 0 else ""
 
     def has_started(self, address: MemberAddress, argv: Sequence[str]) -> bool:
         """Return whether this process or an earlier run has already started the member.
@@ -118,6 +130,7 @@ class Launcher:
             except OSError as error:
                 raise MigrateError(f"cannot start {command[0]}: {error.strerror}") from None
         self._started[address.name] = process, time.monotonic()
+        self._launches[address.name] += 1
 
     def _save_command(self, address: MemberAddress, argv: Sequence[str]) -> None:
         """Write the member's command line to a file, for later use in a process supervisor."""
@@ -150,6 +163,11 @@ def fill_template(template: str, address: MemberAddress, argv: Sequence[str]) ->
     # Quote the command line twice, because two shells parse it. The local shell passes it to a program such as ssh as
     # one argument, and the remote shell splits it into words.
     return text.replace("{command}", shlex.quote(quote_command(argv)))
+
+
+def starts_here(template: str, address: MemberAddress) -> bool:
+    """Return whether this process starts the member directly. ``template`` is the value of ``--run``."""
+    return not template and is_local_host(peer_host(address))
 
 
 def is_local_host(host: str) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -25,8 +25,8 @@ BYTES_PER_SECOND = 20 << 20  # to send, write and open a snapshot on a small mac
 CLIENTS = (
     (
         "client endpoints: before you start, add the client URLs of the new members to your clients' endpoint lists. "
-        "You can omit a new member that runs on the same machine as an old member, because the new member takes over "
-        "the old member's address"
+        "You can omit a pyetcd member that runs on the same machine as an old member, because the new member takes "
+        "over the old member's address"
     ),
     "load balancers: add any new client URLs as backends. The health check is still GET /health",
     "certificates: each new member needs a certificate for its host name, from a CA that clients and members trust",
@@ -105,7 +105,10 @@ def make_replace_plan(
     folder: Path,
     accept_v2_loss: bool,
     settings: Mapping[str, Any],
-    step: Step = "plan",
+    *,
+    step: Step,
+    is_rollback: bool,
+    validate: Callable[[MemberPair], None] | None,
 ) -> ReplacePlan:
     """Run the preflight checks of ``step``, and list what remains to be done."""
     are_local = [is_local_host(peer_host(each.joins)) for each in pairs if each.new_member(view) is None]
@@ -114,9 +117,11 @@ def make_replace_plan(
         step=step,
         source=ClusterFacts(membership.client),
         data_dir=folder,
-        accept_v2_loss=accept_v2_loss,
+        accept_v2_loss=accept_v2_loss or is_rollback,
         quota_bytes=view.quota if quota is None else quota,
-        runs_pyetcd=step != "rollback",
+        runs_pyetcd=settings["is_pyetcd"],
+        is_rollback=is_rollback,
+        validate=validate,
         local_members=are_local.count(True),
         remote_members=are_local.count(False),
         membership=membership,

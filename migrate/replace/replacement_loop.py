@@ -49,6 +49,8 @@ class Replacement:
         self.step = ""
         self.view: ClusterView | None = None
         self.has_ended = False
+        self.failure = ""
+        """The reason why the replacement has stopped by itself, or an empty string."""
         self.recent_output: deque[dict[str, Any]] = deque(maxlen=MAX_OUTPUT_LINES)
         """The recent output lines, each with its ``text`` and its Unix time ``at``."""
         self._membership = membership
@@ -153,6 +155,14 @@ class Replacement:
                 "member's data is not under the directory that you passed to --data-dir. Either restart the member "
                 "yourself, or remove it from the cluster"
             )
+        if new and new.is_learner and not new.name and (problem := self._launcher.persistent_failure(address)):
+            self._membership.remove(view, new.id)  # In a rollback, the learner occupies the original client URL.
+            self.failure = (
+                f"{address.name} keeps exiting, so it was removed from the cluster: {problem}. Correct the server "
+                "flags, and run the command again"
+            )
+            self.stop()
+            return
         self._launcher.start(address, argv)
 
     def _restart(self, view: ClusterView, pair: MemberPair) -> None:

@@ -10,6 +10,17 @@ from pyetcd.launch.split_command_line import split_command
 
 from ..errors import MigrateError
 
+# These three tuples contain prefixes of flag names.
+PYETCD_ONLY = ("access-log", "compat-release", "inherited-", "record-")
+MEMBER_SPECIFIC = (
+    "name", "wal-dir", "config-file", "log-outputs", "listen-", "advertise-", "initial-advertise-", "initial-cluster",
+)  # fmt: skip
+SINCE_3_6 = (
+    "bootstrap-defrag-", "compact-hash-", "compaction-", "corrupt-check-", "discovery-", "distributed-tracing-",
+    "downgrade-check-", "enable-distributed-tracing", "feature-gates", "log-format", "max-learners", "memory-mlock",
+    "peer-skip-client-san-", "snapshot-catchup-", "warning-", "watch-progress-",
+)  # fmt: skip
+
 
 def program_argv(program: str) -> list[str]:
     """Split the value of ``--program``. Raises MigrateError if it has an unclosed quote."""
@@ -43,6 +54,20 @@ def flag_values(argv: Sequence[str]) -> dict[str, str]:
         name: words[0].partition("=")[2] if "=" in words[0] else [*words, "true"][1]
         for name, words in group_flags(argv)
     }
+
+
+def merge_flags(saved: Sequence[str], given: Sequence[str]) -> list[str]:
+    """Add the ``given`` flags to the ``saved`` flags. A given flag replaces a saved flag with the same name."""
+    names = flag_values(given)
+    return [*(word for name, words in group_flags(saved) if name not in names for word in words), *given]
+
+
+def flags_for_rollback(flags: Sequence[str], release: str, already_set: Sequence[str] = ()) -> list[str]:
+    """Return the flags of ``start`` that also suit the returning members of etcd ``release``, such as "3.5"."""
+    omitted = (*PYETCD_ONLY, *MEMBER_SPECIFIC, *(SINCE_3_6 if release == "3.5" else ()))
+    names = flag_values(already_set)
+    kept = (words for name, words in group_flags(flags) if not name.startswith(omitted) and name not in names)
+    return [word for words in kept for word in words]
 
 
 def chosen_quota(settings: Mapping[str, Any]) -> int | None:

@@ -48,6 +48,11 @@ class ReplacementState:
     settings: dict[str, Any] = field(default_factory=dict)
     is_finished: bool = False
 
+    @property
+    def runs_pyetcd(self) -> bool:
+        """Whether the joining members run pyetcd. ``start`` has the direction "pyetcd" even if it starts etcd."""
+        return self.direction == TO_PYETCD and self.settings.get(TO_PYETCD, {}).get("is_pyetcd", True)
+
     def write(self) -> None:
         """Write the state file durably. Raises OSError if the file cannot be written or synced to disk."""
         write_atomically(self.path, json.dumps(self.as_dict(), indent=1))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from .membership_model import ClusterView, MemberPair, MemberView
-from .state_file import ReplacementState
+from .state_file import TO_PYETCD, TO_UPSTREAM, ReplacementState
 from .steps import Action, next_step
 from .tls_settings import check_tls
 
@@ -34,7 +34,7 @@ def summary(record: ReplacementState, view: ClusterView | None) -> dict[str, Any
     warnings = list(map(str, check_tls(record.settings.get(record.direction, {}), record.pairs)))
     return {
         "state": STATES[is_completed, record.is_finished],
-        "towards": record.direction,
+        "towards": TO_PYETCD if record.runs_pyetcd else TO_UPSTREAM,
         "replaced": f"{sum(not each.get('next', True) for each in pairs)} of {len(pairs)}",
         "exchanges": pairs,
         "members": {}

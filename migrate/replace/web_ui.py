@@ -75,7 +75,7 @@ def _next_commands(replacement: Replacement) -> list[tuple[str, str]]:
         return [] if record.is_finished else [last]
     if not record.is_finished:
         return [("Resume", f"pyetcd migrate replace {command} {dir_flag}"), *([back] if command == "start" else [])]
-    return [back, last] if command == "start" else []
+    return [back, last] if record.runs_pyetcd else [back] if command == "start" else []
 
 
 def _no_plan(name: str) -> dict[str, Any]:

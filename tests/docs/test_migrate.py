@@ -118,11 +118,16 @@ def kill_members(data_dir: Path) -> None:
 
 
 @pytest.mark.all  # tests/migrate/replace covers the same commands.
-def test_commands_in_the_guide_replace_all_members_and_then_restore_the_original_members(tmp_path: Path) -> None:
+@pytest.mark.parametrize("to_etcd", [False, True], ids=["pyetcd", "upstream etcd"])
+def test_commands_in_the_guide_replace_all_members_and_then_restore_the_original_members(
+    tmp_path: Path, to_etcd: bool
+) -> None:
     require_tool("etcd")
     require_raft_extension()
     page = "guides/migration/rolling-replacement.md"
     start, *replace = blocks(page, "sh", "Replace the members")
+    if to_etcd:
+        replace[1:] = blocks(page, "sh", "Move to new upstream etcd members")
     wait = 'for n in 1 2 3; do until grep -qs "ready to serve" old$n.log; do sleep 0.1; done; done\n'
     script = start + wait + "".join(replace) + commands(page, "Roll back") + "echo ==\netcdctl member list\n"
     script = script.replace("--data-dir replaced", f"--data-dir {tmp_path / 'replaced'}")
@@ -135,4 +140,5 @@ def test_commands_in_the_guide_replace_all_members_and_then_restore_the_original
     finally:
         kill_members(tmp_path / "replaced")
     assert sorted(re.findall(r", started, (\w+), ", replaced)) == ["new1", "new2", "new3"]
+    assert (tmp_path / "replaced/new1.command").read_text().startswith("etcd ") is to_etcd
     assert sorted(re.findall(r", started, (\w+), ", rolled_back)) == ["old1", "old2", "old3"]

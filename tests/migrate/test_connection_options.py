@@ -37,6 +37,7 @@ def test_endpoints_are_parsed_as_etcdctl_parses_them(guarded: SecuredSource, tmp
     ports = [next(free_ports) for _ in range(2)]
     new = "--new=p=" + ",".join(f"https://127.0.0.1:{port}" for port in ports)
     command = [*command_under_test(), "migrate", "replace", "plan", f"--data-dir={tmp_path / 'replace'}"]
+    command += ["--auto-tls", "--peer-auto-tls"]
     done = subprocess.run([*command, source, new, *guarded.flags()], capture_output=True, text=True)
     assert done.returncode == 0 and "possible" in done.stdout, done.stdout + done.stderr
 

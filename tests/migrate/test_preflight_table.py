@@ -50,7 +50,7 @@ def test_fact_that_cannot_be_read_is_requested_once_and_is_never_ok(levels):
     assert facts.client.status.call_count == 1
 
 
-@pytest.mark.parametrize(("value", "quota"), [(b"8.589934592e+09", 8 * GIB), (b"-1", -1), (b"NaN", None), (b"0", None)])
+@pytest.mark.parametrize(("value", "quota"), [(b"8.589934592e+09", 8 * GIB), (b"-1", -1), (b"NaN", None), (b"0", -1)])
 def test_quota_is_read_from_the_metrics_if_the_status_lacks_it(value, quota):
     assert reported_quota(rpc.StatusResponse(), lambda: b"etcd_server_quota_backend_bytes %s\n" % value) == quota
 

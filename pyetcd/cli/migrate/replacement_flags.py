@@ -56,7 +56,8 @@ def _add_start(group: CommandParser) -> None:
         "start",
         "Start or resume replacing the members one at a time",
         """Replace the etcd members with pyetcd members, one at a time. The command saves its options and its progress
-        in the data directory. To resume an interrupted replacement, run the command again.
+        in the data directory. To resume an interrupted replacement, run the command again. To move the cluster to new
+        members that run upstream etcd, pass '--program etcd'.
 
         The command also accepts server flags for the new members, such as --cert-file. In flag values, {name} and
         {host} expand to each member's name and host.""",
@@ -87,7 +88,7 @@ def _add_rollback(group: CommandParser) -> None:
         'complete' command, even while the 'start' command is running. By default, the new etcd members get the names
         and URLs of the original etcd members.
 
-        The 'rollback' command also accepts server flags for the new etcd members.""",
+        The 'rollback' command reuses the server flags of 'start' that suit etcd, and accepts more server flags.""",
         "pyetcd migrate replace rollback --data-dir replaced --program /usr/bin/etcd",
     )
     _replacement_flags(parser)
@@ -196,4 +197,16 @@ def _member_flags(parser: argparse.ArgumentParser) -> None:
         "{name}'. The placeholders {host}, {name} and {command} expand to the member's host, name and server command "
         "line. If you omit this option, pyetcd starts each member whose peer URL points to this machine. For each "
         "member on another machine, pyetcd prints a command line that you must run on that machine.",
+    )
+    add(
+        "--reset-flags",
+        action="store_true",
+        help="Discard the saved server flags, and use only the flags on this command line. By default, a flag replaces "
+        "only the saved flag with the same name.",
+    )
+    add(
+        "--skip-flag-check",
+        action="store_true",
+        help="Do not validate the new members' command lines before changing the cluster. Use this option if a wrapper "
+        "or the environment on a member's machine adds required settings, such as certificates.",
     )

@@ -122,3 +122,53 @@ def test_completing_a_replacement_raises_the_cluster_version_from_3_6_to_3_7(tmp
             load.settle(replacing.new)
         assert replacing.status()["state"] == "complete"
         eventually(lambda: {cluster_version(each) for each in replacing.new} == {"3.7.0"})
+
+
+@pytest.mark.all
+def test_replacement_with_upstream_etcd_upgrades_by_one_minor_version_only(tmp_path):
+    with Cluster("5", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
+        assert "pass a --program with" in replacing.run("start", *replacing.flags, program("o"), status=1)
+        with Load([*replacing.old, *replacing.new]) as load:
+            assert "replace complete" not in replacing.run("start", *replacing.flags, program("6"))
+            eventually(lambda: load.acknowledged > 50)
+            load.settle(replacing.new)
+        assert replacing.status()["towards"] == "official" and "need no restart" in replacing.run("complete")
+        assert "already run upstream etcd" in replacing.run("start", "--program=pyetcd", status=1)
+        eventually(lambda: cluster_version(replacing.new[0]) == "3.6.0")
+        assert "pass a --program with" in replacing.run("rollback", program("5"), status=1)
+
+
+@pytest.mark.all
+@pytest.mark.parametrize("quota", [8 << 30, -1])
+def test_quota_of_etcd_3_5_and_saved_flags_survive_a_completion_with_another_flag(tmp_path, quota):
+    flag = f"--quota-backend-bytes={quota}"
+    with Cluster("5", tmp_path, [flag]) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
+        replacing.run("start", *replacing.flags, "--max-txn-ops=500")
+        assert "p0 cannot start" in replacing.run("complete", "--mistyped", status=1)
+        assert replacing.status()["state"] == "over"
+        replacing.run("complete", "--log-level=warn")
+        words = (replacing.data_dir / "p0.command").read_text().split()
+        assert {flag, "--max-txn-ops=500", "--log-level=warn"} <= set(words)
+
+
+@pytest.mark.all
+def test_full_cluster_rolls_back_after_an_attempt_whose_member_kept_exiting(tmp_path):
+    flags = ["--quota-backend-bytes=200000"]
+    with Cluster("o", tmp_path, flags) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
+        replacing.run("start", *replacing.flags)
+        eventually(lambda: b"space exceeded" in etcdctl(replacing.new[0], "put", "k", "v" * 50000).stderr)
+        taken = f"--listen-peer-urls=http://{replacing.new[0]}"
+        assert "keeps exiting" in replacing.run("rollback", program("o"), taken, status=1)
+        assert set(replacing.status()["members"]) == {"p0"}
+        eventually(lambda: etcdctl(replacing.old[0], "get", "k").returncode == 0)
+        replacing.run("rollback", "--reset-flags")
+        assert set(replacing.status()["members"]) == {"a"}
+
+
+def test_unfinished_replacement_exits_with_an_error_after_sigterm(tmp_path):
+    with Cluster("o", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
+        with replacing.launch("start", *replacing.flags, "--run=true") as process:
+            next(line for line in process.stdout if "as a learner" in line)
+            process.terminate()
+            assert "again to resume" in process.stdout.read()
+        assert process.returncode == 1
