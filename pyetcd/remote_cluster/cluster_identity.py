@@ -30,7 +30,7 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import TXN, ClusterClient
+from .client import RANGE, TXN, ClusterClient, error_message, is_retryable
 from .cluster_fingerprint import MAX_CHANGES, ClusterFingerprint, ModRevisions, has_change, read_mod_revision
 from .endpoint_check import EXPIRING_RPCS, READS
 from .errors import ClusterError, ClusterUnavailable, MemberExited, UnverifiedCluster, WrongCluster
@@ -107,11 +107,22 @@ class ClusterIdentity:
 
     def check_request(self, endpoint: str, path: str) -> None:
         if endpoint not in self._verified:
+            self._require_response(endpoint)
             with self._verify_lock:
                 if endpoint not in self._verified:
                     self.verify(endpoint)
         elif path not in READS and path != TXN and not (path in EXPIRING_RPCS and self._was_recently_checked(endpoint)):
             self.check_still_same(endpoint)
+
+    def _require_response(self, endpoint: str) -> None:
+        """Raise ClusterUnavailable for a stopped member, so that threads do not take turns waiting for that member."""
+        if len(self.client.all_endpoints) > 1:
+            member, count = self.client.for_endpoint(endpoint), rpc.RangeRequest(key=b"\0", count_only=True)
+            try:
+                member.without_login().call_once(RANGE, count, bytes, member.retry_timeout)
+            except grpc.RpcError as error:
+                if is_retryable(error):
+                    raise ClusterUnavailable(f"{endpoint}: {error_message(error)}") from None
 
     def _was_recently_checked(self, endpoint: str) -> bool:
         checked, since = self._last_check
@@ -233,6 +244,7 @@ class ClusterIdentity:
             if endpoint_in_use not in self._verified or not self._matches_fingerprint(
                 self.client.for_endpoint(endpoint_in_use)
             ):
+                self._require_response(endpoint_in_use)
                 with self._verify_lock:
                     self.verify(endpoint_in_use)
         except ClusterError:

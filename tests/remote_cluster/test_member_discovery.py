@@ -77,6 +77,16 @@ def test_discovered_url_that_now_leads_to_another_cluster_counts_as_unavailable(
         client.identity.check_still_same(twin.endpoint)
 
 
+def test_stopped_member_is_skipped_without_blocking_the_verification_of_other_members(tmp_path):
+    with closing(ClusterClient([f"127.0.0.1:{next(free_ports)}" for _ in range(2)])) as client:
+        identity = ClusterIdentity(client, StateFile(tmp_path), "cluster", lambda _: None, str)
+        identity.verify = pytest.fail  # A verification holds the lock that all endpoints share.
+        with pytest.raises(ClusterUnavailable):
+            identity.check_request(client.endpoint, "")
+        with pytest.raises(ClusterUnavailable):
+            identity.check_still_same()
+
+
 def test_client_with_tls_ignores_plaintext_and_invalid_urls():
     with closing(ClusterClient([f"https://127.0.0.1:{next(free_ports)}"])) as client:
         client.set_discovered([f"http://127.0.0.1:{next(free_ports)}", "ftp://x"])
