@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -75,11 +76,17 @@ class Link:
 
     def identify(self, side: Side) -> ClusterIdentity:
         """From now on, verify that requests to this side reach the cluster that the state file describes."""
-        if side is self.source:
-            name, proof = "cluster", side.fence.migration_lock.is_held_at
-        else:
-            name, proof = "target", partial(has_only_sent_writes, self.state_file)
-        return ClusterIdentity(side.client, self.state_file, name, proof, lambda: ADVICE)
+        name = "cluster" if side is self.source else "target"
+        return ClusterIdentity(side.client, self.state_file, name, partial(self._recognize, side), lambda: ADVICE)
+
+    def _recognize(self, side: Side, cluster: ClusterClient) -> bool | None:
+        """Recognize a cluster whose saved keys have all changed since then."""
+        if side is self.standby:
+            return has_only_sent_writes(self.state_file, cluster)
+        origin = self._origin
+        with suppress(sqlite3.ProgrammingError):  # A switch has just closed the backlog.
+            return origin.has_sent_backlog(cluster) if origin is not None and origin.cluster is side.client else None
+        return None
 
     @property
     def primary(self) -> Side:

@@ -57,6 +57,7 @@ class Startup:
 
     def _resume(self) -> None:
         link = self._link
+        link.open_origin()
         for side in (link.primary, link.standby):
             link.identify(side).check_endpoints()
             link.errors.attempt(UNFENCE, side.fence.remove_unless_needed)

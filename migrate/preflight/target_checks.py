@@ -10,11 +10,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pyetcd.log_interface import NO_LOG
+from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.endpoint_selection import explain_unusable
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.versions import parse_version
 
 from ..compare.clusters import compare_auth
+from ..compare.hashes import equal_hashes
 from ..copy.range_copy import require_complete_listing
 from ..reverse.cluster_relation import may_be_same_cluster, same_cluster_error
 from ..reverse.new_target import examine_target, require_not_kine
@@ -120,12 +122,17 @@ def check_access(context: MoveContext) -> Iterator[Finding]:
 def check_contents(context: MoveContext) -> Iterator[Finding]:
     source, target = context.source.client, context.running_target.client
     # A plan must not write, so it cannot run the conclusive test with which the move begins.
-    if context.step == "plan" and may_be_same_cluster(source, target) and list_members(source) == list_members(target):
+    if context.step == "plan" and _look_identical(source, target):
         raise same_cluster_error(source.endpoint, target.endpoint)
     require_complete_listing(source)
     with closing(RemoteOrigin(source, context.prefix, ErrorTracker(NO_LOG))) as origin:
         examine_target(origin, target, overwrite=context.overwrite, replays=False)
     yield Finding("target keys", OK, "replaced, because of --overwrite" if context.overwrite else "none are in the way")
+
+
+def _look_identical(source: ClusterClient, target: ClusterClient) -> bool:
+    is_alike = may_be_same_cluster(source, target) and list_members(source) == list_members(target)
+    return is_alike and equal_hashes(source, target, source.revision()) is not False
 
 
 def check_revision(context: MoveContext) -> Iterator[Finding]:

@@ -23,6 +23,7 @@ from .destination import Rules
 from .engine import Engine
 from .handover import describe_foreign_keys, hand_over, review_switch
 from .new_target import check_same_prefix, examine_target, has_only_sent_writes
+from .origin import read_key, read_keys
 from .remote_origin import RemoteOrigin
 
 REVIEW_SECONDS = 2.0
@@ -88,7 +89,7 @@ class Export:
         try:
             self._verify_clusters()
             if isinstance(self.target.identity, NoIdentityCheck):
-                self._adopt_target()
+                self._adopt_target(overwrite=self.overwrite)
         except grpc.RpcError as error:
             raise MigrateError(error_message(error)) from None
         rules = Rules(
@@ -185,6 +186,10 @@ class Export:
         Also raises WrongCluster if the source's endpoints belong to more than one cluster.
         """
         source = ClusterIdentity(self.source, self.state_file, "source", lambda cluster: None, lambda: REMEDY)
+        if self._has_unfinished_copy(source):
+            source.check_endpoints()
+            self._adopt_target(overwrite=True)
+            return
         predates_identities = self.position and not self.state_file.get("destination")
         if not (predates_identities or self.state_file.get("target")):
             # A new export has no recorded target to check. Later, ``_adopt_target`` checks that the target may be
@@ -207,6 +212,18 @@ class Export:
             source.reset()
             source.adopt_or_verify()
 
+    def _has_unfinished_copy(self, source: ClusterIdentity) -> bool:
+        """Recognize the target of an earlier version's first copy, during which that version saved no identity."""
+        saved = self.state_file.get("target")
+        if self.position or self.state_file.get("destination") or not saved or saved["changes"]:
+            return False
+        began_at = source.revision  # The first request updates this revision.
+        revisions = [0] if began_at < self._origin.compact_revision() else [began_at, 0]
+        return int(saved["id"], 16) == self.target.status().header.cluster_id and all(
+            any((found := read_key(self._origin.range, kv.key, each)) and found.value == kv.value for each in revisions)
+            for kv in read_keys(self.target.range, self.prefix)
+        )
+
     def _target_identity(self) -> ClusterIdentity:
         return ClusterIdentity(self.target, self.state_file, "target", self._has_history_of_source, lambda: REMEDY)
 
@@ -218,9 +235,10 @@ class Export:
             cluster, self.source.for_endpoint(self.source.endpoint, self.source.retry_timeout), self.position
         )
 
-    def _adopt_target(self) -> None:
-        record = examine_target(self._origin, self.target, overwrite=self.overwrite, replays=True)
+    def _adopt_target(self, *, overwrite: bool) -> None:
+        record = examine_target(self._origin, self.target, overwrite=overwrite, replays=True)
         require_distinct(self.source, self.target)
         record["prefix_hex"] = self.prefix.hex() or None
+        record["target"] = None
         self.state_file.save(**record)
         self._target_identity().adopt_or_verify()

@@ -69,7 +69,8 @@ def has_only_sent_writes(state_file: StateFile, cluster: ClusterClient) -> bool 
     This test recognizes a target that had no keys by which it could be identified when the state was last saved.
     """
     sent = SentWrites(state_file.state_dir)
-    return all(kv in sent for kv in read_keys(cluster.range, b"")) or None
+    found = (kv in sent for kv in read_keys(cluster.range, b""))
+    return (next(found, False) and all(found)) or None
 
 
 def check_same_prefix(state_file: StateFile, prefix: bytes, operation: str = "export") -> None:

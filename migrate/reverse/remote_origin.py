@@ -12,6 +12,7 @@ from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, is_compacted
+from pyetcd.remote_cluster.cluster_fingerprint import MAX_CHANGES, has_change
 from pyetcd.remote_cluster.compaction import is_revision_compacted
 from pyetcd.remote_cluster.errors import Diverged, SourceCompacted
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
@@ -98,6 +99,12 @@ class RemoteOrigin:
 
     def identity(self) -> dict[str, Any]:
         return self.cluster.identity.as_dict()
+
+    def has_sent_backlog(self, cluster: ClusterClient) -> bool | None:
+        """Return True if ``cluster`` has one of the backlog's latest puts, which the saved identity may lack."""
+        bodies = self.backlog.read(max(self.backlog.start, self.backlog.last - MAX_CHANGES))
+        kvs = [event.kv for body in bodies for event in mirror.MirrorRequest.FromString(body).events[-1:]]
+        return any(has_change(cluster, kv.key, kv.mod_revision) for kv in kvs) or None
 
     def require_distinct(self, destination: ClusterClient) -> None:
         if may_be_same_cluster(self.cluster, destination):

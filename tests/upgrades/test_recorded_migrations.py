@@ -66,9 +66,7 @@ def test_export_of_an_earlier_version_resumes_and_still_owns_its_keys_and_leases
     with source, target:
         here, there = Client(source.endpoint), Client(target.endpoint)
         here.txn({b"k/new": b"1"}, [b"k/2/0"])
-        # Until its first copy was complete, 7fdb9dd saved nothing by which the target can be recognized.
-        flags = ["--overwrite"] * (phase == "export-copying")
-        with exporting(command_under_test(), phase, source, target, *flags) as process:
+        with exporting(command_under_test(), phase, source, target) as process:
             assert until(lambda: process.poll() is not None or contents(source) == contents(target))
             assert process.poll() is None
             if phase == "export-lockstep":
