@@ -28,7 +28,7 @@
 #+  make bench-before        Compare CPU usage with an earlier version of pyetcd.
 #+                             Example: BENCH="../earlier/.venv/bin/pyetcd"
 #+  make micro               Run CPU microbenchmarks of the codec, store, watch hub and HTTP/2.
-#+  make migrate-bench       Measure both live migration methods under load.
+#+  make migrate-bench       Measure the live migration methods under load.
 #+  make record-bench        Measure the latency, CPU time and memory of recording and replaying traffic.
 #+                             Example: RECORD="--only latency"
 #+  Compatibility tests:
@@ -246,6 +246,7 @@ migrate-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built
 	$(BIN)/python -m tests.migrate.bench $(MIGRATE)
 	$(BIN)/python -m tests.migrate.replace.bench $(MIGRATE)
 	$(BIN)/python -m tests.migrate.bench_load
+	$(BIN)/python -m tests.migrate.move.bench
 
 .PHONY: operators
 operators: $(VENV)/.installed-test

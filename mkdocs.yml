@@ -65,11 +65,15 @@ nav:
           - guides/backup/kubernetes.md
       - Migration:
           - guides/migration/overview.md
+          - guides/migration/move.md
+          - guides/migration/cutover.md
           - guides/migration/check-applications.md
           - guides/migration/in-place.md
           - guides/migration/rolling-replacement.md
           - guides/migration/replication.md
           - guides/migration/kine.md
+          - guides/migration/one-time-copy.md
+          - guides/migration/export.md
           - guides/migration/compare.md
       - Test an application:
           - guides/testing/pytest.md
@@ -86,6 +90,7 @@ nav:
       - reference/cli.md
       - reference/server-flags.md
       - reference/json-output.md
+      - reference/mirror.md
       - reference/metrics.md
       - Python API:
           - reference/api/client.md

@@ -28,6 +28,7 @@ def with_relaxed_limits(subcommand: str, script: str) -> str:
 
 
 PAGE = "guides/migration/replication.md"
+COPY_PAGE = "guides/migration/one-time-copy.md"
 MIRROR_URLS = (
     "export ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:4379 ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:4379\n"
     "export ETCD_LISTEN_PEER_URLS=http://127.0.0.1:4380\n"
@@ -42,7 +43,10 @@ WRITE_AND_READ = (
 def test_one_time_copy_from_the_migration_guide_produces_a_server_that_accepts_writes(tmp_path: Path) -> None:
     require_tool("etcd")
     script = (
-        MIRROR_URLS + commands(PAGE, "Copy a cluster once") + "pyetcd --data-dir migrated.etcd &\n" + WRITE_AND_READ
+        MIRROR_URLS
+        + commands(COPY_PAGE, "Copy a cluster once")
+        + "pyetcd --data-dir migrated.etcd &\n"
+        + WRITE_AND_READ
     )
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
@@ -68,7 +72,7 @@ def test_migration_guide_commands_can_complete_a_migration_even_after_a_rollback
     plan, start, verify, dry_run, cutover, complete = blocks(PAGE, "sh", "Migrate a cluster")
     dry_run = with_relaxed_limits("cutover", dry_run)
     cutover = with_relaxed_limits("cutover", cutover)
-    rollback = with_relaxed_limits("rollback", commands(PAGE, "Roll back"))
+    rollback = with_relaxed_limits("rollback", commands("guides/migration/cutover.md", "Roll back"))
     script = MIRROR_URLS + plan + start + verify + WRITE_AND_READ + dry_run + cutover + rollback + cutover + complete
     script += WRITE_AND_READ
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
@@ -81,12 +85,12 @@ def test_migration_guide_commands_can_complete_a_migration_even_after_a_rollback
 def test_copy_grows_to_three_voting_members_that_have_the_data(tmp_path: Path) -> None:
     require_tool("etcd")
     require_raft_extension()
-    script = f"etcdctl put a copied\n({MIRROR_URLS}{commands(PAGE, 'Copy a cluster once')})\n"
-    script += commands(PAGE, "Grow the copy to three members")
+    script = f"etcdctl put a copied\n({MIRROR_URLS}{commands(COPY_PAGE, 'Copy a cluster once')})\n"
+    script += commands(COPY_PAGE, "Grow the copy to three members")
     script += "until etcdctl --endpoints=10.0.0.3:2379 get a; do sleep 0.1; done\n"
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
-    assert f"{PAGE}#grow-the-copy-to-three-members" in output and output.endswith("a\ncopied\n")
+    assert f"{COPY_PAGE}#grow-the-copy-to-three-members" in output and output.endswith("a\ncopied\n")
     assert sorted(re.findall(r", started, (\w+), .*, false", output)) == ["a", "b", "c"]
 
 
@@ -107,6 +111,27 @@ def test_kubeadm_example_requires_a_client_certificate_and_causes_no_warning(tmp
     with old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
     assert "warnings" not in output and output.endswith("OK\nrejected\n")
+
+
+@pytest.mark.all
+def test_move_guide_ends_on_a_newer_etcd_with_the_same_revisions_and_no_pyetcd_process(tmp_path: Path) -> None:
+    plan, start, restore, *rest = blocks("guides/migration/move.md", "sh", "Move exactly")
+    wait = 'until grep -qs "{}" move.log; do sleep 0.1; done\n'.format
+    script = "etcdctl put a 1\n" + plan + start.replace(" &", " >move.log & move=$!") + wait("etcdutl") + restore
+    script += wait("The target follows the source") + with_relaxed_limits("cutover", "".join(rest))
+    script += "wait $move\netcdctl --endpoints=10.0.0.2:2379 get '' --prefix -w json\n"
+    with EtcdProcess([str(require_tool("etcd-3.5"))], tmp_path / "old") as old:
+        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
+    assert '"kvs":[{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"MQ=="}]' in output
+
+
+@pytest.mark.all
+def test_move_guide_copies_a_cluster_once(tmp_path: Path) -> None:
+    with upstream_server(tmp_path / "old") as old, upstream_server(tmp_path / "new") as new:
+        script = f"etcdctl put a 1\n{commands('guides/migration/move.md', 'Copy once')}etcdctl --endpoints=NEW get a\n"
+        script = re.sub(r"NEW|10\.0\.0\.2:2379", new.endpoint.replace("127.0.0.1", "localhost"), script)
+        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
+    assert "The copy is complete and matches the source" in output and output.endswith("a\n1\n")
 
 
 def kill_members(data_dir: Path) -> None:

@@ -150,6 +150,6 @@ def describe_copy(summary: dict[str, Any], start_command: str) -> str:
         if summary["has_quorum"]
         else "Warning: the source has no quorum. The data was copied from a surviving member and may lack the latest "
         "writes.",
-        "For high availability, follow docs/guides/migration/replication.md#grow-the-copy-to-three-members.",
+        "For high availability, follow docs/guides/migration/one-time-copy.md#grow-the-copy-to-three-members.",
         f"Next, start a server on the copy:\n{indented(start_command)}",
     )
