@@ -13,7 +13,7 @@ new copy.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -51,7 +51,7 @@ from .replication_direction import Replication
 from .source_membership import save_membership
 from .state_file import StateFile
 from .states import PRIMARY_STATES, State
-from .status import build_status
+from .status import mirror_fields
 
 LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0
@@ -113,11 +113,11 @@ class Migration:
 
     @property
     def fences(self) -> dict[str, str]:
-        """The available ``--fence`` values and their descriptions."""
         return {name: text for name, text in FENCES.items() if name != "none" or self.options.forward_writes}
 
-    def status(self) -> dict[str, Any]:
-        return build_status(self)
+    def target_fields(self, state: State) -> Iterator[tuple[str, Any]]:
+        if self.replication is not None:
+            yield from mirror_fields(self.replication, state)
 
     def _shares_history(self, cluster: ClusterClient) -> bool | None:
         return None if self.replication is None else self.replication.shares_history(cluster)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from pyetcd.pb import rpc_pb2 as rpc
 
@@ -13,34 +13,55 @@ from .state_file import StateFile
 from .states import PRIMARY_STATES, State, StateKey
 
 if TYPE_CHECKING:
-    from .migration import Migration
+    from pyetcd.remote_cluster.progress_meter import Progress
+    from pyetcd.remote_cluster.recent_errors import ErrorTracker
+
+    from .compare.verify import VerificationRunner
+    from .cutover.coordinator import CutoverCoordinator
+    from .cutover.fence_removal import ActiveFence
     from .mirror_interface import MirrorMember
-    from .move.move import Move
+    from .options import MigrationOptions
     from .replication_direction import Replication
 
 SAVED_FIELDS: tuple[StateKey, ...] = ("cutover", "rollback", "failure", "warnings", "suspended")
 
 
-def build_status(migration: Migration) -> dict[str, Any]:
+class RunningMigration(Protocol):
+    """What the status, the metrics and the web UI need from a mirror or a move."""
+
+    state_file: StateFile
+    errors: ErrorTracker
+    progress: Progress
+    fence: ActiveFence
+    coordinator: CutoverCoordinator
+
+    @property
+    def options(self) -> MigrationOptions: ...
+
+    @property
+    def verification(self) -> VerificationRunner | None: ...
+
+    @property
+    def fences(self) -> dict[str, str]:
+        """The available ``--fence`` values and their descriptions."""
+
+    def target_fields(self, state: State) -> Iterator[tuple[str, Any]]:
+        """Yield the fields of the status that depend on the kind of target."""
+
+
+def build_status(migration: RunningMigration) -> dict[str, Any]:
     """Return the status of a running migration for JSON output. Fields without a value are omitted."""
     return {name: value for name, value in _fields(migration) if value is not None}
 
 
-def _fields(m: Migration) -> Iterator[tuple[str, Any]]:
+def _fields(m: RunningMigration) -> Iterator[tuple[str, Any]]:
     state = m.state_file.state
     yield "state", state.value
-    yield "source", m.source.endpoints
-    yield "endpoint", m.source.endpoint
+    yield "source", m.fence.source.endpoints
+    yield "endpoint", m.fence.source.endpoint
     yield "serves", list(m.options.client_urls)
     yield "copy", m.progress.as_dict() if state is State.COPYING else None
-    if m.replication is not None:
-        yield from _replication_fields(m.replication, state)
-    yield from shared_fields(m)
-
-
-def shared_fields(m: Migration | Move) -> Iterator[tuple[str, Any]]:
-    """Yield the fields that do not depend on the kind of target."""
-    state = m.state_file.state
+    yield from m.target_fields(state)
     yield "verify", None if m.verification is None else m.verification.status()
     yield "old_cluster", m.fence.describe_access() if state in PRIMARY_STATES else None
     yield "stands_still", m.errors.stalls() or None
@@ -49,7 +70,7 @@ def shared_fields(m: Migration | Move) -> Iterator[tuple[str, Any]]:
     yield from ((name, m.state_file.get(name)) for name in SAVED_FIELDS)
 
 
-def _replication_fields(replication: Replication, state: State) -> Iterator[tuple[str, Any]]:
+def mirror_fields(replication: Replication, state: State) -> Iterator[tuple[str, Any]]:
     lag, reverse = replication.replicator.lag, replication.reverse
     if lag is not None and state not in PRIMARY_STATES:
         yield "revision", lag.mirror_revision

@@ -21,7 +21,6 @@ from ..reverse.engine import Engine
 from ..reverse.handover import hand_over, review_switch, settle
 from ..state_file import StateFile
 from ..states import State
-from ..status import shared_fields
 from .link import Link
 from .options import MoveOptions, SnapshotReader
 from .plan import FENCES
@@ -165,18 +164,10 @@ class Move:
         self.stopping.set()
         return {"state": self.state_file.state.value}
 
-    def status(self) -> dict[str, Any]:
-        return {name: value for name, value in (*self._fields(), *shared_fields(self)) if value is not None}
-
-    def _fields(self) -> Iterator[tuple[str, Any]]:
-        link, engine, state = self._link, self._link.engine, self.state_file.state
-        yield "state", state.value
-        yield "source", link.source.client.endpoints
-        yield "endpoint", link.source.client.endpoint
+    def target_fields(self, state: State) -> Iterator[tuple[str, Any]]:
+        link, engine = self._link, self._link.engine
         yield "target", link.target.client.endpoints
-        yield "serves", list(self.options.client_urls)
         yield "prefix", format_key(self.options.prefix) or None
-        yield "copy", self.progress.as_dict() if state is State.COPYING else None
         if engine is None or state in (State.COPYING, State.DONE) or engine.destination.cluster is link.primary.client:
             return
         lag = link.origin.lag

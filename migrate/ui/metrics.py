@@ -8,17 +8,14 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from ..states import State
-
-if TYPE_CHECKING:
-    from ..migration import Migration
-    from ..move.move import Move
+from ..status import RunningMigration, build_status
 
 GAUGES: dict[str, tuple[str, Callable[[dict[str, Any]], Any]]] = {
     "revision": ("Latest revision that the mirror has on disk.", lambda s: s.get("revision")),
@@ -64,12 +61,12 @@ def render_metrics(collect: Callable[[], Iterable[Metric]]) -> bytes:
     return generate_latest(registry)
 
 
-def render_migration_metrics(migration: Migration | Move) -> bytes:
+def render_migration_metrics(migration: RunningMigration) -> bytes:
     return render_metrics(partial(_migration_metrics, migration))
 
 
-def _migration_metrics(migration: Migration | Move) -> Iterator[Metric]:
-    status = migration.status()
+def _migration_metrics(migration: RunningMigration) -> Iterator[Metric]:
+    status = build_status(migration)
     yield _state(status["state"])
     for name, (text, find) in GAUGES.items():
         value = find(status)
@@ -81,7 +78,7 @@ def _migration_metrics(migration: Migration | Move) -> Iterator[Metric]:
     yield from _counters(migration, status)
 
 
-def _counters(migration: Migration | Move, status: dict[str, Any]) -> Iterator[Metric]:
+def _counters(migration: RunningMigration, status: dict[str, Any]) -> Iterator[Metric]:
     counted = {
         "transactions": ("Number of transactions replicated since startup.", status.get("transactions")),
         "copied_bytes": ("Number of bytes copied since startup.", migration.progress.cumulative),

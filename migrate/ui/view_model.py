@@ -5,22 +5,19 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ..cutover.options import CutoverOptions
 from ..cutover.preconditions import VERIFY
 from ..states import State
+from ..status import RunningMigration, build_status
 from .actions import FENCES, MIGRATION_ACTIONS, ActionRunner, CommandHandler
 from .metrics import render_migration_metrics
 from .page import live_page
 from .server import PageModel
 
-if TYPE_CHECKING:
-    from ..migration import Migration
-    from ..move.move import Move
 
-
-def build_page_model(migration: Migration | Move, handlers: Mapping[str, CommandHandler]) -> PageModel:
+def build_page_model(migration: RunningMigration, handlers: Mapping[str, CommandHandler]) -> PageModel:
     """Return the data and the actions for a migration's web UI.
 
     ``handlers`` maps the name of each command, such as ``cutover``, to the function that executes the command.
@@ -35,14 +32,14 @@ def build_page_model(migration: Migration | Move, handlers: Mapping[str, Command
     )
 
 
-def build_view(migration: Migration | Move, actions: ActionRunner) -> dict[str, Any]:
+def build_view(migration: RunningMigration, actions: ActionRunner) -> dict[str, Any]:
     """Return all data that the web UI shows about a migration.
 
     The data contains no secrets. If a key differs between the source cluster and the pyetcd member, the data includes
     the key and the sizes of both values, but not the values themselves.
     """
     now, action = time.time(), actions.last()  # read first, so that the status reflects a finished action
-    status = migration.status()
+    status = build_status(migration)
     return {
         "at": now,
         "point": [now, *current_lag(status)],
@@ -56,7 +53,7 @@ def build_view(migration: Migration | Move, actions: ActionRunner) -> dict[str, 
     }
 
 
-def plan(migration: Migration | Move, fence: str) -> dict[str, Any]:
+def plan(migration: RunningMigration, fence: str) -> dict[str, Any]:
     """Return the output of ``cutover --dry-run --fence FENCE``, where FENCE is the ``fence`` argument.
 
     The ``--fence`` option selects how the cutover blocks writes to the source cluster.
@@ -67,7 +64,7 @@ def plan(migration: Migration | Move, fence: str) -> dict[str, Any]:
     return migration.coordinator.handle("cutover", {"fence": fence, "dry_run": True})
 
 
-def conditions(migration: Migration | Move) -> list[dict[str, Any]]:
+def conditions(migration: RunningMigration) -> list[dict[str, Any]]:
     """Return the preconditions of the next cutover or rollback, for display in the web UI.
 
     Messages that tell the user to run the verify command are rewritten to refer to the "Verify now" button.
@@ -77,7 +74,7 @@ def conditions(migration: Migration | Move) -> list[dict[str, Any]]:
     return [{"met": each.met, "text": each.text.replace(VERIFY, "click Verify now")} for each in found]
 
 
-def fences(migration: Migration | Move) -> dict[str, str]:
+def fences(migration: RunningMigration) -> dict[str, str]:
     """Return the available ``--fence`` values and their descriptions.
 
     Each value selects a method of blocking writes to the source cluster during the cutover.
@@ -85,7 +82,7 @@ def fences(migration: Migration | Move) -> dict[str, str]:
     return {each: migration.fences[each] for each in FENCES if each in migration.fences}
 
 
-def last_verification(migration: Migration | Move) -> dict[str, Any]:
+def last_verification(migration: RunningMigration) -> dict[str, Any]:
     """Return the result of the last verification, or an empty dictionary if no verification has run."""
     return {} if migration.verification is None else migration.verification.last()
 

@@ -24,6 +24,7 @@ from pyetcd.migrate.move.options import MoveOptions
 from pyetcd.migrate.move.plan import make_move_plan
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import State
+from pyetcd.migrate.status import build_status
 from pyetcd.migrate.ui import reports
 from pyetcd.migrate.ui.progress_bar import copy_progress, show_progress, verify_progress
 from pyetcd.operations.logs.logger import Logger, LogOutput
@@ -131,7 +132,7 @@ class MoveCommand:
             state_file.save()
         if self._log_file is not None:
             self._log_file.open(state_file.state_dir / LOG_FILE)
-        handlers: dict[str, CommandHandler] = {"status": lambda _: move.status(), "stop": move.stop}
+        handlers: dict[str, CommandHandler] = {"status": lambda _: build_status(move), "stop": move.stop}
         if not self._options.once:
             handlers |= {"verify": move.verify, "cutover": move.cutover, "rollback": move.rollback}
         closing.callback(ControlSocket(self._options.data_dir, handlers, move.errors).close)
@@ -160,7 +161,7 @@ class MoveCommand:
         self._announce(f"{headline}. Leave this command running, and continue in another terminal:", commands)
 
     def _finish_once(self) -> int:
-        with show_progress(lambda: verify_progress(self._move.status())):
+        with show_progress(lambda: verify_progress(build_status(self._move))):
             summary = self._move.finish_once()
         summary |= {"data_dir": str(self._options.data_dir), "seconds": round(time.monotonic() - self._began, 3)}
         if self._as_json:
