@@ -13,7 +13,7 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 
 from tests import fast_start
 from tests.migrate.guarantees.operator_steps import LEFT_LOCKSTEP
-from tests.migrate.guarantees.plan import DEFAULT_SCENARIOS, SCENARIOS, generate
+from tests.migrate.guarantees.plan import SCENARIOS, generate
 from tests.migrate.guarantees.run import run_in_temporary_directory
 
 REPRESENTATIVE_RUNS = 100
@@ -31,8 +31,8 @@ def options() -> argparse.Namespace:
         "--scenarios",
         nargs="+",
         choices=SCENARIOS,
-        default=DEFAULT_SCENARIOS,
-        help=f"Use these scenarios in turn (default: {' '.join(DEFAULT_SCENARIOS)}).",
+        default=SCENARIOS,
+        help="Use these scenarios in turn (default: all).",
     )
     return parser.parse_args()
 

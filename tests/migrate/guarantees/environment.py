@@ -19,6 +19,7 @@ from tests.migrate.guarantees.session import Session, eventually
 from tests.migrate.small_disk import SmallDisk
 
 T = TypeVar("T")
+PASSWORD_FILES = {"old": "migrate/old-cluster-root-password", "new": "migrate/target/old-cluster-root-password"}
 DISK_MEGABYTES = 400  # two 61 MB WAL segments during a new copy, plus the databases
 
 
@@ -56,7 +57,7 @@ class Environment:
     def destination(self) -> Cluster:
         """Return the cluster that the migration writes to, with a ``root`` connection that passes the fence."""
         cluster = self.clusters[self.standby]
-        password = self.migration.data_dir / "migrate" / "old-cluster-root-password"
+        password = self.migration.data_dir / PASSWORD_FILES[self.standby]
         if not self.plan.authentication and password.exists():
             cluster.root.password = password.read_text().strip()
         return cluster

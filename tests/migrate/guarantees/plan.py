@@ -8,8 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from random import Random
 
-DEFAULT_SCENARIOS = ("mirror", "forwarding-mirror", "exact-export", "renumbered-export")
-SCENARIOS = (*DEFAULT_SCENARIOS, "exact-move", "renumbered-move")
+SCENARIOS = ("mirror", "forwarding-mirror", "exact-export", "renumbered-export", "exact-move", "renumbered-move")
 
 WORKLOAD = (
     "small_writes", "burst", "large_transaction", "large_deletion", "large_revocation", "compact", "hold_lease",

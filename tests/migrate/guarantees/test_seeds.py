@@ -1,0 +1,25 @@
+"""Run a few seeds of ``python -m tests.migrate.guarantees``."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.migrate.guarantees.plan import generate
+from tests.migrate.guarantees.run import run
+
+# Each seed is listed with the step for which it was chosen. Choose another seed if the generator drops that step.
+SEEDS = [
+    ("mirror", 12, "oversized_transaction"),
+    ("exact-export", 6, "long_outage"),
+    ("renumbered-export", 3, "contend_for_lock"),
+    pytest.param("forwarding-mirror", 89, "long_outage", marks=pytest.mark.all),
+    pytest.param("exact-move", 6, "large_revocation", marks=pytest.mark.all),
+    pytest.param("renumbered-move", 5, "contend_for_lock", marks=pytest.mark.all),
+]
+
+
+@pytest.mark.parametrize(("scenario", "seed", "step"), SEEDS)
+def test_clients_keep_their_guarantees_across_a_switch(scenario, seed, step, tmp_path):
+    outcome = run(generate(seed, scenario), tmp_path)
+    assert not outcome.failure, outcome.failure
+    assert f"step {step}" in outcome.reached
