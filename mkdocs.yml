@@ -71,6 +71,7 @@ nav:
           - guides/migration/in-place.md
           - guides/migration/rolling-replacement.md
           - guides/migration/replication.md
+          - guides/migration/kubernetes.md
           - guides/migration/kine.md
           - guides/migration/one-time-copy.md
           - guides/migration/export.md

@@ -1,0 +1,127 @@
+"""Follow the Kubernetes migration guide with a busy API server on three etcd 3.5 members that require mutual TLS."""
+
+from __future__ import annotations
+
+import time
+from contextlib import ExitStack
+
+import pytest
+from pyetcd.compat.kubernetes.api_client import Api
+from pyetcd.compat.kubernetes.write_checks import config_map, config_maps_path, revision
+from pyetcd.migrate.control_socket import send_command
+
+from pyetcd.launch.kube_apiserver import KubeAPIServer
+from tests.backup.programs import from_conda
+from tests.doc_pages import blocks
+from tests.migrate.guarantees.session import eventually
+from tests.migrate.kubernetes.guide_shell import GuideShell
+from tests.migrate.kubernetes.informers import Informer
+from tests.migrate.kubernetes.invariants import find_violations
+from tests.migrate.kubernetes.writers import Writer, events, objects
+from tests.migrate.replace.test_secured import member_flags
+from tests.migrate.workload import until
+from tests.servers import READY
+from tests.upstream_tools import require_tool
+
+pytestmark = pytest.mark.all
+
+PAGE = "guides/migration/kubernetes.md"
+CONFIG_MAPS, EVENTS = config_maps_path("default"), "/api/v1/namespaces/default/events"
+
+
+@pytest.fixture
+def shell(tmp_path):
+    """Start the old cluster and the proxy."""
+    with ExitStack() as cleanup:
+        shell = GuideShell(tmp_path, cleanup)
+        peers = ",".join(f"old{n}=https://10.0.0.{n}:2380" for n in "123")
+        common = " ".join((str(require_tool("etcd-3.5")), *member_flags(shell.authority), f"--initial-cluster={peers}"))
+        for n in "123":
+            client, peer = f"https://10.0.0.{n}:2379", f"https://10.0.0.{n}:2380"
+            shell.start(
+                f"old{n}",
+                f"{common} --name=old{n} --listen-client-urls={client} --advertise-client-urls={client} "
+                f"--listen-peer-urls={peer} --initial-advertise-peer-urls={peer} "
+                "--experimental-watch-progress-notify-interval=5s &",
+            )
+        assert until(lambda: all(READY in (tmp_path / f"old{n}.log").read_text() for n in "123"))
+        definitions, start_proxy = blocks(PAGE, "sh", "Give the API servers a fixed address")
+        shell.definitions += definitions
+        shell.run(start_proxy)
+        yield shell
+
+
+class BusyControlPlane:
+    """An API server behind the proxy, with writers and informers."""
+
+    def __init__(self, shell):
+        pair, cleanup = shell.api_server_pair, shell.cleanup
+        flags = [f"--etcd-cafile={shell.authority.file}", f"--etcd-certfile={pair.cert}", f"--etcd-keyfile={pair.key}"]
+        url, program = f"https://{shell.addresses['127.0.0.1:12379']}", [str(from_conda("kube-apiserver"))]
+        flags.append("--lease-reuse-duration-seconds=60")  # the default, with which Events share a lease
+        self.informers = []
+        cleanup.callback(lambda: [informer.join() for informer in self.informers])  # after the server has stopped
+        server = cleanup.enter_context(KubeAPIServer(url, program, shell.folder / "kubernetes", flags))
+        self.api = api = Api(server.port, server.token, str(server.certificate))
+        cleanup.callback(api.disconnect)
+        assert until(lambda: api.call("POST", CONFIG_MAPS, config_map("first"))[0] in (201, 409))
+        self.informers += [Informer(api, CONFIG_MAPS), Informer(api, "/api/v1/configmaps")]
+        self.writers = [Writer(api, CONFIG_MAPS, objects(CONFIG_MAPS, name, config_map), 0.1) for name in "ab"]
+        self.writers.append(Writer(api, EVENTS, events(EVENTS, "event"), 0.3))
+        for informer in self.informers:
+            informer.start()
+            cleanup.callback(informer.finish)
+        assert until(lambda: all(informer.ready.is_set() for informer in self.informers))
+        for writer in self.writers:
+            writer.start()
+            cleanup.callback(writer.finish)
+
+    def await_writes(self):
+        now = time.monotonic()
+        assert until(lambda: all(writer.wrote_after(now) for writer in self.writers))
+
+    def check(self):
+        for writer in self.writers:
+            writer.finish()
+        last = revision(self.api.create(CONFIG_MAPS, config_map("last")))
+        assert until(lambda: all(informer.has(last) for informer in self.informers))
+        assert find_violations(self.api, self.informers, self.writers) == []
+        assert [informer.lists for informer in self.informers] == [1, 1]
+
+
+def await_following(data_dir):
+    def follows():
+        status = send_command(data_dir, "status")
+        return status["state"] == "following" and "revision" in status
+
+    eventually("replication", follows)
+
+
+def switch_back_and_forth(shell, plane, verify, cutover, rollback, complete):
+    for block in (verify, cutover, rollback, verify, cutover, complete):
+        shell.run(block)
+        plane.await_writes()
+    plane.check()
+
+
+def test_move_to_etcd_3_7_and_back_loses_no_write_and_no_informer_event(shell):
+    plane = BusyControlPlane(shell)
+    addresses, start, restore, *switches = blocks(PAGE, "sh", "Move to another etcd cluster")
+    shell.definitions += addresses
+    move = shell.start("move", start)
+    assert until((shell.folder / "seed.db").exists)
+    plane.await_writes()
+    first_line, _, rest = restore.partition("\n")
+    for n in "123":
+        shell.start(f"new{n}", first_line.replace("new1", f"new{n}").replace(".11:", f".1{n}:") + "\n" + rest)
+    await_following(shell.folder / "move")
+    switch_back_and_forth(shell, plane, *switches)
+    assert move.wait(120) == 0
+
+
+def test_move_to_pyetcd_and_back_loses_no_write_and_no_informer_event(shell):
+    plane = BusyControlPlane(shell)
+    start, *switches = blocks(PAGE, "sh", "Move to pyetcd")
+    shell.start("mirror", start)
+    await_following(shell.folder / "mirror")
+    switch_back_and_forth(shell, plane, *switches)
