@@ -43,8 +43,9 @@ class ServerUsage:
         @wraps(start_process)
         def start_and_observe(process, args, *arguments, **options):
             # A module can ask for the command when it is imported, and a helper program asks in another process.
-            words = args if isinstance(args, list | tuple) else [args]
-            if any(program in word or word.startswith("tests.") for word in map(str, words)):
+            words = [str(word) for word in (args if isinstance(args, list | tuple) else [args])]
+            is_helper = "-m" in words and any(word.startswith("tests.") for word in words)
+            if is_helper or any(program in word for word in words):
                 self._note_use()
             start_process(process, args, *arguments, **options)
 
