@@ -8,6 +8,8 @@ from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
 
 from ..cutover import preconditions
 from ..cutover.coordinator import Inspection, Switch
+from ..cutover.health import Outage, is_unavailable
+from ..cutover.operation_mutex import SHUTDOWN_TIMEOUT_SECONDS
 from ..cutover.options import CutoverOptions
 from ..cutover.preconditions import Precondition
 from ..preflight.detect_source_clients import fence_effect, observe_usage
@@ -23,6 +25,10 @@ from .switch import PrimarySwitch, may_compact, primary_fence
 from .verification import TargetVerification, has_equal_data
 
 REQUIRED_STATES = {"cutover": State.FOLLOWING, "rollback": State.REVERSING}
+IF_LOST = (
+    " (if the target is permanently lost, reopen the old cluster with 'pyetcd migrate stop --complete --unfence', and "
+    "restart the clients there. The latest writes may be missing)"
+)
 
 
 def describe_auth_differences(differences: list[str]) -> str:
@@ -59,6 +65,8 @@ class RemoteTarget:
             found += preconditions.verification_conditions({**last, "passed": has_equal_data(last)}, options)
             found.append(preconditions.lag_condition(standby, lag.revisions, lag.seconds, *limits))
         else:  # A full target is a reason to roll back, so its alarms are no obstacle.
+            outages: list[str] = [each for each in link.target.problems if isinstance(each, Outage)]
+            found += preconditions.health_conditions("the target", outages, IF_LOST) if outages else ()
             found.append(preconditions.rollback_lag_condition(lag.revisions, options.max_lag))
         return found + preconditions.stall_conditions(link.errors)
 
@@ -109,7 +117,12 @@ class RemoteTarget:
 
     def end_replication(self) -> None:
         link = self._link
+        link.target.poll_health()
+        is_lost = is_unavailable(link.target.problems)  # That must not keep the old cluster fenced.
+        if is_lost:
+            link.target.client.retry_timeout = SHUTDOWN_TIMEOUT_SECONDS
         if link.engine is not None:
             link.engine.stop()
-        link.target.fence.remove()
-        link.source.fence.migration_lock.delete_from(link.target.client)
+        if not is_lost:
+            link.target.fence.remove()
+            link.source.fence.migration_lock.delete_from(link.target.client)

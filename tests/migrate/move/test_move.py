@@ -126,6 +126,16 @@ def test_write_to_the_target_fails_the_verification_and_blocks_the_cutover(sourc
             Client(source.endpoint).put(b"k", b"2")
 
 
+def test_old_cluster_can_be_reopened_if_the_target_is_lost_after_the_cutover(source, target, tmp_path):
+    with Move(source, target, tmp_path / "move") as move:
+        move.send("verify")
+        move.send("cutover")
+        target.kill()
+        assert "stop --complete --unfence" in move.refusal("rollback")
+        assert not move.send("stop", "--complete", "--unfence")["source_fenced"]
+    assert Client(source.endpoint).put(b"k", b"")
+
+
 def test_next_command_opens_the_target_after_a_kill_during_a_rollback(source, target, tmp_path):
     closed = tmp_path / "closed"
     with Move(source, target, tmp_path / "move") as move:
@@ -220,5 +230,4 @@ def test_move_has_the_web_ui_and_the_metrics_of_a_mirror(source, target, browser
         browser.wait(f"{STATE} === 'following'")
         press(browser, "#do-cutover", "reversing")
         assert "The target is the primary" in browser.text() and "member" not in browser.text()
-        browser.screenshot(tmp_path / "move.png")
         press(browser, "#do-rollback", "following")
