@@ -54,9 +54,12 @@ class ClusterFingerprint:
         ``lease`` is the key's lease ID, or 0 if the key has no lease.
         """
         self.retire(key)
-        # A key with a lease disappears when the lease expires, so use such a key only if there is no other key.
-        if revision and not (lease and self.current):
+        if revision:
             self.current[key] = revision
+        # A key with a lease can expire, so it is current only if there is no other key. It stays among the past
+        # changes, because it can outlive the other keys and their compacted history.
+        if lease and len(self.current) > 1:
+            self.retire(key)
         if len(self.current) > MAX_CHANGES:  # keep the oldest keys, which have been stable the longest
             del self.current[list(self.current)[MAX_CHANGES // 2]]
 
