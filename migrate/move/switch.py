@@ -24,7 +24,7 @@ from ..cutover.kine_cutover import POLL_SECONDS, QUIET_SECONDS, STILL_WRITING
 from ..cutover.options import CutoverOptions
 from ..errors import MigrateError
 from ..reverse.engine import Engine
-from ..reverse.handover import describe_foreign_keys, hand_over, require_accepted, review_switch
+from ..reverse.handover import describe_foreign_keys, hand_over, require_accepted, review_switch, settle
 from ..reverse.leases import renew_leases
 from ..reverse.new_target import starting_state
 from ..states import State
@@ -107,6 +107,7 @@ class PrimarySwitch:
             old.fence.migration_lock.acquire()
         if self._fence is not None:
             self._fence.prepare()
+        settle(self._engine, link.lock.raise_if_shutting_down, old.client.revision())  # This shortens the pause.
         if not old.client.is_kine:
             with suppress(grpc.RpcError):  # No lease should expire before replication renews it from the other side.
                 renew_leases(old.client, list(self._engine.destination.leases.owned.copy()), timeout=1.0)
