@@ -12,6 +12,7 @@ from typing import Any
 from pyetcd.remote_cluster.versions import parse_version
 
 from ..errors import MigrateError
+from ..replace.identify_program import MayBeIncomplete
 from ..replace.launch import is_local_host
 from ..replace.member_http_client import clock_offset
 from ..replace.member_pairing import peer_host
@@ -213,6 +214,9 @@ def check_command_lines(context: ReplacementContext) -> Iterator[Finding]:
     for pair in context.to_start:
         try:
             context.validate(pair)
+        except MayBeIncomplete as error:
+            text = f"{pair.joins.name} cannot start unless its wrapper or environment has more settings: {error}"
+            yield Finding("command line", WARNING, text)
         except MigrateError as error:
             text = (
                 f"{pair.joins.name} cannot start: {error}. Correct --program or the server flags. To discard saved "

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import signal
 import subprocess
 from collections.abc import Sequence
@@ -13,6 +14,18 @@ from pathlib import PurePath
 from ..errors import MigrateError
 
 TIMEOUT_SECONDS = 20.0
+
+
+class MayBeIncomplete(MigrateError):
+    """A command line lacks a setting that a wrapper or another machine's environment may still supply."""
+
+
+def is_wrapper(argv: Sequence[str]) -> bool:
+    """Return whether the program is a shell script, or a command such as ``env`` that runs another program."""
+    with suppress(OSError), open(shutil.which(argv[0]) or argv[0], "rb") as file:
+        if re.match(rb"#!.*sh\b", file.readline(200)):
+            return True
+    return not re.search("etcd|python", PurePath(argv[0]).name)
 
 
 def run_with_version_flag(argv: Sequence[str]) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replace.identify_program import run_with_version_flag
+from pyetcd.migrate.replace.identify_program import MayBeIncomplete, is_wrapper, run_with_version_flag
 from pyetcd.migrate.replace.new_member_command_line import ServerProgram
 from pyetcd.migrate.replace.server_flags import PYETCD_ONLY, group_flags
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
@@ -35,7 +35,7 @@ def validate_command_line(program: ServerProgram, argv: Sequence[str], starts_he
             settings.values["enable-distributed-tracing"] = False
         log = Logger(LogOutput(()))
         config, _ = load_config(argv, settings, os.environ if starts_here else {}, log)
-        _check_certificates(config, log, starts_here)
+        _check_certificates(config, log, starts_here, is_complete=starts_here and not is_wrapper(program.argv))
     except FatalExit as error:
         raise MigrateError(error.reason or error.text) from None
     except (HelpRequested, UsageError, TLSError) as error:
@@ -56,7 +56,7 @@ def _known_flags(program: ServerProgram, argv: Sequence[str]) -> Iterator[str]:
             yield from words
 
 
-def _check_certificates(config: Config, log: Logger, read_files: bool) -> None:
+def _check_certificates(config: Config, log: Logger, read_files: bool, *, is_complete: bool) -> None:
     clients = (*config.listen_client_urls, *config.listen_client_http_urls, *config.inherited_client_urls)
     for prefix, urls, info in (
         ("", (*clients, *config.listen_metrics_urls), config.client_tls),
@@ -66,6 +66,7 @@ def _check_certificates(config: Config, log: Logger, read_files: bool) -> None:
         if not secure or info.self_signed:
             continue
         if not (info.cert_file and info.key_file):
-            raise MigrateError(f"{secure[0]} requires --{prefix}cert-file and --{prefix}key-file")
+            kind = MigrateError if is_complete else MayBeIncomplete
+            raise kind(f"{secure[0]} requires --{prefix}cert-file and --{prefix}key-file")
         if read_files:
             ServerContexts(info, log)

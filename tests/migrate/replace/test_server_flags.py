@@ -2,7 +2,7 @@
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replace.identify_program import identify, run_with_version_flag
+from pyetcd.migrate.replace.identify_program import identify, is_wrapper, run_with_version_flag
 from pyetcd.migrate.replace.new_member_command_line import ServerProgram
 from pyetcd.migrate.replace.server_flags import chosen_quota, flags_for_rollback, merge_flags
 
@@ -65,6 +65,12 @@ def test_remote_member_needs_no_local_files(flags):
 )
 def test_remote_program_is_identified_by_its_name(command, is_pyetcd):
     assert identify(command.split(), may_run=False) == (is_pyetcd, "")
+
+
+def test_scripts_and_launchers_count_as_wrappers_but_servers_do_not(tmp_path):
+    (tmp_path / "etcd").write_text("#!/bin/sh\n")
+    assert is_wrapper([str(tmp_path / "etcd")]) and is_wrapper(["env", "ETCD_CERT_FILE=a", "etcd"])
+    assert not is_wrapper([str(require_tool("etcd"))])
 
 
 def test_local_program_is_identified_by_its_version_output(tmp_path):
