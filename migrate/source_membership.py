@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from urllib.parse import urlsplit
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient, normalize_endpoint
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from .errors import MigrateError
 from .replication.failover import prepare_failover
 from .state_file import StateFile
 from .states import Membership, SourceMember
 
+DISCOVERY_SECONDS = 10.0
 MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
 WILDCARDS = ("0.0.0.0", "::")
 THIS_MACHINE = ("localhost", "127.0.0.1", "::1", *WILDCARDS)
@@ -55,6 +59,17 @@ def save_membership(source: ClusterClient, state_file: StateFile, endpoints: Seq
         source.identity.check_still_same()
         state_file.save(membership=current)
     prepare_failover(source, state_file, current["members"])
+
+
+def member_discovery(cluster: ClusterClient, state_file: StateFile, errors: ErrorTracker) -> SupervisedThread:
+    """Return an unstarted thread that lets ``cluster`` fail over to its other members."""
+
+    def discover() -> None:
+        with suppress(*EXPECTED_ERRORS):  # Replication reports the same failures.
+            prepare_failover(cluster, state_file, read_members(cluster))
+
+    name = f"finding the members of the {state_file.side}"
+    return SupervisedThread(name, discover, errors, interval=DISCOVERY_SECONDS)
 
 
 def known_endpoints(state_file: StateFile) -> list[str]:

@@ -11,20 +11,18 @@ import grpc
 from pyetcd.remote_cluster.client import ClusterClient, is_unimplemented
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.progress_meter import Progress
-from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, describe_error
+from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 
 from ..background_task_names import MOVE
 from ..cutover.fence_removal import ActiveFence
 from ..cutover.health import Outage, find_problems
 from ..cutover.operation_mutex import OperationLock
 from ..errors import MigrateError
-from ..replication.failover import prepare_failover
 from ..reverse.destination import Rules
 from ..reverse.engine import Engine
 from ..reverse.new_target import has_only_sent_writes
 from ..reverse.remote_origin import RemoteOrigin
 from ..reverse.reverse_replication import TO_OLD_CLUSTER
-from ..source_membership import read_members
 from ..state_file import StateFile, TargetStateFile
 from ..states import PRIMARY_STATES
 from .options import MoveOptions
@@ -48,10 +46,6 @@ class Side:
         except (grpc.RpcError, MigrateError) as error:
             is_unsupported = isinstance(error, grpc.RpcError) and is_unimplemented(error)
             self.problems = [] if is_unsupported else [Outage(f"does not respond: {describe_error(error)}")]
-
-    def discover_members(self) -> None:
-        with suppress(*EXPECTED_ERRORS):  # Replication reports the same failures.
-            prepare_failover(self.client, self.fence.state_file, read_members(self.client))
 
 
 class Link:

@@ -19,6 +19,7 @@ from ..errors import MigrateError
 from ..migration import FENCE_SECONDS, SHUTDOWN_SECONDS, STARTUP_SECONDS
 from ..reverse.engine import Engine
 from ..reverse.handover import hand_over, review_switch, settle
+from ..source_membership import member_discovery
 from ..state_file import StateFile
 from ..states import State
 from .link import Link
@@ -31,7 +32,6 @@ from .switch import may_compact
 from .verification import TargetVerification, has_equal_data
 
 POLL_SECONDS = 0.1
-DISCOVERY_SECONDS = 10.0
 
 
 class Move:
@@ -53,13 +53,9 @@ class Move:
         self.coordinator = CutoverCoordinator(target, state_file, self.fence, link.lock, self.errors)
         self._has_begun = Event()
         self._tasks = [
-            SupervisedThread(name, task, self.errors, interval=seconds)
-            for name, task, seconds in (
-                (UNFENCE, self._update_fences, FENCE_SECONDS),
-                (HEALTH_CHECK, target.poll_health, FENCE_SECONDS),
-                ("finding the members of the source", link.source.discover_members, DISCOVERY_SECONDS),
-                ("finding the members of the target", link.target.discover_members, DISCOVERY_SECONDS),
-            )
+            SupervisedThread(UNFENCE, self._update_fences, self.errors, interval=FENCE_SECONDS),
+            SupervisedThread(HEALTH_CHECK, target.poll_health, self.errors, interval=FENCE_SECONDS),
+            *(member_discovery(side.client, side.fence.state_file, self.errors) for side in (link.source, link.target)),
         ]
 
     @property

@@ -150,6 +150,7 @@ class Engine:
         destination.raise_revision(destination.position)
         # Changes after the audit are newer than this checkpoint, and the next audit examines them.
         is_explained = not destination.lockstep or destination.is_consistent
+        self._cluster.identity.stay_recognizable()
         self.save()
         self._origin.retain(self.position)
         if is_explained:

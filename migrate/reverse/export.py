@@ -17,7 +17,8 @@ from ..background_task_names import EXPORT, IDENTIFIERS
 from ..compare.diff import format_key
 from ..compare.hashes import equal_hashes
 from ..errors import MigrateError
-from ..state_file import StateFile
+from ..source_membership import member_discovery
+from ..state_file import StateFile, TargetStateFile
 from .cluster_relation import require_distinct
 from .destination import Rules
 from .engine import Engine
@@ -104,6 +105,9 @@ class Export:
         )
         engine = self._engine = Engine(self._origin, self.target, rules, self.state_file, self.errors)
         engine.start()
+        sides = (self.source, self.state_file), (self.target, TargetStateFile(self.state_file))
+        for cluster, state_file in sides:
+            member_discovery(cluster, state_file, self.errors).start()
         while not self._stopped.wait(REVIEW_SECONDS):
             self._review(engine)
         try:

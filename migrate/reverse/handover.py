@@ -124,6 +124,7 @@ def hand_over(engine: Engine, check: Callable[[], object], *, may_compact: bool)
             # A watch that has every event resumes at the next revision, so that revision must be compacted too.
             destination.raise_revision(destination.position + 2)
             if may_compact:
+                destination.cluster.identity.stay_recognizable()
                 compact(destination.cluster, min(destination.position + 2, destination.ownership.revision))
     finally:
         engine.save()

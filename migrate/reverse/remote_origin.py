@@ -91,6 +91,7 @@ class RemoteOrigin:
     def live_leases(self, known: set[int]) -> set[int]:
         if self.cluster.is_kine:
             return known
+        self.cluster.identity.stay_recognizable()
         self.cluster.identity.check_still_same()  # Its linearizable read also makes the member's list current.
         return set(lease_ids(self.cluster))
 

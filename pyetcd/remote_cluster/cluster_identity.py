@@ -403,6 +403,14 @@ class ClusterIdentity:
             )
             self.cluster_id, self.revision = page.header.cluster_id, max(page.header.revision, *written.values(), 0)
 
+    def stay_recognizable(self) -> None:
+        if self.fingerprint and not self.fingerprint.current:
+            self.check_still_same()
+            self.update_fingerprint(self.client.for_endpoint(self.client.endpoint))
+            with self._lock:
+                if not self.fingerprint.current:  # An empty cluster is recognized by having no keys.
+                    self.fingerprint.past.clear()
+
     def refresh(self) -> None:
         """Update the cluster's fingerprint, and save the fingerprint in the state file.
 

@@ -64,6 +64,9 @@ class IdentityCheck(Protocol):
     def record_write(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
         """Record a transaction that this process has committed."""
 
+    def stay_recognizable(self) -> None:
+        """If the keys that identify the cluster are deleted, find others before a compaction removes their history."""
+
     def record_event(self, event: Any) -> None:
         """Remember the key and mod revision of a watch event (mvccpb.Event), to recognize the cluster later."""
 
@@ -100,6 +103,8 @@ class NoIdentityCheck:
     def record_guard_failure(self) -> None: ...
 
     def record_write(self, operations: Sequence[rpc.RequestOp], revision: int) -> None: ...
+
+    def stay_recognizable(self) -> None: ...
 
     def record_event(self, event: Any) -> None: ...
 

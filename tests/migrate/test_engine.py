@@ -20,7 +20,7 @@ from pyetcd.log_interface import NO_LOG
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
-from pyetcd.remote_cluster.compaction import is_revision_compacted
+from pyetcd.remote_cluster.compaction import compact, is_revision_compacted
 from pyetcd.remote_cluster.leases import lease_ids
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from tests.migrate.migration_process import upstream_server
@@ -151,6 +151,17 @@ def test_merged_transactions_never_get_lower_revisions_and_the_handover_compacts
     hand_over(pair.engine, lambda: None, may_compact=True)
     pair.assert_equal_above_the_floor()
     assert is_revision_compacted(pair.target, last + 1)
+
+
+def test_destination_is_still_recognized_after_all_its_keys_are_deleted_and_compacted(pair):
+    pair.here.put(b"k", b"")
+    pair.begin(exact=False)
+    pair.here.delete(b"k")
+    pair.catch_up()
+    hand_over(pair.engine, lambda: None, may_compact=True)
+    compact(pair.target, pair.there.revision())
+    pair.target.identity.mark_unverified()
+    assert pair.target.revision() == pair.there.revision()
 
 
 def test_gap_that_is_too_large_to_close_is_reported_as_a_risk(pair, monkeypatch):
