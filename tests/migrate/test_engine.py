@@ -82,7 +82,9 @@ class Pair:
 def pair(tmp_path):
     require_tool("etcd")
     with ExitStack() as stack:
-        yield Pair(tmp_path, stack)
+        made = Pair(tmp_path, stack)
+        yield made
+    vars(made).clear()  # The state file keeps its directory open for as long as it is referenced.
 
 
 def contents(client):
