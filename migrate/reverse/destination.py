@@ -22,7 +22,7 @@ from .cluster_relation import Pair, is_exact_copy
 from .leases import LeaseReplicator
 from .lock_queues import is_candidate
 from .operations import as_operations, merge_transactions
-from .origin import Changes, History, Origin, count_keys, read_key, read_keys
+from .origin import Changes, History, Origin, count_keys, read_ahead, read_key, read_keys
 from .ownership import Ownership, SentWrites, read_history
 from .reconcile import Reconciliation
 from .remote_origin import as_changes
@@ -246,9 +246,8 @@ class Destination:
 
         reconciliation = self._reconciliation(revision, self.rules.overwrites, count)
         earlier = set(self.ownership.foreign_keys)
-        reconciliation.run(
-            pair_by_key(read_keys(self.origin.range, prefix, revision), read_keys(self.cluster.range, prefix))
-        )
+        wanted = read_ahead(read_keys(self.origin.range, prefix, revision))
+        reconciliation.run(pair_by_key(wanted, read_keys(self.cluster.range, prefix)))
         self.position, self.candidates, self.needs_reconcile = revision, reconciliation.candidates, False
         self.ownership.foreign_keys -= earlier - self.ownership.suspects
         self.ownership.foreign_keys |= reconciliation.kept

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Protocol
 
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.pages import prefix_range, read_pages
+from pyetcd.remote_cluster.pages import PAGE_BYTES, PAGE_KEYS, prefix_range, read_pages
 
 IDLE_SECONDS = 0.02
 BATCH = 200  # revisions read at a time
@@ -51,6 +52,23 @@ class Origin(Protocol):
 def read_keys(read: Read, prefix: bytes, revision: int = 0) -> Iterator[kvpb.KeyValue]:
     for page in read_pages(read, *prefix_range(prefix), revision=lambda: revision):
         yield from page.kvs
+
+
+def read_ahead(kvs: Iterator[kvpb.KeyValue]) -> Iterator[kvpb.KeyValue]:
+    """Read the next part of ``kvs`` on another thread, so that both clusters work at the same time."""
+
+    def next_part() -> list[kvpb.KeyValue]:
+        part, size = [], 0
+        while size < PAGE_BYTES and len(part) < PAGE_KEYS and (kv := next(kvs, None)) is not None:
+            part.append(kv)
+            size += kv.ByteSize()
+        return part
+
+    with ThreadPoolExecutor(1, "reading ahead") as pool:
+        pending = pool.submit(next_part)
+        while part := pending.result():
+            pending = pool.submit(next_part)
+            yield from part
 
 
 def read_key(read: Read, key: bytes, revision: int = 0) -> kvpb.KeyValue | None:
