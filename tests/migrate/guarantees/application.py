@@ -155,10 +155,11 @@ class Application:
         records = itertools.islice(enumerate(self.history), self._remembers_from, None)
         return {index: record for index, record in records if isinstance(record, kind)}
 
-    def restart(self) -> None:
-        """Forget all revisions, and the leases that never had a key."""
+    def abandon_unused_leases(self) -> None:
         used = {write.lease for write in self._remembered(h.Write).values() if write.revision}
         self._abandoned |= self.leases.keys() - used
+
+    def restart(self) -> None:
         self._remembers_from = len(self.history)
         self.history.append(h.ClientRestart())
         self.restart_candidates()

@@ -54,10 +54,10 @@ class Environment:
             self.source.enable_authentication()
         self.app.put(CONSTANT_KEYS)
 
-    def destination(self) -> Cluster:
-        """Return the cluster that the migration writes to, with a ``root`` connection that passes the fence."""
-        cluster = self.clusters[self.standby]
-        password = self.migration.data_dir / PASSWORD_FILES[self.standby]
+    def cluster(self, side: str) -> Cluster:
+        """Return the cluster of a side, with a ``root`` connection that passes the fence."""
+        cluster = self.clusters[side]
+        password = self.migration.data_dir / PASSWORD_FILES[side]
         if not self.plan.authentication and password.exists():
             cluster.root.password = password.read_text().strip()
         return cluster

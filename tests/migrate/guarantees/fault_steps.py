@@ -43,7 +43,7 @@ class FaultSteps:
     def long_outage(self) -> None:
         """Stop, kill or disconnect the migration until the destination has expired the application's leases."""
         self.env.catch_up()
-        destination = self.env.destination()
+        destination = self.env.cluster(self.env.standby)
         if end_process := self.random.choice((self.migration.stop, self.migration.kill, None)):
             end_process()
         for proxy in destination.proxies:
@@ -67,7 +67,7 @@ class FaultSteps:
     def foreign_write(self) -> None:
         """Change or delete one of the application's keys directly in the destination."""
         self.env.catch_up()
-        root, key = self.env.destination().root, self.random.choice(CONSTANT_KEYS).encode()
+        root, key = self.env.cluster(self.env.standby).root, self.random.choice(CONSTANT_KEYS).encode()
         if self.random.random() < 0.6:
             root.ensure("KV/Put", rpc.PutRequest(key=key, value=b"foreign"))
         else:

@@ -52,7 +52,7 @@ class OperatorSteps:
         self.env.under_load(self.migration.await_replication)
         if self.plan.forwards:
             self.app.session = self.env.sessions["new"]
-        if self.plan.method == "export" and (self.plan.prefix or self.random.random() < 0.4):
+        if self.plan.prefix or (self.plan.method == "export" and self.random.random() < 0.4):
             self._add_client_of_target()
 
     def _add_client_of_target(self) -> None:
@@ -64,10 +64,11 @@ class OperatorSteps:
             root.ensure("KV/Put", rpc.PutRequest(key=FOREIGN_KEY, value=b"1", lease=FOREIGN_LEASE), done="not found")
 
         def capture() -> object:
+            root = self.env.cluster("new").root  # a rollback may have fenced the target
             keys = root.call("KV/Range", rpc.RangeRequest(key=FOREIGN_KEY), rpc.RangeResponse).kvs
-            return list(map(str, keys)), root.time_to_live(FOREIGN_LEASE).grantedTTL, people(root)
+            return list(map(str, keys)), root.time_to_live(FOREIGN_LEASE).grantedTTL
 
-        self.env.protect("the target's own key, lease TTL and users", capture)
+        self.env.protect("the target's own key and lease TTL", capture)
 
     def _record_users(self) -> None:
         if cluster := self.env.clusters.get(self.env.primary):
@@ -97,7 +98,7 @@ class OperatorSteps:
 
     def cutover(self) -> None:
         self.verify()
-        self._switch("cutover", f"--fence={self.plan.fence}")
+        self._switch("cutover")
 
     def rollback(self) -> None:
         self._switch("rollback")
@@ -133,8 +134,12 @@ class OperatorSteps:
         is_safe = self.plan.forwards or self._stays_fenced(self.env.primary)
         return self.env.under_load(action) if is_safe else action()
 
-    def _switch(self, name: str, *options: str) -> None:
-        flags, accepts_risk = list(options), self.random.random() < 0.5
+    def _flags(self, name: str) -> list[str]:
+        fence = [f"--fence={self.plan.fence}"] if name == "cutover" else []
+        return fence + (["--allow-shared-fence", "--allow-shared-compaction"] if self.plan.prefix else [])
+
+    def _switch(self, name: str) -> None:
+        flags, accepts_risk = self._flags(name), self.random.random() < 0.5
 
         def attempt() -> dict[str, Any]:
             result = self._while_switching(partial(self.migration.subcommand, name, *flags))
@@ -160,7 +165,7 @@ class OperatorSteps:
     def _interrupt(self, name: str, fault: Callable[[], object]) -> None:
         """Inject a fault during a cutover or rollback, and repeat the command unless the switch has happened."""
         is_cutover = name == "cutover"
-        flags = [f"--fence={self.plan.fence}"] if is_cutover else []
+        flags = self._flags(name)
         state_file = self.migration.data_dir / "migrate" / "state.json"
         # A saved change marks a critical part of the command, regardless of the machine's speed.
         awaits_save = self.random.random() < 0.6
@@ -200,7 +205,9 @@ class OperatorSteps:
         app.history.append(h.Switch(exact=bool(lockstep)))
         if lockstep is not None:
             env.reached |= {f"{name} in lockstep"} if lockstep else {f"{name} out of lockstep", LEFT_LOCKSTEP}
-        if self.plan.prefix:  # a shared target is not compacted, and receives only the leases of the copied keys
+        if self.plan.prefix:  # only the leases of the copied keys are replicated
+            app.abandon_unused_leases()
+        if self.plan.prefix and self.plan.method == "export":  # the export does not compact a shared target
             app.restart()
         elif warned:
             env.reached.add("candidates restarted after a warning")

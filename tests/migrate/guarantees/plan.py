@@ -49,7 +49,7 @@ def generate(seed: int, scenario: str, *, upstream: bool = False) -> Plan:
     forwards = scenario == "forwarding-mirror"
     authentication = not forwards and random.random() < 0.35
     fence = "none" if forwards or is_export else random.choice(("auth", "auth", "auth", "nospace", "corrupt"))
-    prefix = scenario == "renumbered-export" and random.random() < 0.3
+    prefix = scenario.startswith("renumbered") and random.random() < 0.3
     faults = FAULTS + (UPSTREAM_MIRROR_FAULTS if upstream and is_mirror else ())
 
     def phase(*, remote_destination: bool) -> list[str]:
@@ -73,6 +73,8 @@ def generate(seed: int, scenario: str, *, upstream: bool = False) -> Plan:
             steps += phase(remote_destination=not is_mirror)
         steps += random.choice((["verify"], ["verify"], ["cutover", "complete"]))
     steps += ["release_lock", "await_expiry", "resume_watches"]
+    if random.random() > 0.75:  # otherwise, few runs would stay in lockstep through all of their phases
+        steps = [step for step in steps if step not in LOCKSTEP_BREAKERS]
     if {"mistype_source", "reroute_to_bystander"} & set(steps):
         steps.insert(0, "start_bystander")
     return Plan(seed, scenario, upstream, authentication, fence, prefix, tuple(steps))
