@@ -20,6 +20,7 @@ from tests.upstream_tools import require_tool
 
 PASSWORD = "test-password"
 LARGE_REQUESTS = "--max-request-bytes=3000000"
+ELECTION_TIMEOUT = "--election-timeout=2500"  # etcd raises TTLs to 1.5 times this value, and SHORT_TTL must not change
 
 
 class Cluster:
@@ -89,7 +90,7 @@ class UpstreamCluster(Cluster):
     def __init__(self, folder: Path, *flags: str) -> None:
         self.members = three_member_cluster(require_tool("etcd"), folder)
         for member in self.members:
-            member.flags += (LOW_BCRYPT_COST, *flags)
+            member.flags += (LOW_BCRYPT_COST, ELECTION_TIMEOUT, *flags)
         super().__init__([member.endpoint for member in self.members])
 
     def start(self, snapshot: Path | None = None) -> None:
