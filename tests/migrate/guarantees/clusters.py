@@ -20,7 +20,7 @@ from tests.upstream_tools import require_tool
 
 PASSWORD = "test-password"
 LARGE_REQUESTS = "--max-request-bytes=3000000"
-ELECTION_TIMEOUT = "--election-timeout=2500"  # etcd raises TTLs to 1.5 times this value, and SHORT_TTL must not change
+ELECTION_MS = 2500  # etcd raises TTLs to 1.5 times this value, and SHORT_TTL must not change
 
 
 class Cluster:
@@ -88,9 +88,9 @@ class UpstreamCluster(Cluster):
     """Three members of upstream etcd."""
 
     def __init__(self, folder: Path, *flags: str) -> None:
-        self.members = three_member_cluster(require_tool("etcd"), folder)
+        self.members = three_member_cluster(require_tool("etcd"), folder, election_ms=ELECTION_MS)
         for member in self.members:
-            member.flags += (LOW_BCRYPT_COST, ELECTION_TIMEOUT, *flags)
+            member.flags += (LOW_BCRYPT_COST, *flags)
         super().__init__([member.endpoint for member in self.members])
 
     def start(self, snapshot: Path | None = None) -> None:
