@@ -81,6 +81,7 @@ nav:
           - guides/testing/other-languages.md
           - guides/testing/github-actions.md
           - guides/testing/kubernetes-operators.md
+          - guides/testing/kubernetes-setup.md
       - Test a server:
           - guides/conformance/conformance-testing.md
           - guides/conformance/fault-injection.md

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
@@ -37,8 +37,16 @@ OPTIONS = {
 }
 """The metavariable and the help text of each option."""
 OPTIONS_PLUGIN = "pyetcd-options"
+SCOPES_PLUGIN = "pyetcd-scopes"
 PROCESSES = pytest.StashKey[dict[str, "EtcdProcess"]]()
 CONTROL_PLANES = pytest.StashKey[dict[str, "ControlPlane | str"]]()
+
+
+@contextmanager
+def _using_internals() -> Iterator[None]:
+    """Give up on a step if pytest's internals have changed, because this plugin is loaded into every test run."""
+    with suppress(AttributeError, TypeError):
+        yield
 
 
 class PluginOptions:
@@ -53,7 +61,8 @@ class PluginOptions:
     2. After pytest has parsed the command line, this class removes those names again, so that a conftest.py file that
        is loaded later can define them. The parsed values stay in effect.
 
-    Both steps use pytest internals, because pytest has no public API to list or remove options.
+    Both steps use pytest internals, because pytest has no public API to list or remove options. If the internals
+    change, only the ``--pyetcd-`` names are certain to work.
     """
 
     def __init__(self, parser: pytest.Parser) -> None:
@@ -67,6 +76,7 @@ class PluginOptions:
         value: str | None = config.getoption(f"pyetcd_{name}", None)
         return value or (config.getoption(f"etcd_{name}", None) if name in self._short_names else None)
 
+    @_using_internals()
     def add_short_names(self) -> None:
         for name, (metavar, text) in OPTIONS.items():
             if self._option_of_project(name) is None:
@@ -81,13 +91,15 @@ class PluginOptions:
     @pytest.hookimpl(hookwrapper=True)
     def pytest_load_initial_conftests(self, early_config: pytest.Config, args: list[str]) -> Iterator[None]:
         # pytest does not know the options yet, so it has taken the value in "--etcd-command PATH" for a test path.
-        paths = early_config.known_args_namespace.file_or_dir
-        for flag, value in pairwise(args):
-            if flag in [f"--etcd-{name}" for name in OPTIONS] and value in paths:
-                paths.remove(value)
+        with _using_internals():
+            paths = early_config.known_args_namespace.file_or_dir
+            for flag, value in pairwise(args):
+                if flag in [f"--etcd-{name}" for name in OPTIONS] and value in paths:
+                    paths.remove(value)
         yield
         self.add_short_names()
 
+    @_using_internals()
     def pytest_configure(self, config: pytest.Config) -> None:
         self._config = config
         flags = {f"--etcd-{name}" for name in self._short_names}
@@ -95,6 +107,7 @@ class PluginOptions:
         for flag in flags:
             self._parser.optparser._option_string_actions.pop(flag, None)
 
+    @_using_internals()
     def pytest_plugin_registered(self) -> None:
         """Ignore each ``--etcd-NAME`` option that the project under test also defines.
 
@@ -281,21 +294,77 @@ def control_plane(
 ) -> Iterator[ControlPlane]:
     """A Kubernetes control plane (``pyetcd.testing.ControlPlane``) that starts once, and is reset after each test.
 
-    During the test, the environment variable ``KUBECONFIG`` points to it.
+    During the test, it is the default cluster of Kubernetes clients and subprocesses.
     """
     _skip_with_existing_server(request)
     _bypass_proxy(request)
     from pyetcd.testing import ControlPlaneWarning
 
     plane = _shared_control_plane(control_plane_options, etcd_release, request)
+    if _plane_of_wider_fixtures(request) not in (None, plane):
+        pytest.fail(
+            "control_plane_session was started with other control_plane_options than this test has. Define the options "
+            "once in conftest.py, or use control_plane_module",
+            pytrace=False,
+        )
     request.addfinalizer(plane.etcd.close_clients)
     if (late := plane.reset()) and not plane.has_controller_manager:
-        message = f"a client changed {', '.join(late[:10])} between two tests. Stop that client before its test ends"
+        message = f"a client changed {', '.join(late[:10])} between two tests. "
+        message += "Stop that client before its test ends, or call checkpoint() to keep the changes of a wider fixture"
         warnings.warn(message, ControlPlaneWarning, stacklevel=1)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("KUBECONFIG", str(plane.kubeconfig))
+    with plane._as_default():
         yield plane
     plane.reset()
+
+
+@pytest.fixture(scope="session")
+def control_plane_session(
+    control_plane_options: dict[str, Any], etcd_release: str, request: pytest.FixtureRequest
+) -> ControlPlane:
+    """The control plane of ``control_plane``, for fixtures of any scope. Call ``checkpoint()`` to keep their objects.
+
+    A checkpoint ends with the session, module or class fixture that took it.
+    """
+    return _wide_control_plane(control_plane_options, etcd_release, request)
+
+
+@pytest.fixture(scope="module")
+def control_plane_module(
+    control_plane_options: dict[str, Any], etcd_release: str, request: pytest.FixtureRequest
+) -> ControlPlane:
+    """Like ``control_plane_session``, for a module that has its own ``control_plane_options``."""
+    return _wide_control_plane(control_plane_options, etcd_release, request)
+
+
+@pytest.fixture(autouse=True)
+def _pyetcd_default_cluster(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Keep the fixtures that start before ``control_plane`` away from the user's cluster."""
+    with ExitStack() as undo:
+        if plane := _plane_of_wider_fixtures(request):
+            undo.enter_context(plane._as_default())
+        elif {"control_plane", "control_plane_options", "etcd_release"} <= {*request.fixturenames}:  # not a namesake
+            from pyetcd.testing.kubernetes.default_cluster import default_cluster
+
+            undo.enter_context(default_cluster(None))
+        yield
+
+
+def _plane_of_wider_fixtures(request: pytest.FixtureRequest) -> ControlPlane | None:
+    scopes: Any = request.config.pluginmanager.get_plugin(SCOPES_PLUGIN)
+    return scopes.plane_of(request.fixturenames) if scopes else None
+
+
+def _wide_control_plane(options: dict[str, Any], release: str, request: pytest.FixtureRequest) -> ControlPlane:
+    _skip_with_existing_server(request)
+    _bypass_proxy(request)
+    from pyetcd.testing.kubernetes.pytest_scopes import WideFixtures
+
+    plane = _shared_control_plane(options, release, request)
+    scopes: Any = request.config.pluginmanager.get_plugin(SCOPES_PLUGIN)
+    if scopes is None:
+        request.config.pluginmanager.register(scopes := WideFixtures(), SCOPES_PLUGIN)
+    scopes.add(request, plane)
+    return plane
 
 
 def _shared_control_plane(options: dict[str, Any], release: str, request: pytest.FixtureRequest) -> ControlPlane:

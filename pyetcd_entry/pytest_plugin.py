@@ -7,7 +7,15 @@ import pytest
 
 from . import CONFLICT, is_package_overwritten
 
-SERVER_FIXTURES = ("etcd", "etcd_factory", "etcd_cluster", "etcd_process", "control_plane")
+SERVER_FIXTURES = (
+    "etcd",
+    "etcd_factory",
+    "etcd_cluster",
+    "etcd_process",
+    "control_plane",
+    "control_plane_module",
+    "control_plane_session",
+)
 
 
 def _failing_fixture(name: str) -> object:

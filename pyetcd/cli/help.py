@@ -5,11 +5,24 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
-from pyetcd.cli.command_table import SUB_COMMANDS
+from pyetcd.cli.command_table import SUB_COMMANDS, SUMMARIES
 from pyetcd.cli.parser_tree import command_tree
-from pyetcd.cli.server_help import USAGE, help_text, overview_text
 from pyetcd.cli.startup_error import describe_unknown_command
 from pyetcd.command_line.parser import CommandParser
+
+OVERVIEW = """\
+Usage: pyetcd [FLAGS] | pyetcd COMMAND [ARGUMENTS]
+
+Main uses:
+  Run a server for etcdctl   pyetcd --data-dir demo.etcd
+  Test with Kubernetes       python -m pyetcd.testing --kubernetes, or pytest
+  Migrate a running cluster  pyetcd migrate --from URL --data-dir copy.etcd
+  Test conformance           pyetcd conformance run --server COMMAND
+
+Commands:
+{commands}
+Run 'pyetcd help COMMAND' for details, or 'pyetcd --help' for the server flags.
+"""
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -17,7 +30,8 @@ def main(arguments: Sequence[str]) -> int:
     parser = build_parser()
     names = parser.parse_args(arguments).names
     if not names:
-        sys.stdout.write(f"{USAGE}\n{overview_text()}{help_text()}")
+        commands = "".join(f"  {name:<13}{summary}\n" for name, summary in SUMMARIES.items())
+        sys.stdout.write(OVERVIEW.format(commands=commands))
         return 0
     if names[0] not in SUB_COMMANDS:
         parser.error(describe_unknown_command(names[0]))
@@ -34,7 +48,7 @@ def build_parser() -> CommandParser:
     """Return the parser of ``pyetcd help``."""
     parser = CommandParser(
         "pyetcd help",
-        "Show help for a command. Without a command, list all commands and the server flags.",
+        "Show help for a command. Without a command, list the main uses and all commands.",
         """
         pyetcd help
         pyetcd help backup restore

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import secrets
+import shutil
 import ssl
 from collections.abc import Sequence
 from contextlib import closing
@@ -12,6 +13,7 @@ from pathlib import Path
 
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady, Program
+from pyetcd.launch.tools import find_tool
 
 KUBE_APISERVER = ("kube-apiserver",)
 READY_SECONDS = 180.0
@@ -21,6 +23,19 @@ _NEWER_FLAGS = {
     "--lease-reuse-duration-seconds": "0",  # Etcd.advance() can expire a lease that the API server would reuse.
 }
 """Flags that old Kubernetes releases do not have."""
+_ADDITIVE_FLAGS = ("--service-account-key-file",)  # The server must still accept the tokens that it signs.
+_ALTERNATIVE_FLAGS = {"--authorization-config": "--authorization-mode"}
+
+
+def parse_flags(flags: Sequence[str]) -> dict[str, list[str]]:
+    """Return the values of each flag, which can be written as ``--name=value`` or as two arguments."""
+    values: dict[str, list[str]] = {}
+    for flag, following in zip(flags, [*flags[1:], "--"], strict=False):
+        if flag.startswith("--"):
+            name, equals, value = flag.partition("=")
+            value = value if equals else "true" if following.startswith("-") else following
+            values.setdefault(name.replace("_", "-"), []).append(value)
+    return values
 
 
 class KubeAPIServer(Program):
@@ -35,10 +50,11 @@ class KubeAPIServer(Program):
 
     Args:
         etcd_url: URL of the etcd server, or a comma-separated list of URLs.
-        command: Command to run, as a string or a list of arguments. The default is ``kube-apiserver`` on the PATH.
+        command: Command to run, as a string or a list of arguments. The default is ``kube-apiserver`` on the PATH,
+            or else from ``pyetcd tools install``.
         folder: Directory for the credentials and the log. If None, a temporary directory is used, and ``close`` deletes
             it.
-        flags: Additional kube-apiserver flags, which follow the generated flags.
+        flags: Additional kube-apiserver flags, which override the generated flags.
 
     Attributes:
         token: The administrator's bearer token.
@@ -59,11 +75,15 @@ class KubeAPIServer(Program):
         super().__init__(command, folder, flags)
         self.etcd_url = etcd_url
         self._newer_flags = dict(_NEWER_FLAGS)
-        self.port, self.token = free_port(), secrets.token_hex(16)
-        self.certificates = self.folder / "certificates"
-        self.certificate = self.certificates / "apiserver.crt"
-        self.kubeconfig = self.folder / "kubeconfig"
-        self._write_credentials()
+        if self.command and not shutil.which(self.command[0]) and (installed := find_tool(self.command[0])):
+            self.command = (installed, *self.command[1:])
+        given = {name: values[-1] for name, values in parse_flags(self.flags).items()}
+        self.port, self.token = int(given.get("--secure-port") or free_port()), secrets.token_hex(16)
+        self.certificates = Path(given.get("--cert-dir") or self.folder / "certificates").absolute()
+        self.certificate = Path(given.get("--tls-cert-file") or self.certificates / "apiserver.crt").absolute()
+        self._key = Path(given.get("--tls-private-key-file") or self.certificates / "apiserver.key").absolute()
+        self._write_credentials(given.get("--token-auth-file"))
+        self.kubeconfig = self._write_kubeconfig("kubeconfig", self.url)
 
     @property
     def url(self) -> str:
@@ -80,15 +100,19 @@ class KubeAPIServer(Program):
         del self._newer_flags[unknown[0]]
         return self.start(timeout)
 
-    def _write_credentials(self) -> None:
+    def _write_credentials(self, token_file: str | None) -> None:
         """Write the administrator's credentials and the signing key for service account tokens."""
         self.folder.mkdir(parents=True, exist_ok=True)
-        _write_secret(self.folder / "tokens.csv", f'{self.token},admin,admin,"system:masters"\n'.encode())
+        others = Path(token_file).read_bytes() if token_file else b""
+        _write_secret(self.folder / "tokens.csv", f'{self.token},admin,admin,"system:masters"\n'.encode() + others)
         _write_secret(self.folder / "accounts.key", _private_key())
-        _write_secret(self.kubeconfig, json.dumps(self._build_kubeconfig()).encode())
 
-    def _build_kubeconfig(self) -> dict[str, object]:
-        cluster = {"server": self.url, "certificate-authority": str(self.certificate)}
+    def _write_kubeconfig(self, name: str, url: str) -> Path:
+        _write_secret(self.folder / name, json.dumps(self._build_kubeconfig(url)).encode())
+        return self.folder / name
+
+    def _build_kubeconfig(self, url: str) -> dict[str, object]:
+        cluster = {"server": url, "certificate-authority": str(self.certificate)}
         return {
             "apiVersion": "v1",
             "kind": "Config",
@@ -100,8 +124,7 @@ class KubeAPIServer(Program):
 
     def arguments(self) -> list[str]:
         key = self.folder / "accounts.key"
-        return [
-            *self.command,
+        defaults = [
             f"--etcd-servers={self.etcd_url}",
             "--bind-address=127.0.0.1",
             f"--secure-port={self.port}",
@@ -113,12 +136,18 @@ class KubeAPIServer(Program):
             "--service-account-issuer=https://kubernetes.default.svc",
             f"--service-account-key-file={key}",
             f"--service-account-signing-key-file={key}",
-            f"--token-auth-file={self.folder / 'tokens.csv'}",
+            "--enable-aggregator-routing=true",  # A Service's cluster IP can belong to a host on the user's network.
             "--authorization-mode=RBAC",
             "--shutdown-delay-duration=0s",
             *map("=".join, self._newer_flags.items()),
-            *self.flags,
         ]
+        # A repeated flag would extend a list instead of replacing it.
+        given = {_ALTERNATIVE_FLAGS.get(name, name) for name in parse_flags(self.flags) if name not in _ADDITIVE_FLAGS}
+        defaults = [flag for flag in defaults if flag.partition("=")[0] not in given]
+        tokens = f"--token-auth-file={self.folder / 'tokens.csv'}"  # It includes the tokens of the user's own file.
+        if "--token-auth-file" in given:
+            return [*self.command, *defaults, *self.flags, tokens]
+        return [*self.command, *defaults, tokens, *self.flags]
 
     def is_ready(self) -> bool:
         """Return whether ``/readyz`` responds with status 200."""
@@ -147,8 +176,12 @@ class KubeAPIServer(Program):
             return response.status, response.read()
 
     def _connect(self, timeout: float) -> HTTPSConnection:
-        trusted = ssl.create_default_context(cafile=self.certificate)
-        return HTTPSConnection("127.0.0.1", self.port, timeout=timeout, context=trusted)
+        return HTTPSConnection("127.0.0.1", self.port, timeout=timeout, context=self._client_context())
+
+    def _client_context(self) -> ssl.SSLContext:
+        context = ssl.create_default_context(cafile=self.certificate)
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # The user's --tls-cert-file may not include its CA.
+        return context
 
 
 def _write_secret(path: Path, content: bytes) -> None:

@@ -14,11 +14,12 @@ class KubeControllerManager(Program):
     def __init__(self, api_server: KubeAPIServer, command: str | Sequence[str], flags: Sequence[str] = ()) -> None:
         super().__init__(command, api_server.folder / "controller-manager", flags)
         self._api_server = api_server
+        self.kubeconfig = api_server.kubeconfig
 
     def arguments(self) -> list[str]:
         return [
             *self.command,
-            f"--kubeconfig={self._api_server.kubeconfig}",
+            f"--kubeconfig={self.kubeconfig}",
             f"--root-ca-file={self._api_server.certificate}",
             f"--service-account-private-key-file={self._api_server.folder / 'accounts.key'}",
             f"--flex-volume-plugin-dir={self.folder}",  # The default is a system directory, which would be created.

@@ -12,6 +12,7 @@ from typing import Self
 from pyetcd.launch.split_command_line import split_command
 from pyetcd.launch.temp_directory import TemporaryFolder
 from pyetcd.launch.temporary_process import inherited_environment, start_process
+from pyetcd.launch.tools import install_advice
 
 READY_SECONDS = 30.0
 STOP_SECONDS = 60.0
@@ -144,7 +145,8 @@ class Program:
                     process_group=self.process_group,
                 )
             except OSError as error:
-                raise NotReady(f"{self.command[0]} cannot be started: {error.strerror}") from None
+                advice = install_advice(self.command[0])
+                raise NotReady(f"{self.command[0]} cannot be started: {error.strerror}{advice}") from None
         return self.log_start
 
     def log_text(self, start: int = 0) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import socket
 import sys
 from functools import partial
 from http.server import HTTPServer
@@ -24,16 +25,24 @@ COMMAND = "python -m pyetcd.testing"
 def main() -> None:
     """Serve until the process is stopped. All data is in memory, so no graceful shutdown is needed."""
     args, flags = build_parser().parse_known_args()
+    has_kubernetes = bool(args.kubernetes or args.kube_controller_manager or args.manifests or args.webhooks)
     try:
-        port = args.port or free_port()
+        port = _choose_port(args.port, 2379, has_kubernetes) or free_port()
+        control = _choose_port(args.control, 2380, has_kubernetes)
         etcd = partial(Etcd, port=port, release=args.release, flags=[*cross_site_protection_flags(port, flags), *flags])
-        if args.kubernetes or args.kube_controller_manager or args.manifests:
-            plane = ControlPlane(manifests=args.manifests, controller_manager=args.kube_controller_manager, etcd=etcd())
-            _serve(KubernetesControlAPI(plane), args.control, f"export KUBECONFIG={shlex.quote(str(plane.kubeconfig))}")
+        if has_kubernetes:
+            plane = ControlPlane(
+                manifests=args.manifests,
+                controller_manager=args.kube_controller_manager,
+                etcd=etcd(),
+                webhooks=args.webhooks,
+            )
+            _serve(KubernetesControlAPI(plane), control, f"export KUBECONFIG={shlex.quote(str(plane.kubeconfig))}")
         else:
-            _serve(ControlAPI(etcd), args.control)
+            _serve(ControlAPI(etcd), control)
     except (ConfigError, UsageError, NotReady, ResetFailed, OSError, ValueError) as error:
-        sys.exit(f"{COMMAND}: {sentence(error)}")
+        advice = ". To use free ports, pass --port 0 --control 0" if "already in use" in str(error) else ""
+        sys.exit(f"{COMMAND}: {sentence(error)}{advice}")
     except KeyboardInterrupt:
         """Ctrl-C is the normal way to stop the server."""
 
@@ -60,15 +69,13 @@ def build_parser() -> CommandParser:
     add(
         "--port",
         type=Integer(0, 65535),
-        default=2379,
-        help="Port for etcd clients, or 0 for a free port (default: %(default)s).",
+        help="Port for etcd clients, or 0 for a free port (default: 2379).",
     )
     add(
         "--control",
         type=Integer(0, 65535),
-        default=2380,
         metavar="PORT",
-        help="Port for the HTTP control API, or 0 for a free port (default: %(default)s).",
+        help="Port for the HTTP control API, or 0 for a free port (default: 2380).",
     )
     add(
         "--release",
@@ -79,7 +86,8 @@ def build_parser() -> CommandParser:
     add(
         "--kubernetes",
         action="store_true",
-        help="Also start kube-apiserver from PATH or KUBEBUILDER_ASSETS, and print a line that exports KUBECONFIG.",
+        help="Also start kube-apiserver (see 'pyetcd tools install'), and print a line that exports KUBECONFIG. "
+        "If a default port is in use, a free port is chosen.",
     )
     add(
         "--kube-controller-manager",
@@ -93,7 +101,24 @@ def build_parser() -> CommandParser:
         metavar="PATH",
         help="File or directory with objects that survive a reset. Implies --kubernetes, and can be repeated.",
     )
+    add(
+        "--webhooks",
+        choices=("redirect", "skip"),
+        help="Redirect the webhooks that name a Service to a local port, or remove them. Implies --kubernetes.",
+    )
     return parser
+
+
+def _choose_port(given: int | None, default: int, can_move: bool) -> int:
+    """Only a control plane leaves a busy default port. An etcd client would reach the other server on that port."""
+    if given is not None:
+        return given
+    try:
+        if can_move:
+            socket.create_server(("127.0.0.1", default)).close()
+    except OSError:
+        return 0
+    return default
 
 
 def _serve(control: ControlAPI, port: int, *more_lines: str) -> None:

@@ -141,7 +141,8 @@ class KubernetesControlAPI(ControlAPI):
         self.plane.close()
 
     def state(self) -> dict[str, object]:
-        return super().state() | {"kubeconfig": str(self.plane.kubeconfig)}
+        webhooks = {"port": self.plane.webhooks.port, "cert_dir": str(self.plane.webhooks.cert_dir)}
+        return super().state() | {"kubeconfig": str(self.plane.kubeconfig), "webhooks": webhooks}
 
     def reset(self, timeout: float = RESET_SECONDS) -> None:
         if not self.etcd.is_running:

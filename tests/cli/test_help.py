@@ -80,11 +80,14 @@ def test_examples_in_the_top_level_help_are_valid_command_lines() -> None:
     ROOT.parse_args(command[1:])
 
 
-@pytest.mark.parametrize("line", ["--help", "help"])
-def test_top_level_help_lists_the_commands_and_then_the_server_flags(
-    line: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    status, out, _ = run(line, capsys)
+def test_help_command_fits_on_one_screen_and_names_the_main_uses(capsys):
+    status, out, _ = run("help", capsys)
+    assert status == 0 and len(out.splitlines()) < 24 and max(map(len, out.splitlines())) <= 80
+    assert [name for name in (*SUB_COMMANDS, "etcdctl", "Kubernetes", "--help") if name not in out] == []
+
+
+def test_top_level_help_lists_the_commands_and_then_the_server_flags(capsys: pytest.CaptureFixture[str]) -> None:
+    status, out, _ = run("--help", capsys)
     commands, _, flags = out.partition("\nServer flags:\n")
     assert status == 0
     assert [name for name in SUB_COMMANDS if f"\n  {name} " not in commands] == []

@@ -55,8 +55,13 @@ ALLOWED_IN_COMPAT = ALLOWED_IN_TOOLS | {
 ALLOWED_IN_CLIENT = {"errors", "pb", "grpc_client", "lease_expiry_hooks"}  # The client must work without the server.
 
 
-ASYNCIO_ALLOWED = ("pyetcd/transport/net/reactor/", "pyetcd/client/", "pyetcd/testing/")
-"""Only the reactor and the APIs for asyncio applications may use asyncio. All other code uses Twisted."""
+ASYNCIO_ALLOWED = (
+    "pyetcd/transport/net/reactor/",
+    "pyetcd/client/",
+    "pyetcd/testing/",
+    "pyetcd/launch/install_tools.py",
+)
+"""Only the reactor, the APIs for asyncio applications and py-rattler's caller use asyncio. Other code uses Twisted."""
 
 
 class ImportEdge(NamedTuple):

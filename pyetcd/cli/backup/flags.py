@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import argparse
-import shutil
 
 from pyetcd.cli.backup.partial_recovery_flags import add_recover
 from pyetcd.command_line.option_types import Integer, Size
 from pyetcd.command_line.parser import CommandParser
+from pyetcd.launch.tools import find_tool, install_advice
 from pyetcd.remote_cluster.connection_flags import add_connection_flags
 
 SPOOL_BYTES = 1 << 30
@@ -321,6 +321,6 @@ def _kubernetes_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
 
 
 def _executable(name: str) -> str:
-    if shutil.which(name) is None:
-        raise argparse.ArgumentTypeError(f"executable not found: {name}")
+    if find_tool(name) is None:
+        raise argparse.ArgumentTypeError(f"executable not found: {name}{install_advice(name)}")
     return name

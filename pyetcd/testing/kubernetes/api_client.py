@@ -11,6 +11,7 @@ from http.client import HTTPException
 from typing import Any, NamedTuple
 
 from pyetcd.launch.kube_apiserver import KubeAPIServer
+from pyetcd.testing.kubernetes.proxy.request import CANNOT_CONFLICT
 
 WAIT_SECONDS = 60.0
 POLICY_SECONDS = 1.2  # The API server reloads admission policies once a second.
@@ -67,22 +68,30 @@ class APIClient:
         self._connection = server._connect(WAIT_SECONDS)
         self.close = self._connection.close
 
-    def send(self, path: str, applied: object = None, accept: str = "*/*") -> tuple[int, bytes]:
-        """Send a GET request, or a server-side apply of ``applied``. Return the status code and the body."""
-        headers = {"Authorization": f"Bearer {self._token}", "Accept": accept}
+    def send(
+        self, path: str, applied: object = None, accept: str = "*/*", media_type: str = "apply-patch+yaml"
+    ) -> tuple[int, bytes]:
+        """Send a GET request, or write ``applied``. Return the status code and the body.
+
+        The media type "json" creates the object, and the others are kinds of patches.
+        """
+        headers = {"Authorization": f"Bearer {self._token}", "Accept": accept} | {
+            name.decode(): value.decode() for name, value in [CANNOT_CONFLICT]
+        }
+        method = "GET" if applied is None else "POST" if media_type == "json" else "PATCH"
         if applied is not None:
-            headers["Content-Type"] = "application/apply-patch+yaml"
+            headers["Content-Type"] = f"application/{media_type}"
         body = None if applied is None else json.dumps(applied, ensure_ascii=False, default=bytes.decode).encode()
 
         def attempt() -> tuple[int, bytes]:
-            self._connection.request("GET" if body is None else "PATCH", path, body, headers)
+            self._connection.request(method, path, body, headers)
             response = self._connection.getresponse()
             return response.status, response.read()
 
         with self._lock:
             try:
                 return attempt()
-            except (OSError, HTTPException):  # The server closes idle connections. Both requests are safe to repeat.
+            except (OSError, HTTPException):  # The server closes idle connections. The requests are safe to repeat.
                 self.close()
                 return attempt()
 
@@ -134,13 +143,6 @@ class APIClient:
             return status == 200 or b"conversion webhook" in body
 
         wait_until(is_current, f"the watch cache of {resource.plural}")
-
-    def count_conflicts(self, resource: Resource) -> float:
-        """Return how many updates of ``resource`` the API server has answered with status 409."""
-        lines = self.send("/metrics")[1].decode().splitlines()
-        conflicts = [each for each in lines if each.startswith('apiserver_request_total{code="409"')]
-        label = f',resource="{resource.plural}"'
-        return sum(float(each.split()[-1]) for each in conflicts if label in each and 'verb="POST"' not in each)
 
 
 def wait_until(condition: Callable[[], object], subject: str, seconds: float = WAIT_SECONDS) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+from collections.abc import Callable
+from typing import Self
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.mvcc.key_value_codec import create_of, key_of, lease_of, value_of
@@ -20,6 +22,38 @@ _WRITES_AT_ONCE = 100
 
 Objects = dict[bytes, bytes]
 """The encoded KeyValue of each key."""
+
+
+class Checkpoint:
+    """The result of ``ControlPlane.checkpoint``. It lasts until ``end`` is called or its ``with`` block exits."""
+
+    def __init__(self, old: Objects, new: Objects, resources: set[Resource], end: Callable[[Checkpoint], None]) -> None:
+        self._replaced = {key: old.get(key) for key in differences(old, new)}
+        self._resources = resources  # those that this checkpoint added or removed
+        self._end = end
+
+    def end(self) -> None:
+        """Discard the changes that this checkpoint saved, and reset the control plane. Later checkpoints remain."""
+        self._end(self)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.end()
+
+    def _remove_from(self, saved: Objects, resources: set[Resource], later: list[Checkpoint]) -> None:
+        for key, kv in self._replaced.items():
+            if heir := next((each for each in later if key in each._replaced), None):
+                heir._replaced[key] = kv
+            elif kv is None:
+                del saved[key]
+            else:
+                saved[key] = kv
+        for resource in self._resources:
+            definition = CRDS + f"{resource.plural}.{resource.group}".encode()
+            owners = (each._resources for each in later if resource in each._resources or definition in each._replaced)
+            next(owners, resources).symmetric_difference_update([resource])
 
 
 async def read_objects(embedded: EmbeddedMember) -> Objects:

@@ -7,22 +7,23 @@ import shutil
 import time
 import warnings
 from collections.abc import Iterable, Sequence
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack
 from functools import partial
-from itertools import pairwise
 from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from pyetcd.launch.kube_apiserver import KubeAPIServer
+from pyetcd.launch.kube_apiserver import KubeAPIServer, parse_flags
 from pyetcd.launch.kube_controller_manager import KubeControllerManager
 from pyetcd.launch.program import NotReady, Program
+from pyetcd.launch.tools import find_tool, install_advice
 from pyetcd.state.mvcc.key_value_codec import value_of
 from pyetcd.testing.embedded_member import EmbeddedMember
 from pyetcd.testing.faults.injection_api import end_all_faults
 from pyetcd.testing.in_process_server import Etcd
 from pyetcd.testing.kubernetes.api_client import CRDS, EVENTS, POLICY_SECONDS, APIClient, Resource, wait_until
 from pyetcd.testing.kubernetes.checkpoint import (
+    Checkpoint,
     Objects,
     advance_revision,
     created_since,
@@ -31,14 +32,18 @@ from pyetcd.testing.kubernetes.checkpoint import (
     read_objects,
     restore,
 )
+from pyetcd.testing.kubernetes.default_cluster import Cluster, default_cluster
 from pyetcd.testing.kubernetes.late_writes import RemovedObjects
-from pyetcd.testing.kubernetes.manifests import apply_manifests, read_manifests
+from pyetcd.testing.kubernetes.manifests import Manifest, apply_manifests, read_manifests
+from pyetcd.testing.kubernetes.proxy.proxies import Proxies
 from pyetcd.testing.kubernetes.resource_faults import ResourceFaults
+from pyetcd.testing.kubernetes.webhooks import WebhookMode, Webhooks
 
 if TYPE_CHECKING:
     from pyetcd.client import AsyncClient, Client
 
-ENVTEST_FLAGS = ("--allow-privileged=true", "--disable-admission-plugins=ServiceAccount")
+_DIRECT_FLAGS = {"--client-ca-file", "--requestheader-client-ca-file", "--secure-port", "--bind-address"}
+"""With these flags, clients bypass the proxy, which has its own address and cannot relay a client certificate."""
 RESET_SECONDS, CHECKPOINT_SECONDS = 10.0, 30.0
 _NAMESPACES = ("default", "kube-node-lease", "kube-public", "kube-system")
 _INITIAL_OBJECTS = (
@@ -59,22 +64,25 @@ class ResetFailed(RuntimeError):
 
 
 class ControlPlaneWarning(UserWarning):
-    """A fault never fired, or a client wrote objects between two tests."""
+    """A fault never fired, a webhook cannot be reached, or a client wrote objects between two tests."""
 
 
 class ControlPlane:
     """pyetcd and a real kube-apiserver with envtest's defaults. There are no nodes, so Pods exist but do not run.
 
     Use it in a ``with`` statement, or call ``start`` and ``close``. The Kubernetes programs must be in the directory
-    ``KUBEBUILDER_ASSETS`` or in ``PATH``.
+    ``KUBEBUILDER_ASSETS`` or in ``PATH``, or be installed with ``pyetcd tools install``.
 
     Args:
         manifests: Files or directories to ``load`` at the start. ``reset`` keeps their objects.
         controller_manager: If true, kube-controller-manager also runs. It collects garbage, deletes namespaces and
             creates the Pods of workloads.
-        flags: Additional kube-apiserver flags.
+        flags: Additional kube-apiserver flags, which override the defaults.
         controller_manager_flags: Additional kube-controller-manager flags.
         etcd: A server that is not running yet, which the control plane starts and closes. The default is ``Etcd()``.
+        webhooks: What to do with admission and conversion webhooks that name a Service. "redirect" points them to a
+            local port, and "skip" removes them. With None, loading them issues a ``ControlPlaneWarning``.
+        webhook_port: The port for redirected webhooks. The default is a free port.
 
     Attributes:
         kubeconfig: A kubeconfig file for the administrator.
@@ -82,6 +90,7 @@ class ControlPlane:
         token: The administrator's bearer token.
         certificate: The certificate file with which clients verify the API server.
         faults: The fault injection methods, once the control plane has started.
+        webhooks: The address and the certificate for the server of redirected webhooks.
         etcd: The store.
         api_server: The API server process.
         has_controller_manager: Whether kube-controller-manager runs.
@@ -103,20 +112,33 @@ class ControlPlane:
         flags: Sequence[str] = (),
         controller_manager_flags: Sequence[str] = (),
         etcd: Etcd | None = None,
+        webhooks: WebhookMode | None = None,
+        webhook_port: int = 0,
     ) -> None:
-        _check_prefix(flags)
+        given = parse_flags(flags)
+        _check_prefix(given)
+        if webhooks not in (None, "redirect", "skip"):
+            raise ValueError(f"webhooks must be 'redirect', 'skip' or None, got {webhooks!r}")
         command = _find_program("kube-apiserver")
         manager = _find_program("kube-controller-manager") if controller_manager else None
         self._manifests = read_manifests(map(Path, [manifests] if isinstance(manifests, str | PathLike) else manifests))
         self.etcd = etcd or Etcd()
-        self.api_server = server = KubeAPIServer(self.etcd.url, [command], flags=[*ENVTEST_FLAGS, *flags])
-        self.kubeconfig, self.certificate = server.kubeconfig, server.certificate
-        self.url, self.token = server.url, server.token
+        self.api_server = server = KubeAPIServer(self.etcd.url, [command], flags=flags)
+        self.webhooks = Webhooks(webhooks, webhook_port, server.folder / "webhooks")
+        self._proxies = Proxies(server, self.webhooks)
+        egress = f"--egress-selector-config-file={self._proxies.egress.config_file}"
+        server.flags = (*_envtest_flags(given), egress, *flags)
+        entrance = self._proxies.test if _DIRECT_FLAGS.isdisjoint(given) else server
+        self.kubeconfig, self.certificate = entrance.kubeconfig, server.certificate
+        self.url, self.token = entrance.url, server.token
         self._manager = KubeControllerManager(server, [manager], controller_manager_flags) if manager else None
+        if self._manager is not None:
+            self._manager.kubeconfig = self._proxies.manager.kubeconfig
         self.has_controller_manager = controller_manager
         self._removed = RemovedObjects() if manager else None
         self._saved: Objects = {}
-        self._resources: list[Resource] = []
+        self._resources: set[Resource] = set()
+        self._checkpoints: list[Checkpoint] = []
         self._running = ExitStack()
         self._process = 0  # the ID of the process in which the control plane is running
 
@@ -133,11 +155,12 @@ class ControlPlane:
         with ExitStack() as started:
             started.enter_context(self.etcd)
             started.enter_context(self.api_server)
+            started.enter_context(self._proxies.running())
             self._api = APIClient(self.api_server, self._has_key)
             started.callback(self._api.close)
             self.faults = ResourceFaults(self.etcd, self._api, self._removed)
             wait_until(partial(self._has_objects, _INITIAL_OBJECTS), "the API server to create its objects")
-            apply_manifests(self._api, self._manifests)
+            self._apply(self._manifests)
             if self._manager is not None:
                 started.callback(self._manager.close)
                 self._manager.launch()
@@ -177,21 +200,27 @@ class ControlPlane:
             ValueError: If a file is invalid, or the API server rejects an object.
         """
         self._check_running()
-        if apply_manifests(self._api, read_manifests(map(Path, paths))) and self._manager is not None:
+        if self._apply(read_manifests(map(Path, paths))) and self._manager is not None:
             self._manager.kill()  # A running garbage collector takes up to 30 seconds to notice a new resource.
             self._manager.launch()
 
-    def checkpoint(self, timeout: float = CHECKPOINT_SECONDS) -> None:
+    def checkpoint(self, timeout: float = CHECKPOINT_SECONDS) -> Checkpoint:
         """Wait until controllers have stopped writing, and make that state the one that ``reset`` returns to.
 
         Args:
             timeout: Maximum number of seconds to wait.
 
+        Returns:
+            The checkpoint. To keep it only temporarily, use it in a ``with`` statement, or call its ``end`` method.
+
         Raises:
             ResetFailed: If the writes do not stop.
         """
         self._check_running()
+        objects, resources = self._saved, self._resources
         self._save(timeout)
+        self._checkpoints.append(Checkpoint(objects, self._saved, resources ^ self._resources, self._end_checkpoint))
+        return self._checkpoints[-1]
 
     def reset(self, timeout: float = RESET_SECONDS) -> list[str]:
         """End all faults, undo all changes since the checkpoint, and wait until the API server serves that state.
@@ -232,6 +261,25 @@ class ControlPlane:
             warnings.warn(message, ControlPlaneWarning, stacklevel=2)
         return _names(undone)
 
+    def _as_default(self) -> AbstractContextManager[None]:
+        return default_cluster(Cluster(self.kubeconfig, self.url, self.token, self.certificate))
+
+    def _apply(self, manifests: list[Manifest]) -> bool:
+        with_service = [each for each in manifests if self.webhooks._adapt(f"{each[1]['kind'].lower()}s", each[1])]
+        for file, found in with_service if self.webhooks._mode is None else ():
+            message = (
+                f"the {found['kind']} {found['metadata']['name']!r} from {file} has a webhook that names a Service, "
+                "which nothing serves. Set the control plane's option 'webhooks' to 'redirect' or 'skip'"
+            )
+            warnings.warn(message, ControlPlaneWarning, stacklevel=3)
+        return apply_manifests(self._api, manifests, last=with_service)
+
+    def _end_checkpoint(self, checkpoint: Checkpoint) -> None:
+        if checkpoint in self._checkpoints and self._process == os.getpid():
+            index = self._checkpoints.index(checkpoint)
+            self._checkpoints.pop(index)._remove_from(self._saved, self._resources, self._checkpoints[index:])
+            self.reset()
+
     def _undo(self, current: Objects) -> None:
         if self._manager is not None and any(not key.startswith(EVENTS) for key in created_since(current, self._saved)):
             self._manager.kill()  # The garbage collector remembers deleted owners, and would not accept their return.
@@ -250,7 +298,7 @@ class ControlPlane:
         for resource, revision in changed.items():
             self._api.wait_for_cache(resource, revision)
         if any(key.startswith(CRDS) for key in revisions):
-            wait_until(lambda: set(self._api.resources()) == set(self._resources), "discovery to match the checkpoint")
+            wait_until(lambda: set(self._api.resources()) == self._resources, "discovery to match the checkpoint")
 
     def _save(self, timeout: float) -> None:
         deadline = time.monotonic() + timeout
@@ -260,7 +308,7 @@ class ControlPlane:
                 raise _still_writing("checkpoint", changed)
             before = current
             time.sleep(_SETTLED_SECONDS)
-        self._saved, self._resources = current, self._api.resources()
+        self._saved, self._resources = current, set(self._api.resources())
 
     def _manager_is_ready(self) -> bool:
         assert self._manager is not None and self._manager.process is not None
@@ -289,20 +337,27 @@ def _is_running(program: Program) -> bool:
     return program.process is not None and program.process.poll() is None
 
 
-def _check_prefix(flags: Sequence[str]) -> None:
-    words = [word for flag in flags for word in flag.split("=", 1)]
-    for name, value in pairwise(words):
-        if name == "--etcd-prefix" and value.strip("/") != "registry":
+def _envtest_flags(given: dict[str, list[str]]) -> list[str]:
+    enabled = ",".join(given.get("--enable-admission-plugins", ())).split(",")
+    if (
+        "ServiceAccount" in enabled
+        or "--admission-control" in given
+        or given.get("--disable-admission-plugins") == [""]
+    ):
+        return ["--allow-privileged=true"]
+    return ["--allow-privileged=true", "--disable-admission-plugins=ServiceAccount"]
+
+
+def _check_prefix(given: dict[str, list[str]]) -> None:
+    for value in given.get("--etcd-prefix", ()):
+        if value.strip("/") != "registry":
             raise ValueError(f"a control plane can only reset objects under /registry. Remove --etcd-prefix={value}")
 
 
 def _find_program(name: str) -> str:
-    found = shutil.which(name, path=os.environ.get("KUBEBUILDER_ASSETS", "")) or shutil.which(name)
+    found = shutil.which(name, path=os.environ.get("KUBEBUILDER_ASSETS", "")) or find_tool(name)
     if found is None:
-        raise NotReady(
-            f"{name} is not in PATH or KUBEBUILDER_ASSETS. Get it from https://kubernetes.io/releases/download/ or "
-            "from the conda-forge package kubernetes-server"
-        )
+        raise NotReady(f"{name} is not in PATH or KUBEBUILDER_ASSETS{install_advice(name)}")
     return os.path.abspath(found)
 
 

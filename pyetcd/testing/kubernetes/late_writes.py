@@ -14,8 +14,8 @@ from pyetcd.pb.nesting_limit import submessages
 from pyetcd.state.mvcc.store import Store
 from pyetcd.testing.kubernetes.api_client import EVENTS
 from pyetcd.testing.kubernetes.checkpoint import NAMESPACES
+from pyetcd.testing.kubernetes.proxy.encodings import PROTOBUF
 
-_PROTOBUF = b"k8s\0"
 _UID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
@@ -50,7 +50,7 @@ def _metadata(value: bytes) -> _Metadata:
         return _Metadata(found.get("namespace", "").encode(), found.get("uid", "").encode(), owners)
 
     def field(*numbers: int) -> list[bytes]:
-        level = [memoryview(value)[len(_PROTOBUF) :]] if value.startswith(_PROTOBUF) else []
+        level = [memoryview(value)[len(PROTOBUF) :]] if value.startswith(PROTOBUF) else []
         for number in (2, 1, *numbers):  # the fields of Unknown.raw and of the object's ObjectMeta
             level = [inner for outer in level for inner in submessages(outer, number)]
         return [bytes(each) for each in level]

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import codecs
 import json
+import re
 import time
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -16,6 +19,8 @@ from pyetcd.testing.kubernetes.api_client import POLICY_SECONDS, APIClient, Reso
 _CRD = "CustomResourceDefinition"
 _SUFFIXES = (".yaml", ".yml", ".json")
 _KUSTOMIZE_FILES = ("kustomization", "kustomizeconfig")
+_SPACE = re.compile(r"\s*")
+_INFORMER_SECONDS = 0.2  # The API server does not report when its admission plugins have seen a webhook.
 
 Manifest = tuple[Path, dict[str, Any]]
 
@@ -29,14 +34,27 @@ def read_manifests(paths: Iterable[Path]) -> list[Manifest]:
             raise ValueError(f"{path} has no YAML or JSON manifest. Pass the directory that contains the manifests")
         for file in files:
             try:
-                manifests += _objects(file, parse_documents(file.read_bytes()))
-            except YamlSyntaxError as error:
+                manifests += _objects(file, _parse(file.read_bytes()))
+            except (YamlSyntaxError, UnicodeError) as error:
                 raise ValueError(f"{file} is not valid YAML or JSON: {error}") from None
     return manifests
 
 
+def _parse(data: bytes) -> list[Any]:
+    """Parse YAML documents or a stream of JSON objects. Files that were joined can each have a byte order mark."""
+    text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8")
+    text = re.sub("(?m)^\ufeff", "", text)
+    with suppress(ValueError, RecursionError):
+        documents, end = [], 0
+        while (space := _SPACE.match(text, end)) and space.end() < len(text):
+            document, end = json.JSONDecoder().raw_decode(text, space.end())
+            documents.append(document)
+        return documents
+    return parse_documents(text.encode())
+
+
 def _is_manifest(file: Path) -> bool:
-    return file.suffix.lower() in _SUFFIXES and file.stem not in _KUSTOMIZE_FILES
+    return file.suffix.lower() in _SUFFIXES and file.stem not in _KUSTOMIZE_FILES and not file.is_dir()
 
 
 def _objects(file: Path, documents: list[Any]) -> Iterator[Manifest]:
@@ -44,23 +62,29 @@ def _objects(file: Path, documents: list[Any]) -> Iterator[Manifest]:
         match document:
             case None | {"kind": "Kustomization"}:
                 continue
-            case {"kind": str(kind), "items": list(items)} if kind.endswith("List"):
-                yield from _objects(file, items)
+            case {"kind": str(kind), "items": list() | None as items} if kind.endswith("List"):
+                implied = {"apiVersion": document.get("apiVersion"), "kind": kind.removesuffix("List") or None}
+                yield from _objects(file, [implied | each if isinstance(each, dict) else each for each in items or ()])
             case {"apiVersion": str(), "kind": str(), "metadata": {"name": str()}}:
                 yield file, dict(document)
             case _:
                 raise ValueError(f"{file} has an invalid object. Each object needs apiVersion, kind and metadata.name")
 
 
-def apply_manifests(api: APIClient, manifests: list[Manifest]) -> bool:
-    """Apply the CRDs, the namespaces and then the other objects. Return whether there was a CRD."""
+def apply_manifests(api: APIClient, manifests: list[Manifest], last: list[Manifest]) -> bool:
+    """Apply the CRDs, the namespaces and then the other objects. Return whether there was a CRD.
+
+    The admission webhooks in ``last`` are applied at the end, because their server may not be running yet.
+    """
     definitions = [each for each in manifests if each[1]["kind"] == _CRD]
     others = [each for each in manifests if each[1]["kind"] != _CRD]
     _apply(api, definitions)
     for file, definition in definitions:
         name = definition["metadata"]["name"]
         wait_until(partial(_is_served, api, file, definition["spec"]), f"{name} from {file} to be served")
-    _apply(api, sorted(others, key=lambda each: each[1]["kind"] != "Namespace"))
+    _apply(api, sorted(others, key=lambda each: (each[1]["kind"] != "Namespace", each in last)))
+    if any(found["kind"].endswith("WebhookConfiguration") for _, found in others):
+        time.sleep(_INFORMER_SECONDS)
     if any(found["kind"].endswith(("AdmissionPolicy", "AdmissionPolicyBinding")) for _, found in others):
         time.sleep(POLICY_SECONDS)
     return bool(definitions)
@@ -96,6 +120,17 @@ def _apply(api: APIClient, manifests: list[Manifest]) -> None:
         for name in ("uid", "resourceVersion", "managedFields"):  # present in the output of 'kubectl get'
             metadata.pop(name, None)
         path = resource.path(quote(str(metadata.get("namespace") or "default"), ""))
-        status, body = api.send(f"{path}/{quote(metadata['name'], '')}?fieldManager=pyetcd&force=true", found)
+        target = f"{path}/{quote(metadata['name'], '')}"
+        status, body = api.send(f"{target}?fieldManager=pyetcd&force=true", found)
+        if status in (400, 422) or (status == 500 and b" typed" in body):
+            status, body = _create_or_patch(api, path, target, found)
         if status not in (200, 201):
             raise ValueError(f"{problem}: {json.loads(body)['message'] if body.startswith(b'{') else body.decode()}")
+
+
+def _create_or_patch(api: APIClient, collection: str, target: str, found: dict[str, Any]) -> tuple[int, bytes]:
+    """Write as ``kubectl apply`` does. Server-side apply is stricter, for example about duplicates in a list."""
+    query = "?fieldManager=pyetcd&fieldValidation=Strict"
+    if api.send(target)[0] == 404:
+        return api.send(collection + query, found, media_type="json")
+    return api.send(target + query, found, media_type="merge-patch+json")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Literal
@@ -20,6 +19,7 @@ from pyetcd.testing.in_process_server import Etcd
 from pyetcd.testing.kubernetes.api_client import APIClient, Resource, wait_until
 from pyetcd.testing.kubernetes.checkpoint import HEARTBEATS, advance_revision
 from pyetcd.testing.kubernetes.late_writes import RemovedObjects
+from pyetcd.testing.kubernetes.proxy.request import CANNOT_CONFLICT, FROM_MANAGER
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Start
 
@@ -34,10 +34,9 @@ class _WriteFault:
     name: str
     remaining: int
     description: str
-    earlier_conflicts: float
 
-    def matches(self, key: bytes, is_update: bool) -> bool:
-        if not key.startswith(self.resource.prefix) or (self.effect == "conflict" and not is_update):
+    def matches(self, key: bytes, can_conflict: bool) -> bool:
+        if not key.startswith(self.resource.prefix) or (self.effect == "conflict" and not can_conflict):
             return False
         namespace, _, name = key.removeprefix(self.resource.prefix).decode().rpartition("/")
         return self.remaining > 0 and self.namespace in ("", namespace) and self.name in ("", name)
@@ -55,7 +54,7 @@ class ResourceFaults:
 
     A resource is named as in kubectl, such as ``"configmaps"``, ``"deploy"`` or ``"greetings.example.org"``. Every
     method raises ``ValueError`` for an unknown resource. ``ControlPlane.reset`` ends all faults, and warns about each
-    fault that never fired.
+    fault that never fired. The controller manager's writes never get a fault.
     """
 
     def __init__(self, etcd: Etcd, api: APIClient, removed: RemovedObjects | None) -> None:
@@ -69,7 +68,8 @@ class ResourceFaults:
     def conflict(self, resource: str, *, namespace: str | None = None, name: str | None = None, nth: int = 1) -> None:
         """Rewrite an object just before its next update, which then fails with status 409.
 
-        As in a real cluster, only an update or a patch that has a ``resourceVersion`` can conflict.
+        As in a real cluster, only an update or a patch that has a ``resourceVersion`` can conflict. Other
+        requests leave the fault active.
 
         Args:
             resource: The resource to affect.
@@ -132,10 +132,8 @@ class ResourceFaults:
             raise ValueError(f"{resource} are not namespaced. Omit namespace={namespace!r}")
         filters = {"namespace": namespace, "name": name, "nth": nth > 1 and nth}
         arguments = ", ".join([repr(resource), *(f"{key}={value!r}" for key, value in filters.items() if value)])
-        method, conflicts = (effect, self._api.count_conflicts(found)) if effect == "conflict" else ("fail_write", 0.0)
-        self._writes.append(
-            _WriteFault(effect, found, namespace or "", name or "", nth, f"{method}({arguments})", conflicts)
-        )
+        method = effect if effect == "conflict" else "fail_write"
+        self._writes.append(_WriteFault(effect, found, namespace or "", name or "", nth, f"{method}({arguments})"))
 
     def _wait_for_watcher(self, resource: Resource) -> None:
         """Wait until the API server watches ``resource``. It starts to watch a custom resource at the first request."""
@@ -160,22 +158,13 @@ class ResourceFaults:
         for fault in self._stale:
             self._end_stale(fault)
         writes, stale, self._writes, self._stale = self._writes, self._stale, [], []
-        unused = [each.description for each in writes if each.remaining]
-        unused += [f"stale_watches({each.resource.plural!r})" for each in stale if not each.has_fired]
+        advice = "never fired. Inject it before the write that it should affect"
         return [
-            f"the fault {each} never fired. Inject it before the write that it should affect" for each in unused
-        ] + [
-            f"the fault {each.description} never fired, because the API server repeated the write by itself. Only a "
-            "request with a resourceVersion can conflict"
+            f"the fault {each.description} {advice}"
+            + (". Only a request with a resourceVersion can conflict" if each.effect == "conflict" else "")
             for each in writes
-            if each.effect == "conflict" and not each.remaining and not self._has_conflicted(each)
-        ]
-
-    def _has_conflicted(self, fault: _WriteFault) -> bool:
-        with suppress(TimeoutError):  # The API server counts a response after it has written it.
-            wait_until(lambda: self._api.count_conflicts(fault.resource) > fault.earlier_conflicts, "a conflict", 1)
-            return True
-        return False
+            if each.remaining
+        ] + [f"the fault stale_watches({each.resource.plural!r}) {advice}" for each in stale if not each.has_fired]
 
     def _on_txn(self, embedded: EmbeddedMember, start: Start, call: Call, message: tuple[bytes, ...]) -> Any:
         """Inject the faults into a transaction, on the server's thread. Kubernetes sends one for each write."""
@@ -193,8 +182,10 @@ class ResourceFaults:
             if stale.is_active and key.startswith(stale.resource.prefix):
                 stale.has_fired = True
                 _pause(embedded, stale.resource.prefix)
+        if FROM_MANAGER in call.metadata.items():
+            return start(call, *message)
         submit = embedded.parts.guard.propose_as_root
-        match self._take_effect(key, bool(stored and put.key)):
+        match self._take_effect(key, bool(stored and put.key) and CANNOT_CONFLICT not in call.metadata.items()):
             case "reject":
                 return fail(call, Timeout())
             case "apply and fail":
@@ -204,11 +195,11 @@ class ResourceFaults:
                 submit("put", touch.SerializeToString(), touch, bool)
         return start(call, *message)
 
-    def _take_effect(self, key: bytes, is_update: bool) -> _Effect | None:
+    def _take_effect(self, key: bytes, can_conflict: bool) -> _Effect | None:
         """Count a write for all matching faults. If several are due, the others wait for the following writes."""
         effect: _Effect | None = None
         for fault in self._writes:
-            if fault.matches(key, is_update) and (fault.remaining > 1 or effect is None):
+            if fault.matches(key, can_conflict) and (fault.remaining > 1 or effect is None):
                 fault.remaining -= 1
                 if not fault.remaining:
                     effect = fault.effect

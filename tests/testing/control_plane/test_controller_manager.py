@@ -60,3 +60,18 @@ def test_reset_restarts_a_controller_manager_that_crashed(plane, api):
     plane.reset()
     create(api, manifest("Deployment", "apps/v1", spec=WORKLOAD))
     assert eventually(lambda: names(api("Pod")))
+
+
+@pytest.mark.parametrize(("fault", "nth", "status"), [("conflict", 1, "409"), ("fail_write", 2, "500")])
+def test_controller_manager_does_not_use_up_a_fault(plane, api, fault, nth, status):
+    from kubernetes.client import ApiException
+
+    deployments = api("Deployment", "apps/v1")
+    getattr(plane.faults, fault)("deployments", nth=nth)
+    create(api, manifest("Deployment", "apps/v1", spec=WORKLOAD))
+    eventually(lambda: deployments.get("a", "default").status.replicas == 2)
+    change = {"spec": {"replicas": 1}}
+    if fault == "conflict":
+        change["metadata"] = {"resourceVersion": deployments.get("a", "default").metadata.resourceVersion}
+    with pytest.raises(ApiException, match=status):
+        deployments.patch(change, "a", "default")

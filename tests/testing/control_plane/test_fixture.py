@@ -3,18 +3,16 @@
 import os
 import re
 import subprocess
-import sys
 
 import psutil
 import pytest
 
 from tests.clusters.cluster import eventually
 from tests.testing.control_plane.planes import CRD_FILE, assets
+from tests.testing.control_plane.suite_runner import PYTEST, guide_files, run_pytest
 from tests.testing.control_process import ControlProcess
 from tests.upstream_tools import ROOT
 
-PYTEST = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
-FILE = re.compile(r"^`([\w.]+)`:\n\n```\w+\n(.*?)^```", re.DOTALL | re.MULTILINE)
 SUITE = """
 import os, time, pytest
 from tests.testing.control_plane.planes import *
@@ -37,15 +35,10 @@ def test_waiting(control_plane):
 """
 
 
-def run_pytest(folder, *arguments, **variables):
-    environment = os.environ | {"PYTHONPATH": str(ROOT)} | variables
-    return subprocess.run([*PYTEST, *arguments], cwd=folder, env=environment, capture_output=True, text=True).stdout
-
-
 def test_missing_api_server_gives_one_short_message(tmp_path):
     (tmp_path / "test_a.py").write_text("def test_a(control_plane): ...")
-    output = run_pytest(tmp_path, PATH="", KUBEBUILDER_ASSETS=str(tmp_path))
-    assert "kube-apiserver is not in PATH" in output and len(output.splitlines()) < 10, output
+    output = run_pytest(tmp_path, PATH="", XDG_CACHE_HOME=str(tmp_path), KUBEBUILDER_ASSETS=str(tmp_path))
+    assert "pyetcd tools install kube-apiserver" in output and len(output.splitlines()) < 10, output
 
 
 @pytest.mark.all
@@ -78,7 +71,7 @@ def test_no_process_outlives_a_killed_pytest(tmp_path):
 
 @pytest.mark.all
 def test_fault_exposes_the_bug_of_the_guide_operator_and_the_fix_passes(tmp_path):
-    *files, fix = FILE.findall((ROOT / "docs/guides/testing/kubernetes-operators.md").read_text())
+    *files, fix = guide_files("kubernetes-operators.md")
     (readme,) = re.findall(r"```python\n([^`]*control_plane[^`]*)```", (ROOT / "README.md").read_text())
     for name, text in (*files, ("test_readme.py", readme)):
         (tmp_path / name).write_text(text)

@@ -112,7 +112,18 @@ def test_reset_reports_and_removes_a_fault_that_never_fired(plane, api, fault):
     assert api("ConfigMap").replace(labeled(create(api, manifest("ConfigMap"))))
 
 
-def test_reset_reports_a_conflict_that_a_patch_absorbed(plane, api):
+def test_conflict_waits_for_a_request_with_a_resource_version(plane, api):
+    maps = api("ConfigMap")
+    create(api, manifest("ConfigMap"))
+    plane.faults.conflict("configmaps")
+    maps.patch({"data": {"a": "b"}}, "a", "default")
+    version = maps.replace(manifest("ConfigMap")).metadata.resourceVersion
+    steps = [{"op": "test", "path": "/metadata/resourceVersion", "value": version}]
+    steps.append({"op": "add", "path": "/data", "value": {"a": "c"}})
+    assert status(maps.patch, steps, "a", "default", content_type="application/json-patch+json") == 422
+
+
+def test_reset_reports_a_conflict_that_only_a_patch_followed(plane, api):
     create(api, manifest("ConfigMap"))
     plane.faults.conflict("configmaps")
     api("ConfigMap").patch({"data": {"a": "b"}}, "a", "default")

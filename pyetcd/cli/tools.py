@@ -1,0 +1,84 @@
+"""The ``pyetcd tools`` command."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shlex
+import shutil
+import sys
+from collections.abc import Sequence
+from functools import partial
+
+from pyetcd.command_line.parser import CommandParser
+from pyetcd.launch.tools import PACKAGES, tools_directory
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run a subcommand, and return the exit status."""
+    args, directory = build_parser().parse_args(arguments), tools_directory()
+    if args.verb == "path":
+        print(directory)
+        return 0
+    from pyetcd.launch.install_tools import InstallError, install_tools
+
+    report = partial(print, file=sys.stderr, flush=True)
+    try:
+        installed = install_tools(args.programs or list(PACKAGES), args.kubernetes_version or "", args.channel, report)
+    except InstallError as error:
+        report(f"pyetcd tools install: {error}")
+        return 1
+    except KeyboardInterrupt:
+        report("pyetcd tools install: interrupted. Run the command again to continue")
+        return 130
+    for name, version in sorted(installed.items()):
+        other = shutil.which(name)
+        is_hidden = other and not os.path.samefile(other, directory / name)
+        print(f"Installed {name} {version}" + (f", but {other} in your PATH takes precedence" if is_hidden else ""))
+    print("pyetcd's fixtures and commands find these programs. To run them yourself, add them to your PATH:")
+    print(f'  export PATH={shlex.quote(str(directory))}:"$PATH"')
+    return 0
+
+
+def build_parser() -> CommandParser:
+    """Return the parser of ``pyetcd tools``."""
+    parser = CommandParser("pyetcd tools", "Download etcdctl and the Kubernetes programs.", "pyetcd tools install")
+    add = parser.add_command(
+        "install",
+        "Download programs into your cache directory",
+        """Download programs from conda-forge into your cache directory, and verify their checksums. The command needs
+        the py-rattler package, but not root access, Go or conda.""",
+        """
+        pyetcd tools install
+        pyetcd tools install kube-apiserver kubectl --kubernetes-version 1.32
+        """,
+        allow_abbrev=True,
+    ).add_argument
+    add("programs", nargs="*", type=_program, metavar="PROGRAM", help=f"Any of {', '.join(PACKAGES)} (default: all).")
+    add(
+        "--kubernetes-version",
+        type=_version,
+        metavar="VERSION",
+        help="Install this Kubernetes version, such as 1.32 or 1.34.3 (default: the newest available).",
+    )
+    add("--channel", default="conda-forge", metavar="URL", help="Download from this mirror (default: %(default)s).")
+    parser.add_command(
+        "path",
+        "Print the directory of the downloaded programs",
+        "Print the directory of the downloaded programs. It is under XDG_CACHE_HOME, or else under ~/.cache.",
+        "pyetcd tools path",
+    )
+    return parser
+
+
+def _program(name: str) -> str:
+    if name not in PACKAGES:
+        raise argparse.ArgumentTypeError(f"cannot install {name!r}. Choose from {', '.join(PACKAGES)}")
+    return name
+
+
+def _version(text: str) -> str:
+    if not (found := re.fullmatch(r"v?(\d+\.\d+(?:\.\d+)?)(?:\.[x*])?", text.strip())):
+        raise argparse.ArgumentTypeError(f"expected a version such as 1.32 or 1.34.3, got {text!r}")
+    return found[1]

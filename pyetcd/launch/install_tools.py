@@ -1,0 +1,118 @@
+"""Download programs from conda-forge with py-rattler, which verifies the SHA-256 checksum of each package.
+
+Each package version gets its own directory. A program's link is replaced only after that directory is complete, so an
+interrupted installation leaves the earlier programs usable.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import os
+import shutil
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+from pyetcd.launch.tools import PACKAGES, tools_directory
+
+_ALTERNATIVES = (
+    "download the programs from https://kubernetes.io/releases/download/ and "
+    "https://github.com/etcd-io/etcd/releases into your PATH, or use a Linux container"
+)
+
+
+class InstallError(Exception):
+    """The programs cannot be installed. The message says what to do."""
+
+
+def install_tools(names: Sequence[str], kubernetes: str, channel: str, report: Callable[[str], None]) -> dict[str, str]:
+    """Install programs, and return the version of each. If ``kubernetes`` is empty, the newest version is used."""
+    try:
+        import rattler  # noqa: F401
+    except ImportError:
+        raise InstallError(
+            f"this command needs py-rattler, from pyetcd's 'tools' extra. Run '{sys.executable} -m pip install "
+            f"py-rattler'. If py-rattler does not support this platform, {_ALTERNATIVES}"
+        ) from None
+    links = tools_directory()
+    try:
+        links.mkdir(parents=True, exist_ok=True)
+        with links.with_name("lock").open("w") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                report("Waiting for another installation to finish")
+                fcntl.flock(lock, fcntl.LOCK_EX)
+            return asyncio.run(_install(names, kubernetes, channel, report))
+    except InstallError:
+        raise
+    except OSError as error:
+        raise InstallError(
+            f"cannot write to {links.parent}: {error}. Set XDG_CACHE_HOME to another directory"
+        ) from None
+    except Exception as error:  # py-rattler's exceptions have no common base class.
+        raise InstallError(
+            f"cannot install from {channel}: {' '.join(str(error).split())}. Check the network and the disk space, "
+            "and run the command again. To use a mirror, pass --channel"
+        ) from None
+
+
+async def _install(
+    names: Sequence[str], kubernetes: str, channel: str, report: Callable[[str], None]
+) -> dict[str, str]:
+    from rattler import Gateway, install
+
+    links = tools_directory()
+    gateway = Gateway(links.with_name("index"))
+    report(f"Reading the package index of {channel}")
+    solved = {}
+    # The server comes first, so that kubectl gets the server's minor version.
+    for package in sorted({PACKAGES[name] for name in names}, reverse=True):
+        records = await _solve(package, "" if package == "etcd" else kubernetes, channel, gateway)
+        solved[package] = version, _ = next(str(r.version) for r in records if r.name.normalized == package), records
+        kubernetes = kubernetes or ".".join(version.split(".")[:2])
+    installed = {}
+    for package, (version, records) in solved.items():
+        prefix = links.with_name(f"{package}-{version}")
+        # The installed programs of one package always have the same version.
+        programs = [
+            name for name in PACKAGES if PACKAGES[name] == package and (name in names or (links / name).exists())
+        ]
+        if not all(path.exists() for path in (prefix / ".complete", *(prefix / "bin" / name for name in programs))):
+            report(f"Downloading {package} {version} ({sum(each.size or 0 for each in records) / 1e6:.0f} MB)")
+            shutil.rmtree(prefix, ignore_errors=True)
+            cache = links.with_name("packages")
+            await install(records, prefix, cache, execute_link_scripts=False, show_progress=sys.stderr.isatty())
+            (prefix / ".complete").touch()
+        for name in programs:
+            if not (prefix / "bin" / name).exists():
+                raise InstallError(f"{package} {version} has no {name} for this platform. Instead, {_ALTERNATIVES}")
+            _link(links / name, Path("..", prefix.name, "bin", name))
+            installed[name] = version
+    return installed
+
+
+async def _solve(package: str, version: str, channel: str, gateway: Any) -> list[Any]:
+    from rattler import VirtualPackage, solve
+    from rattler.exceptions import SolverError
+
+    spec = f"{package} {version}.*" if version else package
+    try:
+        records = await solve([channel], [spec], gateway, virtual_packages=VirtualPackage.detect())
+    except SolverError:
+        advice = "Choose another version, omit --kubernetes-version, or" if version else "Instead,"
+        platform = f"{os.uname().sysname} on {os.uname().machine}"
+        raise InstallError(f"{channel} has no package '{spec}' for {platform}. {advice} {_ALTERNATIVES}") from None
+    for each in records:
+        if not each.sha256:
+            raise InstallError(f"{channel} lists no SHA-256 checksum for {each.file_name}. Use another --channel")
+    return records
+
+
+def _link(link: Path, target: Path) -> None:
+    new = link.with_name(".new")
+    new.unlink(missing_ok=True)
+    new.symlink_to(target)
+    new.replace(link)

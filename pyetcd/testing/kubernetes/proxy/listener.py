@@ -1,0 +1,123 @@
+"""A loopback port in front of the API server.
+
+The port presents the API server's certificate and adds no credentials, so the API server authenticates every request.
+It offers HTTP/1.1, to which HTTP/2 clients fall back during the TLS handshake.
+"""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable
+from typing import Any
+
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
+from twisted.internet.error import ConnectError, ConnectingCancelledError
+from twisted.internet.protocol import Factory, Protocol
+
+from pyetcd.launch.kube_apiserver import KubeAPIServer
+from pyetcd.launch.ports import free_port
+from pyetcd.testing.kubernetes.proxy.connection import Exchange, Relay
+from pyetcd.testing.kubernetes.proxy.request import Request
+from pyetcd.transport.net.tls_client import ClientHandshake
+from pyetcd.transport.net.tls_transport import TLSTransport
+
+
+class Listener(Factory):
+    """A port that keeps track of its sockets. Call its methods on the reactor's thread."""
+
+    noisy = False
+
+    def __init__(self) -> None:
+        self.reactor: Any = None
+        self._port: Any = None
+        self._transports: list[Any] = []
+
+    def listen(self, reactor: Any) -> None:
+        raise NotImplementedError
+
+    def track(self, transport: Any) -> None:
+        self._transports = [*(each for each in self._transports if each.connected), transport]
+
+    def disconnect_all(self) -> None:
+        transports, self._transports = self._transports, []
+        for each in transports:
+            each.abortConnection()
+
+    def close(self) -> None:
+        if self._port is not None:
+            self._port.stopListening()
+        self.disconnect_all()
+
+
+class APIProxy(Listener):
+    """Passes each request to ``intercept``, which can change it.
+
+    Attributes:
+        kubeconfig: The administrator's kubeconfig file for this port.
+        is_accepting: While false, new connections are closed.
+    """
+
+    def __init__(self, server: KubeAPIServer, name: str, intercept: Callable[[Request], Exchange]) -> None:
+        super().__init__()
+        self._server, self._intercept, self._number = server, intercept, free_port()
+        self.url = f"https://127.0.0.1:{self._number}"
+        self.kubeconfig = server._write_kubeconfig(f"{name}.kubeconfig", self.url)
+        self.is_accepting = True
+
+    def listen(self, reactor: Any) -> None:
+        self._trust = self._server._client_context()
+        self._identity = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._identity.load_cert_chain(self._server.certificate, self._server._key)
+        self._identity.set_alpn_protocols(["http/1.1"])
+        self.reactor, self._port = reactor, reactor.listenTCP(self._number, self, 1024, "127.0.0.1")
+
+    def buildProtocol(self, addr: Any) -> Protocol:
+        return _Handshake(self, self._identity)
+
+    async def relay(self, client: TLSTransport) -> None:
+        handshake = ClientHandshake(self._trust, "127.0.0.1")
+        try:
+            await connectProtocol(TCP4ClientEndpoint(self.reactor, "127.0.0.1", self._server.port), handshake)
+            self.track(handshake.transport)
+            server = await handshake.done
+        except (OSError, ConnectError, CancelledError, ConnectingCancelledError):
+            client.abortConnection()
+            return
+        if not client.transport.connected:
+            server.abortConnection()
+            return
+        relay = Relay(self._intercept)
+        client.registerProducer(server, True)
+        client.resumeProducing()
+        server.attach_protocol(relay.server)
+        client.attach_protocol(relay.client)
+
+
+class _Handshake(Protocol):
+    transport: Any
+
+    def __init__(self, proxy: APIProxy, context: ssl.SSLContext) -> None:
+        self._proxy = proxy
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+
+    def connectionMade(self) -> None:
+        self._proxy.track(self.transport)
+        if not self._proxy.is_accepting:
+            self.transport.abortConnection()
+
+    def dataReceived(self, data: bytes) -> None:
+        self._incoming.write(data)
+        try:
+            self._tls.do_handshake()
+        except ssl.SSLError as error:
+            self.transport.write(self._outgoing.read())
+            if not isinstance(error, ssl.SSLWantReadError):
+                self.transport.loseConnection()
+            return
+        self.transport.write(self._outgoing.read())
+        secure = self.transport.protocol = TLSTransport(self._tls, self._incoming, self._outgoing)
+        secure.makeConnection(self.transport)  # type: ignore[no-untyped-call]
+        secure.pauseProducing()  # until the API server is connected
+        Deferred.fromCoroutine(self._proxy.relay(secure))
