@@ -14,7 +14,7 @@ from ..preflight.context import Step
 from ..preflight.facts import ClusterFacts
 from ..preflight.results import BLOCKER, WARNING
 from ..preflight.table import run_checks
-from ..reverse.cluster_relation import require_distinct
+from ..reverse.cluster_relation import ECHO_SECONDS, require_distinct
 from ..reverse.new_target import check_same_prefix, examine_target
 from ..states import State
 from .link import Link
@@ -71,7 +71,7 @@ class Startup:
     def _begin_with_running_target(self) -> None:
         link, source, target = self._link, self._link.source.client, self._link.target.client
         self._check("start", connected_facts(source, "--from"), connected_facts(target, "--to"))
-        require_distinct(source, target)
+        require_distinct(source, target, ECHO_SECONDS * (target.revision() > 1))
         self._adopt_source()
         self._security.compare()  # Later comparisons look for changes of these passwords.
         record = examine_target(link.open_origin(), target, overwrite=link.options.overwrite, replays=False)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+import time
 
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
@@ -15,6 +16,7 @@ from ..compare.diff import format_key
 from .origin import Origin, read_keys
 
 PROBE_TTL = 60
+ECHO_SECONDS = 1.2  # An engine that replicates in the opposite direction copies a lease within this time.
 Pair = tuple[bytes, kvpb.KeyValue | None, kvpb.KeyValue | None]
 """A key, with its state in the origin and in the destination."""
 
@@ -29,8 +31,8 @@ def may_be_same_cluster(one: ClusterClient, other: ClusterClient) -> bool:
     return progress(one) <= progress(other) <= progress(one)
 
 
-def require_distinct(origin: ClusterClient, destination: ClusterClient) -> None:
-    """Raise WrongCluster if a write to ``destination`` appears in ``origin``.
+def require_distinct(origin: ClusterClient, destination: ClusterClient, seconds: float = 0.0) -> None:
+    """Raise WrongCluster if a write to ``destination`` appears in ``origin`` within ``seconds``.
 
     The write is an empty lease, which changes no revision. This test also sees through proxies and mirrors.
     """
@@ -39,6 +41,7 @@ def require_distinct(origin: ClusterClient, destination: ClusterClient) -> None:
     lease = secrets.randbits(62) + 1
     destination.call(GRANT, rpc.LeaseGrantRequest(ID=lease, TTL=PROBE_TTL), bytes)
     try:
+        time.sleep(seconds)
         origin.revision()  # The member applies all committed entries before it responds.
         if describe_leases(origin, [lease]):
             raise same_cluster_error(origin.endpoint, destination.endpoint)
@@ -48,8 +51,8 @@ def require_distinct(origin: ClusterClient, destination: ClusterClient) -> None:
 
 def same_cluster_error(origin: str, destination: str) -> WrongCluster:
     return WrongCluster(
-        f"cannot replicate from {origin} to {destination}, because both belong to the same cluster. Check the URLs "
-        "and the DNS names in them"
+        f"cannot replicate from {origin} to {destination}, because both belong to the same cluster, or the second is "
+        "already replicated to the first. Check the URLs, and stop any export in the opposite direction"
     )
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 
+import grpc
 from pyetcd.pb import kv_pb2 as kvpb
-from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.client import ClusterClient, error_message
 from pyetcd.remote_cluster.compaction import compact
 from pyetcd.remote_cluster.errors import SourceCompacted
 from pyetcd.remote_cluster.pages import prefix_range
@@ -21,7 +21,7 @@ from ..states import DestinationRecord, StateKey, StateRecord
 from .cluster_relation import Pair, is_exact_copy
 from .leases import LeaseReplicator
 from .lock_queues import is_candidate
-from .operations import as_operations, merge_transactions
+from .operations import as_operations, delete, merge_transactions
 from .origin import Changes, History, Origin, count_keys, read_ahead, read_key, read_keys
 from .ownership import Ownership, SentWrites, read_history
 from .reconcile import Reconciliation
@@ -48,7 +48,7 @@ class Rules:
     pads: bool = True  # Whether the destination's revision may be raised.
     overwrites: bool = False  # Whether a comparison of all keys undoes foreign changes.
     undoes_at_once: bool = False  # Whether foreign changes are also undone as soon as they are found.
-    saves_foreign_values: bool = True
+    has_own_clients: bool = False  # Whether applications are expected to use the destination during replication.
 
 
 class Destination:
@@ -75,17 +75,21 @@ class Destination:
         self.candidates: dict[bytes, int] = {}
         self.progress = Progress()
         self.on_progress: Callable[[], object] = lambda: None
-        self.leases = LeaseReplicator(cluster, origin, lambda: self.position, errors, only_used=bool(rules.prefix))
-        replaced = ReplacedKeys(state_file.state_dir) if rules.saves_foreign_values else None
-        self.ownership = Ownership(cluster, rules.prefix, SentWrites(state_file.state_dir), replaced)
+        self.may_compact = True  # False once the destination has denied a compaction
+        sent = SentWrites(state_file.state_dir)
+        self.leases = LeaseReplicator(
+            cluster, origin, lambda: self.position, sent, errors, only_used=bool(rules.prefix)
+        )
+        replaced = None if rules.has_own_clients else ReplacedKeys(state_file.state_dir)
+        self.ownership = Ownership(cluster, rules.prefix, sent, replaced)
         self._errors = errors
         self._writer = TargetWriter(cluster, self.leases, self.ownership)
         self._lockstep_writer = LockstepWriter(self._writer)
-        self._padding_key = rules.prefix + PADDING_KEY
+        self.padding_key = rules.prefix + PADDING_KEY
         self._compacted = 1  # the last compaction of the origin that was repeated in the destination
         # Earlier versions saved "written" and "strays" with the identity.
         record: DestinationRecord = state_file.get("destination") or state_file.get(rules.identity_key, {})
-        self._inherited = record.get("inherited", 0)
+        self.inherited = record.get("inherited", 0)
         self.leases.owned.update(record.get("leases", ()))
         self.ownership.checked = self.position if self.lockstep else record.get("written", 0)
         self.ownership.foreign_keys.update(map(bytes.fromhex, record.get("strays", ())))
@@ -101,7 +105,7 @@ class Destination:
                 written=self.ownership.checked,
                 strays=sorted(key.hex() for key in self.ownership.foreign_keys),
                 leases=sorted(self.leases.owned.copy()),
-                inherited=self._inherited,
+                inherited=self.inherited,
             ),
         )
 
@@ -161,17 +165,15 @@ class Destination:
         for revision, changes in merge_transactions(selected) if len(selected) > MERGE_ABOVE else selected:
             self.raise_revision(revision - 1)
             operations, _ = as_operations(changes)
+            kvs = [kvpb.KeyValue.FromString(body) for _, body in changes]
+            deleted = {kv.key for kv, (is_deleted, _) in zip(kvs, changes, strict=True) if is_deleted}
+            # A key that one transaction has deleted and created again needs a new create revision.
+            self._writer.write([delete(each.request_put.key) for each in operations if each.request_put.key in deleted])
             self._writer.write(operations)
-            deleted: set[bytes] = set()
-            for is_deleted, body in changes:
-                kv = kvpb.KeyValue.FromString(body)
+            for kv in kvs:
                 self.candidates.pop(kv.key, None)
                 if is_candidate(kv):
                     self.candidates[kv.key] = kv.create_revision
-                if kv.key in deleted:  # One transaction has created the key again, which the write did not repeat.
-                    self.ownership.suspects.add(kv.key)
-                if is_deleted:
-                    deleted.add(kv.key)
             self.position = revision
         self.position = history[-1][0] if history else self.position
 
@@ -220,7 +222,9 @@ class Destination:
                 yield key, wanted, read_key(self.cluster.range, key)
 
         self.raise_revision(self.position - 1)
-        self._reconciliation(self.position, self.rules.undoes_at_once, lambda *_: None).run(pairs())
+        Reconciliation(self._writer, _Decisions(self, self.position, self.rules.undoes_at_once), lambda *_: None).run(
+            pairs()
+        )
         self.needs_reconcile = not is_enough
 
     def _repair_all(self) -> None:
@@ -244,7 +248,7 @@ class Destination:
             keys_left -= keys
             self.on_progress()
 
-        reconciliation = self._reconciliation(revision, self.rules.overwrites, count)
+        reconciliation = Reconciliation(self._writer, _Decisions(self, revision, self.rules.overwrites), count)
         earlier = set(self.ownership.foreign_keys)
         wanted = read_ahead(read_keys(self.origin.range, prefix, revision))
         reconciliation.run(pair_by_key(wanted, read_keys(self.cluster.range, prefix)))
@@ -252,23 +256,7 @@ class Destination:
         self.ownership.foreign_keys -= earlier - self.ownership.suspects
         self.ownership.foreign_keys |= reconciliation.kept
 
-    def _reconciliation(self, revision: int, overwrites: bool, count: Callable[[int, int], object]) -> Reconciliation:
-        read = partial(read_key, self.origin.range, revision=revision)
-        return Reconciliation(
-            self._writer, read, lambda pair: not overwrites and self._is_foreign(pair), self._is_too_low, count
-        )
-
-    def _is_foreign(self, pair: Pair) -> bool:
-        """Return whether a client of the destination has changed a key more recently than the origin."""
-        key, wanted, actual = pair
-        if wanted is not None and (wanted.mod_revision > self.position or (actual is None and wanted.lease)):
-            return False
-        return key != self._padding_key and self.ownership.is_foreign(key, actual)
-
     # -- revisions ---------------------------------------------------------------------------------------------------
-
-    def _is_too_low(self, wanted: int, actual: int) -> bool:
-        return self.keeps_floor and wanted > max(actual, self._inherited)
 
     def raise_revision(self, revision: int) -> None:
         """Raise the destination's revision to ``revision`` if that is possible, and otherwise give up the floor."""
@@ -277,9 +265,9 @@ class Destination:
             return
         if self.rules.pads and gap <= MAX_PADDING:
             try:
-                raise_revision(self._writer, self._padding_key, revision, self.on_progress)
+                raise_revision(self._writer, self.padding_key, revision, self.on_progress)
             except Exception:
-                self.ownership.suspects.add(self._padding_key)
+                self.ownership.suspects.add(self.padding_key)
                 raise
         else:
             self.keeps_floor = False
@@ -297,8 +285,61 @@ class Destination:
         if wanted > self._compacted:
             revision = wanted if self.lockstep else self.ownership.checked - (self.position - wanted)
             if revision > 1:
-                compact(self.cluster, revision)
+                self.compact(revision)
             self._compacted = wanted
+
+    def compact(self, revision: int) -> None:
+        """Compact the destination, unless that needs a root role which the login lacks."""
+        self.cluster.identity.stay_recognizable()
+        try:
+            compact(self.cluster, revision)
+        except grpc.RpcError as error:
+            if "permission denied" not in error_message(error):
+                raise
+            if self.may_compact:
+                text = f"cannot compact {self.rules.label}, so it can fill up. Compact it, or log in with the root role"
+                self._errors.warn(text, error_message(error))
+            self.may_compact = False
+
+
+@dataclass(frozen=True, slots=True)
+class _Decisions:
+    """Implements ``Decisions`` for a comparison with the origin at ``revision``."""
+
+    destination: Destination
+    revision: int
+    overwrites: bool
+
+    def read(self, key: bytes) -> kvpb.KeyValue | None:
+        return read_key(self.destination.origin.range, key, self.revision)
+
+    def should_keep(self, pair: Pair) -> bool:
+        """Keep a foreign change unless the origin has changed the key since, or the key belongs to a live lease."""
+        (key, wanted, actual), destination = pair, self.destination
+        if self.overwrites or key == destination.padding_key or not destination.ownership.is_foreign(key, actual):
+            return False
+        if wanted is not None:
+            return wanted.mod_revision <= destination.position and not (actual is None and wanted.lease)
+        if 0 < destination.position < self.revision:
+            with suppress(SourceCompacted):
+                return read_key(destination.origin.range, key, destination.position) is None
+        return True
+
+    def should_rewrite(self, wanted: kvpb.KeyValue, actual: kvpb.KeyValue) -> bool:
+        destination = self.destination
+        if wanted.mod_revision <= max(actual.mod_revision, destination.inherited):
+            return False
+        destination.keeps_floor &= destination.rules.pads
+        return destination.keeps_floor
+
+    def should_recreate(self, wanted: kvpb.KeyValue, actual: kvpb.KeyValue) -> bool:
+        """Recreate only a key that the origin has created again, so that no watcher sees a false deletion."""
+        destination = self.destination
+        is_new = 0 < destination.position < wanted.create_revision
+        return is_new and destination.keeps_floor and actual.create_revision < wanted.create_revision
+
+    def may_reorder(self, wanted: kvpb.KeyValue) -> bool:
+        return is_candidate(wanted) or not self.destination.rules.has_own_clients
 
 
 def _effect(changes: Changes) -> list[bytes]:

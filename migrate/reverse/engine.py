@@ -131,6 +131,7 @@ class Engine:
     def _begin(self) -> None:
         self._cluster.switch_to_leader()
         self._origin.require_distinct(self._cluster)
+        self.destination.leases.adopt_sent_grants()
         self.destination.audit()
         self._trend = time.monotonic(), 0, 0
         self._has_begun = True
@@ -195,5 +196,6 @@ class Engine:
         values |= self._cluster.identity.as_dict() | self._origin.identity()
         if not values.items() <= self._state_file.as_dict().items():
             self._state_file.save(**values)
-        if self._has_begun and ownership.checked >= ownership.revision:
+        has_all_leases = self.destination.leases.owned.issubset(values["destination"]["leases"])
+        if self._has_begun and has_all_leases and ownership.checked >= ownership.revision:
             ownership.sent.clear()

@@ -19,7 +19,7 @@ from ..compare.hashes import equal_hashes
 from ..errors import MigrateError
 from ..source_membership import member_discovery
 from ..state_file import StateFile, TargetStateFile
-from .cluster_relation import require_distinct
+from .cluster_relation import ECHO_SECONDS, require_distinct
 from .destination import Rules
 from .engine import Engine
 from .handover import describe_foreign_keys, hand_over, review_switch
@@ -101,7 +101,7 @@ class Export:
             prefix=self.prefix,
             pads=not self.prefix,  # Applications that watch the prefix in the target would see the padding key.
             overwrites=self.overwrite,
-            saves_foreign_values=False,
+            has_own_clients=True,
         )
         engine = self._engine = Engine(self._origin, self.target, rules, self.state_file, self.errors)
         engine.start()
@@ -158,7 +158,7 @@ class Export:
 
     def status(self, _: dict[str, Any] | None = None) -> dict[str, Any]:
         result: dict[str, Any] = {
-            "state": "following",
+            "state": "following" if self.position else "copying",
             "source": self.source.endpoints,
             "target": self.target.endpoints,
         }
@@ -241,7 +241,7 @@ class Export:
 
     def _adopt_target(self, *, overwrite: bool) -> None:
         record = examine_target(self._origin, self.target, overwrite=overwrite, replays=True)
-        require_distinct(self.source, self.target)
+        require_distinct(self.source, self.target, ECHO_SECONDS * (self.target.revision() > 1))
         record["prefix_hex"] = self.prefix.hex() or None
         record["target"] = None
         self.state_file.save(**record)

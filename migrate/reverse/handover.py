@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from pyetcd.remote_cluster.compaction import compact, is_revision_compacted
+from pyetcd.remote_cluster.compaction import is_revision_compacted
 
 from ..compare.diff import format_key
 from ..errors import MigrateError
@@ -18,6 +18,7 @@ from .origin import read_key
 
 MAX_NAMED = 20
 STALL_SECONDS = 10.0
+ALLOW_COMPACTION = "let a move compact the history of that cluster's other users with --allow-shared-compaction"
 ACCEPT = "To switch despite this risk, pass --accept-renumbering"
 
 
@@ -60,10 +61,10 @@ def review_switch(destination: Destination, *, may_compact: bool) -> Review:
             f"{destination.ownership.revision} instead of {destination.position}), so watches can miss changes and "
             "outdated comparisons can succeed. Restart all clients when they switch"
         )
-    elif not may_compact and not is_revision_compacted(cluster, destination.position + 1):
+    elif not (may_compact and destination.may_compact) and not is_revision_compacted(cluster, destination.position + 1):
         review.risks.append(
-            f"resumed watches would receive wrong events unless {label} is compacted, which affects its other users. "
-            "Restart the clients when they switch, or let a move compact with --allow-shared-compaction"
+            f"resumed watches would receive wrong events unless {label} is compacted. Restart the clients when they "
+            f"switch, or {'log in with the root role' if may_compact else ALLOW_COMPACTION}"
         )
     else:
         review.warnings.append(
@@ -124,8 +125,7 @@ def hand_over(engine: Engine, check: Callable[[], object], *, may_compact: bool)
             # A watch that has every event resumes at the next revision, so that revision must be compacted too.
             destination.raise_revision(destination.position + 2)
             if may_compact:
-                destination.cluster.identity.stay_recognizable()
-                compact(destination.cluster, min(destination.position + 2, destination.ownership.revision))
+                destination.compact(min(destination.position + 2, destination.ownership.revision))
     finally:
         engine.save()
     return len(alive)

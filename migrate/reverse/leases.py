@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import grpc
@@ -20,6 +20,7 @@ from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supe
 
 from ..background_task_names import LEASE_RENEWALS, REVERSE_LEASES
 from .origin import Origin
+from .ownership import SentWrites
 
 ROUND_SECONDS = 0.5
 RENEW_SECONDS = 0.2
@@ -41,6 +42,7 @@ class LeaseReplicator:
         destination: ClusterClient,
         origin: Origin,
         position: Callable[[], int],
+        sent: SentWrites,
         errors: ErrorTracker,
         *,
         only_used: bool,
@@ -52,6 +54,9 @@ class LeaseReplicator:
         self._only_used = only_used
         self._present: set[int] = set()  # the leases that the destination is known to have
         self._ended_at: dict[int, int] = {}  # a revision of the origin that includes the end of each lease
+        self._sent = sent
+        self._granted: dict[int, int] = {}  # the TTLs with which this object has granted leases
+        self._used: set[int] = set()  # the leases that writes have used since the last round
         self._renew_at: dict[int, float] = {}
         self._lock = threading.Lock()
         # Renewals have their own thread, so that an unavailable origin cannot make leases expire in the destination.
@@ -72,9 +77,14 @@ class LeaseReplicator:
     def ensure_granted(self, ids: set[int]) -> None:
         """Take ownership of these leases, and grant those that the destination lacks."""
         self.owned |= ids
+        self._used |= ids
         if new := ids - self._present:
             ttls = self.origin.granted_ttls(new)
             self._grant({lease: ttls.get(lease, LOST_TTL) for lease in new})
+
+    def adopt_sent_grants(self) -> None:
+        """Take ownership of the leases that an earlier process granted after it last saved its state."""
+        self.owned |= set(filter(self._sent.has_grant, lease_ids(self.destination)))
 
     def clear_cache(self) -> None:
         """Discard the cached list of the destination cluster's leases, which may be out of date."""
@@ -89,10 +99,15 @@ class LeaseReplicator:
         revision = self.origin.revision() if owned - alive else 0
         self._present = set(lease_ids(self.destination))
         missing = self.origin.granted_ttls(alive - self._present)
+        used, self._used = self._used, set()
+        # A client can revoke a lease and grant its ID again between two rounds.
+        ttls = self.origin.granted_ttls(used & alive)
+        reused = {lease: ttl for lease, ttl in ttls.items() if self._granted.get(lease, ttl) != ttl}
         with self._lock:
             if not is_canceled():
                 self.owned |= alive
-                self._grant(missing)
+                self._revoke(reused)  # The engine then restores their keys.
+                self._grant(missing | reused)
                 self._ended_at = {lease: self._ended_at.get(lease, revision) for lease in owned - alive}
                 self._release({lease for lease, end in self._ended_at.items() if end <= self._position()})
         return alive
@@ -105,21 +120,35 @@ class LeaseReplicator:
         return RETRY_INTERVAL_SECONDS
 
     def _grant(self, ttls: dict[int, int]) -> None:
-        self._send(GRANT, [rpc.LeaseGrantRequest(ID=lease, TTL=ttl) for lease, ttl in ttls.items()], "already exists")
+        if ttls:
+            self._sent.add_grants(ttls)
+        requests = [rpc.LeaseGrantRequest(ID=lease, TTL=ttl) for lease, ttl in ttls.items()]
+        self._granted.update({each.ID: each.TTL for each in self._send(GRANT, requests, "already exists")})
         self._present.update(ttls)
+
+    def _revoke(self, ids: Iterable[int]) -> None:
+        self._send(REVOKE, [rpc.LeaseRevokeRequest(ID=lease) for lease in ids], "not found")
 
     def _release(self, ids: set[int]) -> None:
         """Revoke leases that have ended. A lease with foreign keys is left to its other users."""
-        empty = [each.ID for each in describe_leases(self.destination, ids, keys=True) if not each.keys]
-        self._send(REVOKE, [rpc.LeaseRevokeRequest(ID=lease) for lease in empty], "not found")
+        self._revoke(each.ID for each in describe_leases(self.destination, ids, keys=True) if not each.keys)
+        for lease in ids:
+            self._granted.pop(lease, None)
         self._present -= ids
         self.owned -= ids
 
-    def _send(self, path: str, requests: Sequence[Any], harmless_error: str) -> None:
-        for at in range(0, len(requests), IN_FLIGHT):
-            for response in self.destination.call_pipelined(path, requests[at : at + IN_FLIGHT], bytes, TIMEOUT):
-                if isinstance(response, grpc.RpcError) and harmless_error not in error_message(response):
+    def _send(self, path: str, requests: Sequence[Any], harmless_error: str) -> list[Any]:
+        """Send requests, and return those that have succeeded."""
+        succeeded = []
+        for part in (requests[at : at + IN_FLIGHT] for at in range(0, len(requests), IN_FLIGHT)):
+            for request, response in zip(
+                part, self.destination.call_pipelined(path, part, bytes, TIMEOUT), strict=True
+            ):
+                if not isinstance(response, grpc.RpcError):
+                    succeeded.append(request)
+                elif harmless_error not in error_message(response):
                     raise response
+        return succeeded
 
     def _renew(self) -> None:
         now = time.monotonic()

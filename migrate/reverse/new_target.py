@@ -35,6 +35,7 @@ def examine_target(origin: RemoteOrigin, target: ClusterClient, *, overwrite: bo
             raise _occupied(f"with the prefix {format_key(prefix)}")
         if reason := find_own_data(origin, target):
             raise _occupied(f"and {reason}")
+        return starting_state(1, revision, [], lockstep=False)  # The target's create revisions are the origin's.
     return starting_state(0, revision, [], lockstep=False)
 
 

@@ -52,6 +52,12 @@ class SentWrites:
         with suppress(OSError), open(os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "wb") as file:
             file.write(b"".join(digests))
 
+    def add_grants(self, leases: Iterable[int]) -> None:
+        self.add((b"", b"%d" % each) for each in leases)
+
+    def has_grant(self, lease: int) -> bool:
+        return kvpb.KeyValue(value=b"%d" % lease) in self
+
     def clear(self) -> None:
         if self._digests:
             self._digests.clear()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from itertools import zip_longest
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
@@ -25,35 +25,40 @@ class Queued(NamedTuple):
     actual: int
 
 
+class Decisions(Protocol):
+    """What a comparison needs to know about a key, besides its two states."""
+
+    def read(self, key: bytes) -> kvpb.KeyValue | None:
+        """Return the origin's key at the revision of the comparison."""
+
+    def should_keep(self, pair: Pair) -> bool:
+        """Return whether a key that differs must stay as it is."""
+
+    def should_rewrite(self, wanted: kvpb.KeyValue, actual: kvpb.KeyValue) -> bool:
+        """Return whether an equal key needs a higher mod revision."""
+
+    def should_recreate(self, wanted: kvpb.KeyValue, actual: kvpb.KeyValue) -> bool:
+        """Return whether a key needs a higher create revision."""
+
+    def may_reorder(self, wanted: kvpb.KeyValue) -> bool:
+        """Return whether an existing key may be deleted and created again to restore the order."""
+
+
 class Reconciliation:
     """Writes the differences of one comparison.
 
-    Args:
-        read: Returns a key of the origin at the revision of the comparison.
-        should_keep: Returns whether a key that differs must stay as it is.
-        is_too_low: Takes a revision of the origin and the corresponding revision of the destination, and returns
-            whether the key must be written again to get a higher number.
-        on_progress: Is called between writes with the numbers of bytes and keys since the last call.
+    ``on_progress`` is called between writes, with the numbers of bytes and keys since the last call.
 
     Attributes:
         candidates: The origin's create revision of each candidate of a lock or an election.
         kept: The keys for which ``should_keep`` was true, up to just above MAX_FOREIGN_KEYS.
     """
 
-    def __init__(
-        self,
-        writer: TargetWriter,
-        read: Callable[[bytes], kvpb.KeyValue | None],
-        should_keep: Callable[[Pair], bool],
-        is_too_low: Callable[[int, int], bool],
-        on_progress: Callable[[int, int], object],
-    ) -> None:
+    def __init__(self, writer: TargetWriter, decisions: Decisions, on_progress: Callable[[int, int], object]) -> None:
         self.candidates: dict[bytes, int] = {}
         self.kept: set[bytes] = set()
         self._writer = writer
-        self._read = read
-        self._should_keep = should_keep
-        self._is_too_low = is_too_low
+        self._decisions = decisions
         self._on_progress = on_progress
         self._queued: dict[bytes, Queued] = {}
         self._sessions: set[tuple[bytes, int]] = set()
@@ -74,22 +79,20 @@ class Reconciliation:
         is_equal = _contents(wanted) == _contents(actual)
         if is_equal:
             self._writer.ownership.disown([key])
-        elif self._should_keep(pair):
+        elif self._decisions.should_keep(pair):
             if len(self.kept) <= MAX_FOREIGN_KEYS:
                 self.kept.add(key)
             return
-        if actual is not None and (wanted is None or self._is_too_low(wanted.create_revision, actual.create_revision)):
+        if actual is not None and (wanted is None or self._decisions.should_recreate(wanted, actual)):
             self._deletes.append(delete(key))
             actual = None
         if wanted is None:
             return
-        if is_ordered:
+        if is_ordered and (actual is None or self._decisions.may_reorder(wanted)):
             self._queued[key] = Queued(wanted.create_revision, 0 if actual is None else actual.create_revision)
-        if actual is None:
-            is_due = not is_ordered
-        else:
-            is_due = not is_equal or self._is_too_low(wanted.mod_revision, actual.mod_revision)
-        if is_due:
+        if actual is None and is_ordered:
+            return
+        if actual is None or not is_equal or self._decisions.should_rewrite(wanted, actual):
             self._puts.append(put(key, wanted.value, wanted.lease))
 
     def _note_leased(self, kv: kvpb.KeyValue) -> bool:
@@ -112,7 +115,7 @@ class Reconciliation:
             self._deletes.append(delete(key))
             self._count(len(key))
         for keys in zip_longest(*tails):  # Different queues can share a revision.
-            for kv in filter(None, map(self._read, filter(None, keys))):
+            for kv in filter(None, map(self._decisions.read, filter(None, keys))):
                 self._puts.append(put(kv.key, kv.value, kv.lease))
                 self._count(kv.ByteSize())
             self._flush()

@@ -54,7 +54,9 @@ class RemoteOrigin:
         self._compacted = 1
 
     def revision(self) -> int:
-        return self.cluster.revision()
+        revision = self.cluster.revision()
+        self.lag.record_source_revision(revision)
+        return revision
 
     def range(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
         try:

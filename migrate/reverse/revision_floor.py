@@ -38,5 +38,9 @@ def raise_revision(writer: TargetWriter, key: bytes, revision: int, on_progress:
         for each in sorted(applied):
             writer.record(operations, each)
         raise_first_error(responses)
-        on_progress()
+        try:
+            on_progress()
+        except Exception:
+            writer.write([delete(key)])
+            raise
     writer.write([delete(key)])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from contextlib import ExitStack
 
 import pytest
@@ -25,6 +26,7 @@ from pyetcd.remote_cluster.leases import lease_ids
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from tests.migrate.migration_process import upstream_server
 from tests.migrate.workload import Client
+from tests.servers import etcdctl
 from tests.upstream_tools import require_tool
 
 LIMIT = 40_000
@@ -55,6 +57,7 @@ class Pair:
         """Continue from the saved state, as a process does after a kill."""
         self.engine = Engine(self.origin, self.target, self.rules, self.state, self.errors)
         self.destination = self.engine.destination
+        self.destination.leases.adopt_sent_grants()
         self.catch_up()
 
     def catch_up(self):
@@ -198,17 +201,67 @@ def test_renumbered_lock_is_a_risk_only_while_a_candidate_waits(pair):
     assert review_switch(pair.destination, may_compact=True).risks == []
 
 
-def test_only_the_origins_leases_are_revoked_even_after_a_restart(pair):
+@pytest.mark.parametrize("is_saved", [True, False])
+def test_only_the_origins_leases_are_revoked_even_after_a_restart(pair, is_saved):
     pair.here.grant(3600, 1)
     pair.begin(exact=True)
     pair.there.grant(3600, 2)
     pair.destination.leases.sync()
-    pair.engine.save()
+    if is_saved:
+        pair.engine.save()
     assert sorted(lease_ids(pair.target)) == [1, 2]
     pair.here.revoke(1)
     pair.restart()
     pair.destination.leases.sync()
     assert (lease_ids(pair.target), pair.destination.leases.owned) == ([2], set())
+
+
+def test_lease_id_that_is_granted_again_gets_its_new_ttl(pair):
+    pair.here.put(b"k", b"", pair.here.grant(1000, 7))
+    pair.begin(exact=True)
+    pair.here.revoke(7)
+    pair.here.put(b"k", b"", pair.here.grant(3600, 7))
+    pair.catch_up()
+    hand_over(pair.engine, lambda: None, may_compact=True)
+    assert pair.there.time_to_live(7).grantedTTL == 3600 and contents(pair.there) == contents(pair.here)
+
+
+def test_repairs_do_not_delete_unchanged_keys_that_the_destinations_clients_may_watch(pair, monkeypatch):
+    for n in range(1, 10):
+        pair.here.put(b"plain/%d" % n, b"")
+        pair.here.put(b"hosts/host-%d" % n, b"", pair.here.grant(3600, n))
+    with monkeypatch.context() as earlier_version:
+        earlier_version.setattr(destination_module, "MAX_PADDING", 0)
+        pair.begin(exact=False, has_own_clients=True)
+    pair.engine.save()
+    pair.there.revoke(1)
+    created = {(kv.key, kv.create_revision) for kv in pair.there.get_all().kvs}
+    pair.restart()
+    assert contents(pair.there) == contents(pair.here)
+    assert created < {(kv.key, kv.create_revision) for kv in pair.there.get_all().kvs}
+
+
+def test_deletion_during_a_restart_is_replicated_even_if_foreign_keys_cannot_be_tracked(pair, monkeypatch):
+    monkeypatch.setattr("pyetcd.migrate.reverse.ownership.MAX_FOREIGN_KEYS", 1)
+    pair.here.put(b"k", b"")
+    pair.begin(exact=False)
+    pair.there.txn(dict.fromkeys((b"a", b"b", b"c"), b""), [])
+    pair.catch_up()
+    pair.engine.save()
+    pair.here.delete(b"k")
+    pair.restart()
+    assert list(contents(pair.there)) == [b"a", b"b", b"c"]
+
+
+def test_denied_compaction_is_a_risk_instead_of_a_failure(pair):
+    pair.here.put(b"k", b"")
+    pair.begin(exact=False)
+    users = "user add root:x", "user add app:x", "role add all", "user grant-role app all"
+    for command in (*users, "role grant-permission all readwrite '' --from-key", "auth enable"):
+        assert etcdctl(pair.target.endpoint, *shlex.split(command)).returncode == 0
+    pair.target.log_in_as("app", "x")
+    hand_over(pair.engine, lambda: None, may_compact=True)
+    assert "log in with the root role" in review_switch(pair.destination, may_compact=True).risks[0]
 
 
 def test_foreign_changes_stay_until_the_origin_changes_the_same_key(pair):
