@@ -71,7 +71,7 @@ class DestinationRecord(TypedDict, total=False):
 
     written: int  # The destination's revision up to which every change is explained.
     strays: list[str]  # The keys, in hex, that other clients have changed.
-    leases: list[int]  # The leases that the engine owns.
+    leases: list[int]  # The leases that the engine owns, shortest TTL first.
     inherited: int  # The origin's revision when both sides were last handed over. Older keys need no higher revision.
 
 

@@ -11,6 +11,7 @@ from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
 
 from ..background_task_names import SAVE_STATE
 from ..errors import MigrateError
+from ..reverse.save_overwritten_values import describe_undone_writes
 from ..state_file import StateFile
 from ..states import State
 from .fence_removal import ActiveFence
@@ -129,7 +130,9 @@ class CutoverCoordinator:
 
     def _completion_report(self) -> dict[str, Any]:
         fenced = self._state_file.get("fence") is not None
-        return {"state": State.DONE.value, "source_fenced": fenced, "old_cluster": self._fence.describe_access()}
+        report = {"state": State.DONE.value, "source_fenced": fenced, "old_cluster": self._fence.describe_access()}
+        warnings = describe_undone_writes(self._state_file.get("foreign_writes", 0))
+        return {**report, "warnings": warnings} if warnings else report
 
     def _end_reverse(self, unfence: bool) -> None:
         self.target.end_replication()

@@ -193,7 +193,7 @@ class Cutover:
             reverse_at=last,
             lockstep=True,
             unmended=None,
-            destination={"written": last, "leases": list(remaining)},
+            destination={"written": last, "leases": sorted(remaining, key=remaining.__getitem__)},
             closed=None,
             suspended=None,
         )

@@ -133,7 +133,8 @@ class ActiveFence:
             "migration with 'pyetcd migrate stop --complete --unfence'"
         )
         if "password" not in record:
-            return f"fenced: writes are blocked for all users except root and {self.source.access.user}. {undone}"
+            exempt = dict.fromkeys((ROOT, self.source.access.user or "the user of the migration's certificate"))
+            return f"fenced: writes are blocked for all users except {' and '.join(exempt)}. {undone}"
         path, endpoints = self.state_file.state_dir / PASSWORD_FILE, ",".join(self.source.endpoints)
         return (
             f"fenced: the cutover enabled authentication to block client writes. The root password is in {path}. "

@@ -79,6 +79,8 @@ class Rollback:
         report["pause_ms"] = self._pause_ms()
         self.replication.log.info("mirror: rollback finished; the old cluster accepts writes again", **report)
         self.replication.save_best_effort(rollback={**report, "at": time.time()})
+        self.replication.lock.run_final_step(self.replication.fence_member)
+        self.replication.lock.run_final_step(self.reverse.destination.leases.renew_long_leases)
         self.replication.lock.run_final_step(self._resume_as_mirror)
         return {**report, "old_cluster": self.replication.fence.describe_access()}
 
@@ -164,7 +166,6 @@ class Rollback:
         """
         replication = self.replication
         replication.reverse = None
-        replication.fence_member()
         if self.reverse.lockstep:
             replication.replicator.start()
         else:

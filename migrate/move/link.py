@@ -73,6 +73,12 @@ class Link:
         name = "cluster" if side is self.source else "target"
         return ClusterIdentity(side.client, self.state_file, name, partial(self._recognize, side), lambda: ADVICE)
 
+    def check_standby_endpoints(self) -> None:
+        """Raise WrongCluster if one of the URLs to which the clients will switch belongs to another cluster."""
+        identity = self.standby.client.identity
+        assert isinstance(identity, ClusterIdentity)
+        identity.check_endpoints()
+
     def _recognize(self, side: Side, cluster: ClusterClient) -> bool | None:
         """Recognize a cluster whose saved keys have all changed since then."""
         if side is self.standby:

@@ -8,6 +8,7 @@ from contextlib import suppress
 from threading import Event
 from typing import Any
 
+from pyetcd.log_interface import NO_LOG
 from pyetcd.remote_cluster.recent_errors import ErrorTracker, Log
 from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
@@ -94,6 +95,7 @@ class Move:
         if passed:
             compacts = may_compact(self._link, CutoverOptions())
             hand_over(engine, self._link.lock.raise_if_shutting_down, may_compact=compacts)
+            engine.destination.leases.renew_long_leases()
             warnings += review_switch(engine.destination, may_compact=compacts).notices(is_accepted=True)
             self.state_file.enter_state(State.DONE)
         return {
@@ -115,6 +117,7 @@ class Move:
         self.verification.stop()
         link.lock.shut_down(link.source.client, SHUTDOWN_SECONDS)
         link.lock.shorten_timeout(link.target.client)
+        self.errors.log = NO_LOG  # Work that is still in progress ends only because the process stops.
         for each in self._tasks:
             each.stop()
         if self.state_file.state is State.DONE:

@@ -27,5 +27,5 @@ class MoveOptions(MigrationOptions):
 class SnapshotReader(Protocol):
     def read_auth(self, snapshot: Path) -> MirroredAuth: ...
 
-    def read_contents(self, snapshot: Path) -> tuple[int, dict[bytes, int], list[int]]:
-        """Return the revision, the mod revisions of the most recently written keys, and the lease IDs."""
+    def read_contents(self, snapshot: Path) -> tuple[int, dict[bytes, int], dict[int, int]]:
+        """Return the revision, the mod revisions of the most recently written keys, and each lease's TTL."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyetcd.remote_cluster.errors import WrongCluster
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
 
 from ..cutover import preconditions
@@ -79,6 +80,10 @@ class RemoteTarget:
         findings = run_checks(move_context(switch, link.options, *facts, fence, options.allow_shared_fence))
         blockers, warnings = ([each.text for each in findings if each.level == level] for level in (BLOCKER, WARNING))
         settle(engine, link.lock.raise_if_shutting_down)
+        try:
+            link.check_standby_endpoints()
+        except WrongCluster as error:
+            blockers.append(str(error))
         review = review_switch(engine.destination, may_compact=may_compact(link, options))
         blockers += review.blockers(options.accept_renumbering)
         warnings += review.notices(options.accept_renumbering)

@@ -41,11 +41,11 @@ def track_changes(one_sided: dict[str, str], side: str, before: Digests, now: Di
     Equal passwords have different hashes, so a change on both sides is taken to be the same change.
     """
     for user, digest in now.items():
-        if before.get(user) == digest:
+        if before.get(user, digest) == digest:  # A new user may have been created with an earlier password.
             continue
         if one_sided.get(user, side) != side:
             del one_sided[user]
-        elif user in before:
+        else:
             one_sided[user] = side
 
 

@@ -21,7 +21,7 @@ from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 from ..background_task_names import SEEDED_TARGET
 from ..errors import MigrateError
 from ..reverse.cluster_relation import may_be_same_cluster, require_distinct
-from ..reverse.leases import RENEW_SECONDS, renew_leases
+from ..reverse.leases import LONG_TTL, RENEW_SECONDS, renew_leases
 from ..reverse.new_target import starting_state
 from ..reverse.origin import count_keys
 from .link import Link
@@ -37,8 +37,12 @@ def save_seed(link: Link, path: Path, reader: SnapshotReader) -> None:
         link.progress.begin_phase("downloading")
         download_snapshot(link.source.client, partial, link.progress)
         revision, changes, leases = reader.read_contents(partial)
-        record = starting_state(revision, revision, leases, lockstep=True)
-        record["seed"] = {"changes": {key.hex(): each for key, each in changes.items()}, "token": secrets.token_hex(4)}
+        record = starting_state(revision, revision, sorted(leases, key=leases.__getitem__), lockstep=True)
+        record["seed"] = {
+            "changes": {key.hex(): each for key, each in changes.items()},
+            "token": secrets.token_hex(4),
+            "short_leases": sum(ttl < LONG_TTL for ttl in leases.values()),
+        }
         state_file.save(**record)
     if partial.exists():
         if os.path.lexists(path):
@@ -68,7 +72,7 @@ def restore_commands(file: Path, client_urls: Sequence[str], token: str) -> list
 
 
 class RestoredTarget:
-    """Waits for the target, and renews the snapshot's leases there from its first moment until ``close``.
+    """Waits for the target, and renews the snapshot's short leases there from its first moment until ``close``.
 
     The leases begin to expire when the target elects a leader. Each endpoint has a thread, so that a member that is
     still down delays nothing.
@@ -77,7 +81,9 @@ class RestoredTarget:
     def __init__(self, link: Link) -> None:
         self._link = link
         self._revision: int = link.state_file.get("position")
-        self._leases: list[int] = link.state_file.get("destination")["leases"]
+        self._leases: list[int] = link.state_file.get("destination")["leases"][
+            : link.state_file.get("seed")["short_leases"]
+        ]
         self._changes = {bytes.fromhex(key): each for key, each in link.state_file.get("seed")["changes"].items()}
         self._found: SimpleQueue[str] = SimpleQueue()
         self._threads = [self._start(endpoint) for endpoint in link.target.client.endpoints]

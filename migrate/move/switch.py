@@ -82,6 +82,7 @@ class PrimarySwitch:
         report["pause_ms"] = round((time.monotonic() - self._began) * 1000)
         if link.state_file.state is not State.DONE:
             link.lock.run_final_step(link.replicate)
+        link.lock.run_final_step(self._engine.destination.leases.renew_long_leases)
         link.errors.log.info(f"mirror: {self._name} finished; the {self._new.name} is the primary", **report)
         link.errors.attempt(SAVE_STATE, lambda: link.state_file.save(**self._as_saved(report)))
         if problem := link.errors.stall_reason(UNFENCE):
@@ -110,7 +111,7 @@ class PrimarySwitch:
         settle(self._engine, link.lock.raise_if_shutting_down, old.client.revision())  # This shortens the pause.
         if not old.client.is_kine:
             with suppress(grpc.RpcError):  # No lease should expire before replication renews it from the other side.
-                renew_leases(old.client, list(self._engine.destination.leases.owned.copy()), timeout=1.0)
+                renew_leases(old.client, self._engine.destination.leases.short_leases(), timeout=1.0)
         return {**hashes, "taken": "before the fence"}
 
     def _wait_until_quiet(self) -> None:
@@ -151,7 +152,7 @@ class PrimarySwitch:
         destination = self._engine.destination
         revisions = destination.ownership.revision, destination.position
         record: dict[str, Any] = dict(
-            starting_state(*revisions, sorted(destination.leases.owned), lockstep=destination.lockstep)
+            starting_state(*revisions, destination.leases.shortest_first(), lockstep=destination.lockstep)
         )
         if self._old.client.is_kine:
             state, report["old_cluster"] = State.DONE, KINE_AFTERWARD

@@ -46,6 +46,7 @@ class TargetVerification(VerificationRunner):
         with link.lock.mutex:  # A cutover would replace the engine.
             engine = self.require_following()
             checkpoint = settle(engine, link.lock.raise_if_shutting_down, self.source.revision())
+            link.check_standby_endpoints()
             hashes = compare_history(link, engine, checkpoint.origin)
             compare_keys(
                 self.source,

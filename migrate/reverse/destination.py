@@ -15,14 +15,14 @@ from pyetcd.remote_cluster.pages import prefix_range
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
-from ..compare.clusters import pair_by_key
 from ..state_file import StateFile
 from ..states import DestinationRecord, StateKey, StateRecord
 from .cluster_relation import Pair, is_exact_copy
+from .key_scan import KeyScan
 from .leases import LeaseReplicator
 from .lock_queues import is_candidate
 from .operations import as_operations, delete, merge_transactions
-from .origin import Changes, History, Origin, count_keys, read_ahead, read_key, read_keys
+from .origin import Changes, History, Origin, count_keys, read_key
 from .ownership import Ownership, SentWrites, read_history
 from .reconcile import Reconciliation
 from .remote_origin import as_changes
@@ -90,7 +90,7 @@ class Destination:
         # Earlier versions saved "written" and "strays" with the identity.
         record: DestinationRecord = state_file.get("destination") or state_file.get(rules.identity_key, {})
         self.inherited = record.get("inherited", 0)
-        self.leases.owned.update(record.get("leases", ()))
+        self.leases.inherit(record.get("leases", []))
         self.ownership.checked = self.position if self.lockstep else record.get("written", 0)
         self.ownership.foreign_keys.update(map(bytes.fromhex, record.get("strays", ())))
         self.ownership.foreign_writes = state_file.get("foreign_writes", 0)
@@ -104,7 +104,7 @@ class Destination:
             destination=DestinationRecord(
                 written=self.ownership.checked,
                 strays=sorted(key.hex() for key in self.ownership.foreign_keys),
-                leases=sorted(self.leases.owned.copy()),
+                leases=self.leases.shortest_first(),
                 inherited=self.inherited,
             ),
         )
@@ -250,9 +250,14 @@ class Destination:
 
         reconciliation = Reconciliation(self._writer, _Decisions(self, revision, self.rules.overwrites), count)
         earlier = set(self.ownership.foreign_keys)
-        wanted = read_ahead(read_keys(self.origin.range, prefix, revision))
-        reconciliation.run(pair_by_key(wanted, read_keys(self.cluster.range, prefix)))
-        self.position, self.candidates, self.needs_reconcile = revision, reconciliation.candidates, False
+        scan = KeyScan(self.origin, self.cluster, prefix, revision)
+
+        def on_newer_revision() -> None:
+            reconciliation.flush()
+            self.raise_revision(scan.revision)
+
+        reconciliation.run(scan.pairs(on_newer_revision))
+        self.position, self.candidates, self.needs_reconcile = scan.revision, reconciliation.candidates, False
         self.ownership.foreign_keys -= earlier - self.ownership.suspects
         self.ownership.foreign_keys |= reconciliation.kept
 
@@ -311,7 +316,10 @@ class _Decisions:
     overwrites: bool
 
     def read(self, key: bytes) -> kvpb.KeyValue | None:
-        return read_key(self.destination.origin.range, key, self.revision)
+        try:
+            return read_key(self.destination.origin.range, key, self.revision)
+        except SourceCompacted:  # Replication repeats any later change of the key.
+            return read_key(self.destination.origin.range, key)
 
     def should_keep(self, pair: Pair) -> bool:
         """Keep a foreign change unless the origin has changed the key since, or the key belongs to a live lease."""

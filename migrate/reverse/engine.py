@@ -32,6 +32,7 @@ MERGE_ABOVE_LAG = 2000  # above this lag, catching up takes priority over lockst
 TREND_SECONDS = 10.0
 LOSING_PERIODS = 3  # A shorter burst does not end lockstep.
 MAINTENANCE_SECONDS = 1.0
+IDLE_GAP = 100  # The handover closes this gap. Without it, opposite moves of two prefixes would pad each other.
 POLL_SECONDS = 0.002
 STOP_SECONDS = 30
 
@@ -148,7 +149,7 @@ class Engine:
         began, destination = time.monotonic(), self.destination
         destination.audit()
         destination.repair()
-        destination.raise_revision(destination.position)
+        destination.raise_revision(destination.position - IDLE_GAP)
         # Changes after the audit are newer than this checkpoint, and the next audit examines them.
         is_explained = not destination.lockstep or destination.is_consistent
         self._cluster.identity.stay_recognizable()

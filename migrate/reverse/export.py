@@ -136,8 +136,11 @@ class Export:
         last = self.source.revision()
         engine.catch_up(last, check)
         hand_over(engine, check, may_compact=not self.prefix)
+        engine.destination.leases.renew_long_leases()
         self._warnings = []
         self._review(engine)
+        for warning in review_switch(engine.destination, may_compact=not self.prefix).warnings:
+            self.log.warn("export: moving to the target affects the source's clients", problem=warning)
 
     def _review(self, engine: Engine) -> None:
         """Report the risks of moving clients. An export cannot refuse a switch, because the operator performs it."""

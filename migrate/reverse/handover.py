@@ -15,6 +15,7 @@ from .engine import Checkpoint, Engine
 from .leases import renew_leases
 from .lock_queues import group_queues
 from .origin import read_key
+from .save_overwritten_values import describe_undone_writes
 
 MAX_NAMED = 20
 STALL_SECONDS = 10.0
@@ -70,6 +71,8 @@ def review_switch(destination: Destination, *, may_compact: bool) -> Review:
         review.warnings.append(
             f"{label} has its own revision numbers and key versions, so resumed watches get a compaction error"
         )
+    if destination.rules.undoes_at_once:
+        review.warnings.extend(describe_undone_writes(destination.ownership.foreign_writes))
     candidates = destination.candidates.copy()
 
     def is_renumbered(key: bytes) -> bool:
@@ -85,7 +88,7 @@ def review_switch(destination: Destination, *, may_compact: bool) -> Review:
     if held := [queue[0] for queue in queues if len(queue) == 1]:
         review.warnings.append(
             f"the holders of locks and elections keep their keys ({name_keys(held)}), but a holder that checks its "
-            "key's create revision may have to start a new session"
+            "key's create revision cannot proclaim or resign there, and must close its session instead"
         )
     return review
 
@@ -108,14 +111,15 @@ def settle(engine: Engine, check: Callable[[], object], revision: int = 0) -> Ch
 def hand_over(engine: Engine, check: Callable[[], object], *, may_compact: bool) -> int:
     """Stop an engine that has caught up, make its destination safe for clients, and return the number of leases.
 
-    ``check`` is called during long steps, and can raise an exception. A new engine can continue at any point.
+    ``check`` is called during long steps, and can raise an exception. A new engine can continue at any point. Call
+    ``renew_long_leases`` afterward.
     """
     engine.stop()
     destination = engine.destination
     destination.on_progress = check
     # A client may have renewed a lease just now, so each lease needs its full TTL.
     alive = destination.leases.sync()
-    renew_leases(destination.cluster, list(alive))
+    renew_leases(destination.cluster, destination.leases.short_leases())
     destination.audit()
     if destination.lockstep and not destination.is_consistent:
         destination.leave_lockstep(FOREIGN_CHANGE)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
+from heapq import nsmallest
 from typing import Any
 
 import grpc
@@ -27,6 +28,8 @@ RENEW_SECONDS = 0.2
 RENEWALS_PER_TTL = 3  # number of renewals per TTL
 LOST_TTL = 60  # the TTL for a lease that ended in the original cluster before its put was replicated
 IN_FLIGHT = 100
+RENEWAL_BATCH = 500
+LONG_TTL = 120  # The renewal of such a lease can wait until the shorter leases are safe.
 
 
 class LeaseReplicator:
@@ -55,6 +58,8 @@ class LeaseReplicator:
         self._present: set[int] = set()  # the leases that the destination is known to have
         self._ended_at: dict[int, int] = {}  # a revision of the origin that includes the end of each lease
         self._sent = sent
+        self._ttls: dict[int, int] = {}  # the TTLs that the destination has reported
+        self._rank: dict[int, int] = {}  # the order of the inherited leases, until their TTLs are known
         self._granted: dict[int, int] = {}  # the TTLs with which this object has granted leases
         self._used: set[int] = set()  # the leases that writes have used since the last round
         self._renew_at: dict[int, float] = {}
@@ -81,6 +86,24 @@ class LeaseReplicator:
         if new := ids - self._present:
             ttls = self.origin.granted_ttls(new)
             self._grant({lease: ttls.get(lease, LOST_TTL) for lease in new})
+
+    def inherit(self, shortest_first: list[int]) -> None:
+        self.owned.update(shortest_first)
+        self._rank = {lease: rank for rank, lease in enumerate(shortest_first)}
+
+    def shortest_first(self) -> list[int]:
+        return sorted(self.owned.copy(), key=self._urgency)
+
+    def short_leases(self) -> list[int]:
+        """Return the leases that may expire soon without a renewal."""
+        return [lease for lease in self.shortest_first() if self._ttls.get(lease, 0) < LONG_TTL]
+
+    def renew_long_leases(self) -> None:
+        """Finish a handover, which renews only the short leases while writes are paused."""
+        renew_leases(self.destination, list(self.owned - set(self.short_leases())))
+
+    def _urgency(self, lease: int) -> tuple[int, int, int]:
+        return self._ttls.get(lease, LONG_TTL), self._rank.get(lease, 0), lease
 
     def adopt_sent_grants(self) -> None:
         """Take ownership of the leases that an earlier process granted after it last saved its state."""
@@ -124,6 +147,7 @@ class LeaseReplicator:
             self._sent.add_grants(ttls)
         requests = [rpc.LeaseGrantRequest(ID=lease, TTL=ttl) for lease, ttl in ttls.items()]
         self._granted.update({each.ID: each.TTL for each in self._send(GRANT, requests, "already exists")})
+        self._ttls.update(ttls)
         self._present.update(ttls)
 
     def _revoke(self, ids: Iterable[int]) -> None:
@@ -133,7 +157,8 @@ class LeaseReplicator:
         """Revoke leases that have ended. A lease with foreign keys is left to its other users."""
         self._revoke(each.ID for each in describe_leases(self.destination, ids, keys=True) if not each.keys)
         for lease in ids:
-            self._granted.pop(lease, None)
+            for known in (self._granted, self._ttls, self._rank):
+                known.pop(lease, None)
         self._present -= ids
         self.owned -= ids
 
@@ -151,11 +176,17 @@ class LeaseReplicator:
         return succeeded
 
     def _renew(self) -> None:
-        now = time.monotonic()
-        self._renew_at = {lease: self._renew_at.get(lease, now) for lease in set(self.owned)}
-        due = [lease for lease, at in self._renew_at.items() if at <= now]
-        for lease, ttl in renew_leases(self.destination, due).items():
-            self._renew_at[lease] = now + ttl / RENEWALS_PER_TTL - RENEW_SECONDS
+        """Renew the leases that are due in small batches, so that no short lease waits for many long ones."""
+        self._renew_at = {lease: self._renew_at.get(lease, 0.0) for lease in self.owned.copy()}
+        while not self._threads[1].stopped.is_set():
+            now = time.monotonic()
+            due = [lease for lease in self.owned.copy() if self._renew_at.get(lease, 0.0) <= now]
+            for lease, ttl in renew_leases(self.destination, nsmallest(RENEWAL_BATCH, due, self._urgency)).items():
+                self._renew_at[lease] = now + (ttl / RENEWALS_PER_TTL - RENEW_SECONDS if ttl > 0 else ROUND_SECONDS)
+                if ttl > 0:
+                    self._ttls[lease] = ttl
+            if len(due) <= RENEWAL_BATCH:
+                return
 
 
 def primary_lease_id(lock_value: dict[str, Any] | None) -> int:

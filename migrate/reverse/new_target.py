@@ -65,13 +65,13 @@ def _occupied(detail: str) -> MigrateError:
 
 
 def has_only_sent_writes(state_file: StateFile, cluster: ClusterClient) -> bool | None:
-    """Return True if a target has no keys except those that the engine has just sent, and otherwise None.
+    """Return True if the engine has just sent every key under a target's prefix, and otherwise None.
 
     This test recognizes a target that had no keys by which it could be identified when the state was last saved.
     """
     sent = SentWrites(state_file.state_dir)
-    found = (kv in sent for kv in read_keys(cluster.range, b""))
-    return (next(found, False) and all(found)) or None
+    prefix = bytes.fromhex(state_file.get("prefix_hex", ""))
+    return all(kv in sent for kv in read_keys(cluster.range, prefix)) or None
 
 
 def check_same_prefix(state_file: StateFile, prefix: bytes, operation: str = "export") -> None:

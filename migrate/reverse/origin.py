@@ -49,8 +49,9 @@ class Origin(Protocol):
         """Raise WrongCluster if requests to ``destination`` reach the origin itself."""
 
 
-def read_keys(read: Read, prefix: bytes, revision: int = 0) -> Iterator[kvpb.KeyValue]:
-    for page in read_pages(read, *prefix_range(prefix), revision=lambda: revision):
+def read_keys(read: Read, prefix: bytes, revision: int = 0, start: bytes = b"") -> Iterator[kvpb.KeyValue]:
+    first, end = prefix_range(prefix)
+    for page in read_pages(read, max(first, start), end, revision=lambda: revision):
         yield from page.kvs
 
 

@@ -70,12 +70,14 @@ class Reconciliation:
         for pair in pairs:
             self._compare(pair)
             self._count(len(pair[0]) if pair[1] is None else pair[1].ByteSize())
-        self._flush()
+        self.flush()
         self._create_in_order()
 
     def _compare(self, pair: Pair) -> None:
         key, wanted, actual = pair
-        is_ordered = wanted is not None and wanted.lease != 0 and self._note_leased(wanted)
+        was_queued = self._queued.pop(key, None) is not None  # A key is compared again if it changes during the scan.
+        self.candidates.pop(key, None)
+        is_ordered = wanted is not None and wanted.lease != 0 and (self._note_leased(wanted) or was_queued)
         is_equal = _contents(wanted) == _contents(actual)
         if is_equal:
             self._writer.ownership.disown([key])
@@ -118,7 +120,7 @@ class Reconciliation:
             for kv in filter(None, map(self._decisions.read, filter(None, keys))):
                 self._puts.append(put(kv.key, kv.value, kv.lease))
                 self._count(kv.ByteSize())
-            self._flush()
+            self.flush()
 
     def _out_of_order(self, queue: list[bytes]) -> list[bytes]:
         """Return a queue in the origin's order, beginning at the first key that is missing or misplaced."""
@@ -135,9 +137,9 @@ class Reconciliation:
         self._bytes += size
         self._keys += 1
         if self._bytes >= MAX_BYTES or self._keys >= STEP_KEYS:
-            self._flush()
+            self.flush()
 
-    def _flush(self) -> None:
+    def flush(self) -> None:
         self._writer.write(self._deletes)
         self._writer.write(self._puts)
         self._on_progress(self._bytes, self._keys)

@@ -31,6 +31,14 @@ class ReplacedKeys:
             append_line(self._path, "\n".join(map(_as_line, kvs)))
 
 
+def describe_undone_writes(count: int) -> list[str]:
+    text = (
+        f"Replication has undone changes that were not made on the primary (transactions: {count}). Any values that "
+        f"clients wrote are saved in migrate/{FILE_NAME} in the data directory"
+    )
+    return [text] if count else []
+
+
 def _as_line(kv: kvpb.KeyValue) -> str:
     encoded = {"key": b64encode(kv.key).decode(), "value": b64encode(kv.value).decode()}
     return json.dumps({"revision": kv.mod_revision, "lease": kv.lease, **encoded})

@@ -25,7 +25,7 @@ from pyetcd.remote_cluster.compaction import compact, is_revision_compacted
 from pyetcd.remote_cluster.leases import lease_ids
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from tests.migrate.migration_process import upstream_server
-from tests.migrate.workload import Client
+from tests.migrate.workload import Client, until
 from tests.servers import etcdctl
 from tests.upstream_tools import require_tool
 
@@ -167,6 +167,37 @@ def test_destination_is_still_recognized_after_all_its_keys_are_deleted_and_comp
     compact(pair.target, pair.there.revision())
     pair.target.identity.mark_unverified()
     assert pair.target.revision() == pair.there.revision()
+
+
+def test_copy_continues_at_a_newer_revision_if_the_origin_compacts_during_it(pair, monkeypatch):
+    for first in range(0, 6000, 100):
+        pair.here.txn({b"k%04d" % n: b"" for n in range(first, first + 100)}, [])
+    campaign(pair.here, 3, 2)
+    read = pair.origin.range
+
+    def compacting_read(request):
+        if request.key > b"k5":
+            monkeypatch.undo()
+            pair.here.revoke(3)
+            campaign(pair.here, 1)
+            last = pair.here.txn({b"k0000": b"new", b"k5999": b"new"}, [b"k0001"])
+            assert until(lambda: pair.origin.backlog.last == last)
+            pair.here.compact(last)
+        return read(request)
+
+    monkeypatch.setattr(pair.origin, "range", compacting_read)
+    pair.begin(exact=False)
+    pair.assert_equal_above_the_floor()
+    assert by_creation(pair.there) == [b"jobs/2", b"jobs/1"]
+
+
+def test_leases_are_saved_shortest_first_so_that_a_new_engine_renews_them_in_that_order(pair):
+    for lease, ttl in ((1, 9000), (2, 3000), (3, 6000)):
+        pair.here.put(b"k%d" % lease, b"", pair.here.grant(ttl, lease))
+    pair.begin(exact=True)
+    pair.engine.save()
+    pair.restart()
+    assert pair.destination.leases.shortest_first() == [2, 3, 1]
 
 
 def test_gap_that_is_too_large_to_close_is_reported_as_a_risk(pair, monkeypatch):

@@ -210,13 +210,16 @@ def _stop(args: argparse.Namespace, data_dir: Path) -> int:
         else:
             complete = partial(stop_process, data_dir, complete=True, unfence=args.unfence)
             result = retry_while_starting(data_dir, complete, at_most_once=True)
-        _print_result(args, result, "The migration is complete, and its process has exited.")
+        _print_result(
+            args, result, "The migration is complete, and its process has exited.", reports.format_warnings(result)
+        )
     elif args.complete:
         result = send_with_retry(data_dir, "stop", complete=True, unfence=args.unfence)
         advice = (
             "The next time you start the member, run it as an ordinary "
             f"server:\n{result.get('start_command', 'pyetcd')}"
         )
+        advice = reports.paragraphs(reports.format_warnings(result), advice)
         _print_result(args, result, "The migration is complete, and the member keeps running.", advice)
     else:
         result = retry_while_starting(data_dir, lambda: stop_process(data_dir))

@@ -21,7 +21,7 @@ from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.server.datadir.classify import classify_directory
 from pyetcd.server.datadir.restore import RestoreOptions, restore
 from pyetcd.state.auth.records import ENABLED_KEY, REVISION_KEY
-from pyetcd.state.lease.lease import Lease, record_key
+from pyetcd.state.lease.lease import Lease, from_record, record_key
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_key, pack, to_key
@@ -118,14 +118,14 @@ class SnapshotInspector:
 
     read_auth = staticmethod(MirrorBuilder.read_auth)
 
-    def read_contents(self, snapshot: Path) -> tuple[int, dict[bytes, int], list[int]]:
-        """Return the revision of a cluster that is restored from the snapshot, its latest puts, and its lease IDs."""
+    def read_contents(self, snapshot: Path) -> tuple[int, dict[bytes, int], dict[int, int]]:
+        """Return the revision of a cluster that is restored from the snapshot, its latest puts, and its lease TTLs."""
         with BboltReader(str(snapshot)) as reader:
             rows = list(islice(reader.rows(Bucket.KEY, backwards=True), RECENT_CHANGES))
             # A compaction can remove the last revision, if that revision has only deletions.
             ends = [key for key, _ in rows] + [value for name, value in reader.rows(Bucket.META) if name == SCHEDULED]
             puts = [kvpb.KeyValue.FromString(body) for key, body in rows if not from_key(key) & TOMBSTONE]
-            leases = [int.from_bytes(key, "big", signed=True) for key, _ in reader.rows(Bucket.LEASE)]
+            leases = {each.id: each.ttl for each in (from_record(row, 0) for _, row in reader.rows(Bucket.LEASE))}
             revision = max([1, *(int.from_bytes(each[:8], "big") for each in ends)])
         return revision, latest_changes(snapshot) or {kv.key: kv.mod_revision for kv in reversed(puts)}, leases
 

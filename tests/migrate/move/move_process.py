@@ -46,10 +46,10 @@ class Move(Program):
         assert result["exit_status"] == 1, result
         return result["stderr"]
 
-    def restore_target(self):
+    def restore_target(self, *flags):
         """Run the printed restore command, and start the target."""
         words = shlex.split(re.findall(r"etcdutl (snapshot restore .*)", self.log_text(0))[-1])
-        restore = [require_tool("etcdutl"), *words, f"--data-dir={self.target.data_dir}"]
+        restore = [require_tool("etcdutl"), *words, *flags, f"--data-dir={self.target.data_dir}"]
         subprocess.run(restore, check=True, capture_output=True)
         self.target.start()
         assert until(lambda: "revision" in self.status()), self.log_text(0)

@@ -9,6 +9,7 @@ import urllib.request
 
 import grpc
 import pytest
+from pyetcd.migrate.move.security import track_changes
 
 from tests.backup.programs import from_conda
 from tests.migrate.migration_process import upstream_server
@@ -69,6 +70,25 @@ def test_seeded_move_does_not_write_to_a_target_that_was_not_restored(source, ta
         assert until(lambda: "was not restored from the seed" in move.status().get("last_error", ""))
         assert move.send("stop")["state"] == "copying"
     assert Client(target.endpoint).revision() == 1
+
+
+def test_target_url_of_another_cluster_fails_the_verification(source, stopped_target, tmp_path):
+    Client(source.endpoint).put(b"k", b"")
+    with upstream_server(tmp_path / "other") as other:
+        flags = f"--seed={tmp_path / 'seed.db'}", f"--to={stopped_target.endpoint},{other.endpoint}"
+        with Move(source, stopped_target, tmp_path / "move", *flags) as move:
+            peer = "http://127.0.0.1:1"
+            move.restore_target("--name=m", f"--initial-cluster=m={peer}", f"--initial-advertise-peer-urls={peer}")
+            assert f"{other.endpoint} does not belong" in move.refusal("verify")
+
+
+def test_creating_a_user_does_not_count_as_repeating_a_password_change():
+    one_sided = {}
+    track_changes(one_sided, "source", {"app": "a"}, {"app": "b"})
+    track_changes(one_sided, "target", {}, {"app": "c"})
+    assert one_sided == {"app": "source"}
+    track_changes(one_sided, "target", {"app": "c"}, {"app": "d"})
+    assert one_sided == {}
 
 
 def test_changed_users_and_passwords_block_the_cutover_until_they_are_fixed_or_accepted(
