@@ -199,7 +199,7 @@ class Destination:
         """Compare the keys that may differ from the origin, and write the differences."""
         suspects = self.ownership.suspects
         if suspects and not self.needs_reconcile:
-            keys = sorted(suspects)
+            keys = suspects.copy()
             suspects.clear()
             self.needs_reconcile = True  # This stays set if the shorter repair fails or is not enough.
             with suppress(SourceCompacted):
@@ -207,16 +207,16 @@ class Destination:
         if self.needs_reconcile:
             self._repair_all()
 
-    def _repair_keys(self, keys: list[bytes]) -> None:
+    def _repair_keys(self, keys: dict[bytes, bool]) -> None:
         if len(keys) > MAX_SUSPECTS:
             return
         is_enough = True
 
         def pairs() -> Iterable[Pair]:
             nonlocal is_enough
-            for key in keys:
+            for key, has_moved in keys.items():
                 wanted = read_key(self.origin.range, key, self.position)
-                if wanted is not None and wanted.lease:  # Its place among other keys can matter.
+                if has_moved and wanted is not None and wanted.lease:  # Its place among other keys can matter.
                     is_enough = False
                     return
                 yield key, wanted, read_key(self.cluster.range, key)
@@ -258,7 +258,7 @@ class Destination:
 
         reconciliation.run(scan.pairs(on_newer_revision))
         self.position, self.candidates, self.needs_reconcile = scan.revision, reconciliation.candidates, False
-        self.ownership.foreign_keys -= earlier - self.ownership.suspects
+        self.ownership.foreign_keys -= earlier - self.ownership.suspects.keys()
         self.ownership.foreign_keys |= reconciliation.kept
 
     # -- revisions ---------------------------------------------------------------------------------------------------
@@ -272,7 +272,7 @@ class Destination:
             try:
                 raise_revision(self._writer, self.padding_key, revision, self.on_progress)
             except Exception:
-                self.ownership.suspects.add(self.padding_key)
+                self.ownership.suspects[self.padding_key] = True
                 raise
         else:
             self.keeps_floor = False

@@ -72,14 +72,14 @@ class Ownership:
         revision: The latest known revision of the destination.
         checked: The revision up to which every change of the destination is explained.
         foreign_keys: The keys whose last change may be foreign.
-        suspects: The keys that must be compared with the origin.
+        suspects: The keys that must be compared with the origin, and whether each was deleted or created.
         foreign_writes: The number of foreign transactions.
     """
 
     def __init__(self, cluster: ClusterClient, prefix: bytes, sent: SentWrites, replaced: ReplacedKeys | None) -> None:
         self.revision = self.checked = self.foreign_writes = 0
         self.foreign_keys: set[bytes] = set()
-        self.suspects: set[bytes] = set()
+        self.suspects: dict[bytes, bool] = {}
         self.sent = sent
         self._cluster = cluster
         self._prefix = prefix
@@ -137,7 +137,7 @@ class Ownership:
         if self._replaced is not None:
             self._replaced.save([kv for kv in foreign if kv.create_revision])
         self.foreign_writes += bool(foreign)
-        self.suspects.update(kv.key for kv in kvs)
+        self.suspects.update({kv.key: kv.version <= 1 or self.suspects.get(kv.key, False) for kv in kvs})
         for kv in foreign:  # Deletions cannot fill the set, because one expired lease can cause many of them.
             if len(self.foreign_keys) <= (MAX_FOREIGN_KEYS if kv.create_revision else MAX_FOREIGN_KEYS // 2):
                 self.foreign_keys.add(kv.key)

@@ -200,6 +200,16 @@ def test_leases_are_saved_shortest_first_so_that_a_new_engine_renews_them_in_tha
     assert pair.destination.leases.shortest_first() == [2, 3, 1]
 
 
+def test_foreign_value_of_a_leased_key_is_undone_without_comparing_all_keys(pair):
+    campaign(pair.here, 2, 1)
+    pair.begin(exact=False, overwrites=True, undoes_at_once=True)
+    compared = pair.destination.progress.cumulative
+    pair.there.put(b"jobs/2", b"foreign", 2)
+    pair.catch_up()
+    pair.assert_equal_above_the_floor()
+    assert pair.destination.progress.cumulative == compared
+
+
 def test_gap_that_is_too_large_to_close_is_reported_as_a_risk(pair, monkeypatch):
     monkeypatch.setattr(destination_module, "MAX_PADDING", 5)
     for _ in range(20):
