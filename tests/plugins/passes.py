@@ -39,6 +39,7 @@ class ServerUsage:
         self._fixtures = set()
         """The active fixtures that used the server during their setup, which may have been for an earlier test."""
         program, start_process = servers.command_under_test()[0], subprocess.Popen.__init__
+        get_fixture = pytest.FixtureRequest.getfixturevalue
 
         @wraps(start_process)
         def start_and_observe(process, args, *arguments, **options):
@@ -49,6 +50,15 @@ class ServerUsage:
                 self._note_use()
             start_process(process, args, *arguments, **options)
 
+        @wraps(get_fixture)
+        def get_and_observe(request, argname):
+            # pytest resolves arguments with this method too, and calls no hook for a cached fixture.
+            value = get_fixture(request, argname)
+            if any(each.argname == argname for each in self._fixtures):
+                self._note_use()
+            return value
+
+        pytest.FixtureRequest.getfixturevalue = get_and_observe
         subprocess.Popen.__init__ = start_and_observe
         servers.command_observers.append(self._note_use)
 
@@ -74,7 +84,7 @@ class ServerUsage:
     @pytest.fixture(autouse=True)
     def _report_server_usage(self, request):
         yield
-        if not self._is_used and not any(each.argname in request.fixturenames for each in self._fixtures):
+        if not self._is_used:
             request.node.user_properties.append(INDEPENDENT)
 
 

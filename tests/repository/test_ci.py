@@ -24,6 +24,10 @@ def server(request):
 def shared():
     return command_under_test()
 
+@pytest.fixture(scope="module")
+def proxy(request):
+    return request.getfixturevalue("shared")
+
 def test_asks(): command_under_test()
 def test_starts(): subprocess.run(["true", *IMPORTED])
 def test_starts_helper(): subprocess.run(["true", "-m", "tests.clusters.faults"])
@@ -31,6 +35,8 @@ def test_first(server): pass
 def test_second(server): pass
 def test_shared(shared): pass
 def test_shared_by_name(request): request.getfixturevalue("shared")
+def test_new_proxy(proxy): pass
+def test_cached_proxy(proxy): pass
 def test_independent(): subprocess.run(["true"])
 def test_skipped(): pytest.skip()
 def test_long(): pass
@@ -63,7 +69,7 @@ def test_second_pass_omits_only_the_tests_that_passed_without_the_server_under_t
     second = run_pytest(tmp_path, "passes", "--finished-tests=finished", "--collect-only", "-q")
     assert set(re.findall(r"::test_(\S+)", second.stdout)) == {
         *("asks", "starts", "starts_helper", "first[pyetcd]", "second[pyetcd]"),
-        *("shared", "shared_by_name", "skipped", "long"),
+        *("shared", "shared_by_name", "new_proxy", "cached_proxy", "skipped", "long"),
     }
 
 
