@@ -41,6 +41,8 @@
 #+  make kubernetes          Run kube-apiserver and its storage tests against etcd and pyetcd.
 #+                             Example: KUBERNETES="--only script"
 #+  make operators           Run the example tests for Kubernetes operators. Builds Kubernetes first.
+#+  make exploration         Explore faults in a kopf and a Go operator, and test Helm. Requires Go and micromamba.
+#+                             Example: PYTEST="-k benchmark"
 #+  make oldest              Run a representative set of tests with the oldest supported version of each dependency.
 #+  make newest              Run the client and fixture tests on Python 3.14 and 3.15. Requires micromamba.
 #+  make mixed               Test clusters that mix pyetcd with etcd 3.5, 3.6 and 3.7.
@@ -247,6 +249,13 @@ migrate-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built
 	$(BIN)/python -m tests.migrate.replace.bench $(MIGRATE)
 	$(BIN)/python -m tests.migrate.bench_load
 	$(BIN)/python -m tests.migrate.move.bench
+
+.PHONY: exploration
+exploration: $(VENV)/.installed-test backup-peers build/helm/bin/helm
+	PATH="$(CURDIR)/build/helm/bin:$$PATH" $(RUN_TESTS) $(CACHE) -s tests/testing/control_plane/scheduled.py $(PYTEST)
+
+build/helm/bin/helm:
+	micromamba create --yes --quiet --prefix "$(CURDIR)/build/helm" --override-channels --channel conda-forge kubernetes-helm
 
 .PHONY: operators
 operators: $(VENV)/.installed-test

@@ -82,6 +82,7 @@ nav:
           - guides/testing/github-actions.md
           - guides/testing/kubernetes-operators.md
           - guides/testing/kubernetes-setup.md
+          - guides/testing/fault-exploration.md
       - Test a server:
           - guides/conformance/conformance-testing.md
           - guides/conformance/fault-injection.md

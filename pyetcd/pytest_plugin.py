@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
@@ -38,6 +38,7 @@ OPTIONS = {
 """The metavariable and the help text of each option."""
 OPTIONS_PLUGIN = "pyetcd-options"
 SCOPES_PLUGIN = "pyetcd-scopes"
+EXPLORATION_PLUGIN = "pyetcd-exploration"
 PROCESSES = pytest.StashKey[dict[str, "EtcdProcess"]]()
 CONTROL_PLANES = pytest.StashKey[dict[str, "ControlPlane | str"]]()
 
@@ -127,6 +128,51 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     pluginmanager.register(options, OPTIONS_PLUGIN)
     if any(name.endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
         options.add_short_names()  # a conftest.py lists this plugin in pytest_plugins, so the hook is already running
+    add = parser.getgroup("pyetcd").addoption
+    add(
+        "--explore-faults",
+        dest="pyetcd_explore_faults",
+        action="store_true",
+        help="Rerun each passing control_plane test once for each fault at each write and watch event of its operator.",
+    )
+    add(
+        "--explore-variant",
+        dest="pyetcd_explore_variant",
+        action="append",
+        default=[],
+        metavar="PATTERN",
+        help="Explore only this variant, or those that match a pattern such as 'lost:*'. Can be repeated.",
+    )
+    add(
+        "--explore-limit",
+        dest="pyetcd_explore_limit",
+        type=int,
+        metavar="N",
+        help="Explore at most N variants of each test, and report the others as not run (default: no limit).",
+    )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    marker = "explore_faults(ignore=[], accept=[], timeout=10, settle=0.5): configure --explore-faults for this test."
+    config.addinivalue_line("markers", marker)
+    is_on, variants, limit = (
+        config.getoption(f"pyetcd_explore_{name}", None) for name in ("faults", "variant", "limit")
+    )
+    if limit is not None and limit < 0:
+        raise pytest.UsageError(f"--explore-limit must be 0 or more, got {limit}")
+    if not (is_on or variants):
+        return
+    try:
+        from pyetcd.testing.kubernetes.exploration.plugin import FaultExploration
+    except ImportError as error:
+        message = f"cannot use --explore-faults with pytest {pytest.__version__}: {error}. Try an earlier pytest"
+        raise pytest.UsageError(message) from None
+    options = [f"--pyetcd-release={release}"] if (release := _option(config, "release")) else []
+    config.pluginmanager.register(FaultExploration(config, options), EXPLORATION_PLUGIN)
+
+
+def _exploration(request: pytest.FixtureRequest) -> Any:
+    return request.config.pluginmanager.get_plugin(EXPLORATION_PLUGIN)
 
 
 def _option(config: pytest.Config, name: str) -> str | None:
@@ -312,7 +358,8 @@ def control_plane(
         message = f"a client changed {', '.join(late[:10])} between two tests. "
         message += "Stop that client before its test ends, or call checkpoint() to keep the changes of a wider fixture"
         warnings.warn(message, ControlPlaneWarning, stacklevel=1)
-    with plane._as_default():
+    exploration = _exploration(request)
+    with plane._as_default(), exploration.observing(plane) if exploration else nullcontext():
         yield plane
     plane.reset()
 
@@ -370,12 +417,16 @@ def _wide_control_plane(options: dict[str, Any], release: str, request: pytest.F
 def _shared_control_plane(options: dict[str, Any], release: str, request: pytest.FixtureRequest) -> ControlPlane:
     """Return the session's control plane with these options. A failed start fails each test, and is not repeated."""
     from pyetcd.testing import ControlPlane, Etcd, NotReady
+    from pyetcd.testing.kubernetes.default_cluster import check_kopf_login
 
     planes, key = request.session.stash.setdefault(CONTROL_PLANES, {}), repr((release, sorted(options.items())))
     if key not in planes:
         try:
+            check_kopf_login()
             planes[key] = started = ControlPlane(**{"etcd": Etcd(release=release), **options}).start()
             request.session.addfinalizer(started.close)
+            if exploration := _exploration(request):
+                exploration.prepare(started)
         except (NotReady, OSError, ValueError) as error:
             planes[key] = str(error)
     if isinstance(plane := planes[key], str):

@@ -29,6 +29,8 @@ jobs:
             options: BACKUP=--first ${{ github.run_number }}00
           - target: duel
             options: DUEL_SEED=${{ github.run_number }}00
+          - target: exploration
+            options: PYTEST=--durations=10
           - target: upstream
             options: UPSTREAM=--jobs 4
     runs-on: ubuntu-24.04

@@ -6,8 +6,8 @@ import os
 import shutil
 import time
 import warnings
-from collections.abc import Iterable, Sequence
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from os import PathLike
 from pathlib import Path
@@ -32,9 +32,10 @@ from pyetcd.testing.kubernetes.checkpoint import (
     read_objects,
     restore,
 )
-from pyetcd.testing.kubernetes.default_cluster import Cluster, default_cluster
+from pyetcd.testing.kubernetes.default_cluster import Cluster, default_cluster, environment_for
 from pyetcd.testing.kubernetes.late_writes import RemovedObjects
 from pyetcd.testing.kubernetes.manifests import Manifest, apply_manifests, read_manifests
+from pyetcd.testing.kubernetes.operator_process import OperatorProcess
 from pyetcd.testing.kubernetes.proxy.proxies import Proxies
 from pyetcd.testing.kubernetes.resource_faults import ResourceFaults
 from pyetcd.testing.kubernetes.webhooks import WebhookMode, Webhooks
@@ -85,7 +86,7 @@ class ControlPlane:
         webhook_port: The port for redirected webhooks. The default is a free port.
 
     Attributes:
-        kubeconfig: A kubeconfig file for the administrator.
+        kubeconfig: A kubeconfig file for the administrator. Its requests get no faults from ``--explore-faults``.
         url: The HTTPS URL of the API server.
         token: The administrator's bearer token.
         certificate: The certificate file with which clients verify the API server.
@@ -131,6 +132,9 @@ class ControlPlane:
         entrance = self._proxies.test if _DIRECT_FLAGS.isdisjoint(given) else server
         self.kubeconfig, self.certificate = entrance.kubeconfig, server.certificate
         self.url, self.token = entrance.url, server.token
+        self._operator_entrance = entrance
+        self._operators: list[tuple[Callable[[], object], Callable[[], object]]] = []
+        self._before_operator_stops: Callable[[bool], None] = lambda has_passed: None
         self._manager = KubeControllerManager(server, [manager], controller_manager_flags) if manager else None
         if self._manager is not None:
             self._manager.kubeconfig = self._proxies.manager.kubeconfig
@@ -188,6 +192,44 @@ class ControlPlane:
     def async_client(self, prefix: str = "", timeout: float = 5.0) -> AsyncClient:
         """Create an asyncio etcd client for the control plane's store. See ``Etcd.async_client``."""
         return self.etcd.async_client(prefix, timeout)
+
+    @property
+    def operator_kubeconfig(self) -> Path:
+        """The kubeconfig file for the code under test. During a test, ``KUBECONFIG`` has the same path."""
+        return self._operator_entrance.kubeconfig
+
+    def run_operator(
+        self, command: str | Sequence[str | PathLike[str]], env: Mapping[str, str] | None = None
+    ) -> AbstractContextManager[None]:
+        """Run an operator as a subprocess during a ``with`` block. Fault exploration can crash and restart it.
+
+        Args:
+            command: The command, as a string or a list of arguments.
+            env: Additional environment variables.
+        """
+        process = OperatorProcess(command, {**environment_for(self.operator_kubeconfig), **(env or {})})
+        return self.manage_operator(start=process.start, stop=process.kill)
+
+    @contextmanager
+    def manage_operator(self, *, start: Callable[[], object], stop: Callable[[], object]) -> Iterator[None]:
+        """Like ``run_operator``, with your own functions. For a crash, both are called from another thread.
+
+        Args:
+            start: Starts a new instance of the operator.
+            stop: Stops that instance, and returns when it has stopped.
+        """
+        start()
+        self._operators.append((stop, start))
+        has_passed = False
+        try:
+            yield
+            has_passed = True
+        finally:
+            try:
+                self._before_operator_stops(has_passed)
+            finally:
+                self._operators.remove((stop, start))
+                stop()
 
     def load(self, *paths: str | PathLike[str]) -> None:
         """Apply manifests, and wait until their custom resources are served. Call ``checkpoint`` to keep the objects.
@@ -262,7 +304,9 @@ class ControlPlane:
         return _names(undone)
 
     def _as_default(self) -> AbstractContextManager[None]:
-        return default_cluster(Cluster(self.kubeconfig, self.url, self.token, self.certificate))
+        return default_cluster(
+            Cluster(self.operator_kubeconfig, self._operator_entrance.url, self.token, self.certificate)
+        )
 
     def _apply(self, manifests: list[Manifest]) -> bool:
         with_service = [each for each in manifests if self.webhooks._adapt(f"{each[1]['kind'].lower()}s", each[1])]

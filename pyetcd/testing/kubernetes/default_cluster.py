@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import lru_cache, wraps
+from importlib.util import find_spec
 from operator import attrgetter
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -19,6 +20,7 @@ from urllib.parse import urlsplit
 from pyetcd.go_compat.yaml import parse_yaml
 
 _HOME_CONFIG = "~/.kube/config"
+_POD_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 _NO_CONFIG = f"{os.devnull}/this-fixture-must-request-control_plane"
 _OVERRIDES = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT", "KUBERNETES_MASTER", "HELM_KUBE", "HELM_NAMESPACE")
 """Prefixes of the environment variables that take precedence over KUBECONFIG."""
@@ -72,6 +74,22 @@ def default_cluster(cluster: Cluster | None) -> Iterator[None]:
         undo.callback(os.environ.pop, "KUBECONFIG", None)
         os.environ["KUBECONFIG"] = kubeconfig
         yield
+
+
+def check_kopf_login() -> None:
+    """Raise ValueError if kopf would use this Pod's service account, which no environment variable can prevent."""
+    libraries = ("kubernetes", "kubernetes_asyncio", "pykube")
+    if os.path.exists(_POD_TOKEN) and find_spec("kopf") and not any(map(find_spec, libraries)):
+        raise ValueError(
+            f"kopf would connect to this Pod's cluster with {_POD_TOKEN}, because no Kubernetes client library is "
+            "installed. Run 'pip install kubernetes', or set automountServiceAccountToken to false"
+        )
+
+
+def environment_for(kubeconfig: Path) -> dict[str, str]:
+    """Return this process's environment, with ``kubeconfig`` as the only way to a cluster."""
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(_OVERRIDES)}
+    return kept | {"KUBECONFIG": str(kubeconfig)}
 
 
 def _loaded(module: str, path: str, default: Any = None) -> Any:

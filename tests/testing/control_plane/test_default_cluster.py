@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from pyetcd.testing.kubernetes import default_cluster
 from tests.testing.control_plane.planes import assets, create, manifest
 from tests.testing.control_plane.suite_runner import SUITES, run_pytest, users_environment
 
@@ -16,6 +17,14 @@ def test_clients_and_wide_fixtures_leave_the_users_cluster_unchanged(plane, api,
         output = run_pytest(tmp_path, **users_environment(plane, tmp_path), **assets())
         assert "9 passed" in output and "ERROR" not in output, output
         assert plane.reset() == []
+
+
+def test_kopf_without_a_client_library_is_refused_in_a_pod(monkeypatch):
+    monkeypatch.setattr(default_cluster, "_POD_TOKEN", __file__)
+    default_cluster.check_kopf_login()
+    monkeypatch.setattr(default_cluster, "find_spec", "kopf".__eq__)
+    with pytest.raises(ValueError, match="pip install kubernetes"):
+        default_cluster.check_kopf_login()
 
 
 def test_changed_pytest_internals_do_not_break_a_run_without_the_fixtures(tmp_path):

@@ -39,6 +39,9 @@ class Listener(Factory):
     def track(self, transport: Any) -> None:
         self._transports = [*(each for each in self._transports if each.connected), transport]
 
+    def has_connections(self) -> bool:
+        return any(each.connected for each in self._transports)
+
     def disconnect_all(self) -> None:
         transports, self._transports = self._transports, []
         for each in transports:

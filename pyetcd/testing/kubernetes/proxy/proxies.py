@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 
 from pyetcd.launch.kube_apiserver import KubeAPIServer
@@ -22,8 +22,10 @@ class Proxies:
         self._webhooks = webhooks
         self.test = APIProxy(server, "test", self._on_client_request)
         self.manager = APIProxy(server, "manager", self._on_manager_request)
+        self.operator = APIProxy(server, "operator", self._on_operator_request)
+        self.intercept_operator: Callable[[Request], Exchange] = lambda request: Exchange()
         self.egress = EgressFilter(server.folder)
-        self._listeners = (self.test, self.manager, self.egress)
+        self._listeners = (self.test, self.manager, self.operator, self.egress)
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -51,6 +53,10 @@ class Proxies:
             if not request.can_conflict():
                 request.replace_header(*CANNOT_CONFLICT)
         return Exchange()
+
+    def _on_operator_request(self, request: Request) -> Exchange:
+        self._on_client_request(request)
+        return self.intercept_operator(request)
 
     def _on_manager_request(self, request: Request) -> Exchange:
         request.replace_header(*FROM_MANAGER)

@@ -1,0 +1,56 @@
+"""The text that describes an alarm, and the summary of a test."""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from pyetcd.testing.kubernetes.exploration.explorer import NOT_RUN, PASSED, VERDICTS, Alarm, Explorer
+from pyetcd.testing.kubernetes.exploration.points import FAULTS
+from pyetcd.testing.kubernetes.exploration.run import Run
+from pyetcd.testing.kubernetes.exploration.watch_stream import INJECTED
+
+_BEFORE, _AFTER, _SHOWN = 5, 10, 20
+
+
+def describe_alarm(alarm: Alarm, command: Sequence[str]) -> str:
+    run = alarm.run
+    lines = [f"{run.variant} ({'recurred' if alarm.has_recurred else 'flaky: did not recur'} when repeated)"]
+    lines.append(FAULTS[run.traffic.fault] if run.is_reached else "This run failed before the fault was injected.")
+    at, log = run.traffic.fault_line, run.traffic.log
+    middle = len(log) if at is None else at
+    shown = range(max(0, middle - _BEFORE), min(len(log), middle + _AFTER + 1))
+    lines += ["Requests:", *(f"{'>' if index == at else ' '} {log[index]}" for index in shown)]
+    if run.differences:
+        lines += ["Differences from the final objects of the clean runs:", *_listed(run.differences)]
+    if run.failure:
+        lines += ["The test failed:", *(f"  {line}" for line in run.failure.splitlines())]
+    lines += [*_hints(run), f"Rerun: {shlex.join([*command, '--explore-variant', run.variant])}"]
+    return "\n  ".join(lines)
+
+
+def _hints(run: Run) -> Iterator[str]:
+    if INJECTED in run.failure:
+        yield "The fault's error reached the test. Send the test's own requests through control_plane.kubeconfig."
+    elif not run.was_connected:
+        yield "The operator was no longer connected. If the test stops it, move it to a fixture so that it can retry."
+    yield "If the wait timed out, a long retry backoff is a possible cause. Shorten the operator's backoff in tests."
+
+
+def summarize(explorer: Explorer) -> str:
+    counts = Counter(explorer.verdicts.values())
+    totals = ", ".join(f"{counts[each]} {each}" for each in VERDICTS if counts[each])
+    lines = [f"unexplored: {explorer.unexplored}"] if explorer.unexplored else []
+    if totals or not lines:
+        lines.append(f"{'  ' if lines else ''}variants: {totals or 'none match --explore-variant'}")
+    lines += [f"  {verdict}: {name}" for name, verdict in explorer.verdicts.items() if verdict not in (PASSED, NOT_RUN)]
+    if explorer.expected:
+        unstable = sorted(explorer.expected.unstable)
+        lines += _listed([f"differs between the clean runs: {name} {path}".rstrip() for name, path in unstable])
+    return "\n".join(lines)
+
+
+def _listed(lines: list[str]) -> list[str]:
+    more = [f"and {len(lines) - _SHOWN} more"] if len(lines) > _SHOWN else []
+    return [f"  {line}" for line in lines[:_SHOWN] + more]

@@ -1,0 +1,127 @@
+"""One execution of a test, with at most one fault."""
+
+from __future__ import annotations
+
+import time
+from concurrent.futures import Future
+from threading import Thread
+
+from pyetcd.launch.polling import poll
+from pyetcd.testing.kubernetes.exploration.final_state import Change, ExpectedState
+from pyetcd.testing.kubernetes.exploration.objects import StoredObjects
+from pyetcd.testing.kubernetes.exploration.points import Vocabulary, object_name
+from pyetcd.testing.kubernetes.exploration.traffic import Traffic
+from pyetcd.testing.kubernetes.proxy.request import Request
+
+RESTART_SECONDS = 120.0
+_REACTION_SECONDS = 1.5  # A retry that comes after the objects look right can still damage them.
+_BUSY_FACTOR = 3  # An operator that keeps writing gets this multiple of the timeout.
+
+
+class Run:
+    """A clean run if ``variant`` is empty.
+
+    Attributes:
+        failure: The text of the error if the test or a fixture did not pass.
+        output: The captured output.
+        changes: The final objects.
+        differences: How the final objects differ from the expected state.
+        was_connected: Whether the operator still had a connection at the end.
+    """
+
+    def __init__(
+        self, variant: str, vocabulary: Vocabulary, expected: ExpectedState | None, settle: float, timeout: float
+    ) -> None:
+        self.variant, self._expected, self._settle, self._timeout = variant, expected, settle, timeout
+        self.traffic = Traffic(variant, vocabulary, self)
+        self.objects: StoredObjects | None = None
+        self.failure = self.output = ""
+        self.is_skipped, self.was_connected = False, True
+        self.changes: list[Change] = []
+        self.differences: list[str] = []
+        self._restart: Future[None] | None = None
+
+    @property
+    def is_reached(self) -> bool:
+        return self.traffic.fault_line is not None
+
+    @property
+    def has_alarm(self) -> bool:
+        return bool(self.failure or self.differences)
+
+    def names(self) -> list[str]:
+        return [each.name for each in self.traffic.steps] + [object_name(each.metadata) for each in self.changes]
+
+    def rewrite(self, request: Request) -> bool:
+        return self.objects is not None and self.objects.rewrite(request)
+
+    def can_crash(self) -> bool:
+        return self.objects is not None and bool(self.objects.plane._operators)
+
+    def crash(self) -> None:
+        """Disconnect the operators until they have stopped, so that even a graceful shutdown cannot write."""
+        assert self.objects is not None
+        proxy, operators = self.objects.plane._proxies.operator, list(self.objects.plane._operators)
+        proxy.is_accepting = False
+        proxy.disconnect_all()
+        done = self._restart = Future()
+
+        def restart() -> None:
+            try:
+                try:
+                    for stop, _ in operators:
+                        stop()
+                finally:
+                    proxy.is_accepting = True
+                for _, start in operators:
+                    start()
+            except BaseException as error:  # pytest.fail() does not raise an Exception.
+                done.set_exception(error)
+            else:
+                done.set_result(None)
+
+        Thread(target=restart, name="operator restart", daemon=True).start()
+
+    def finish(self, has_passed: bool) -> None:
+        """Wait for the final objects while the operator still runs. After a failure, only read them."""
+        if self.objects is None:
+            return
+        try:
+            if has_passed:
+                self._converge(self.objects)
+            elif self._expected:
+                self.differences = self._expected.differences(self.objects.changes())
+        finally:
+            self.was_connected = self.objects.plane._proxies.operator.has_connections()
+            self._wait_for_restart()
+
+    def join_restart(self) -> None:
+        """Wait without raising, so that fixtures are not torn down while the operator is being started."""
+        if self._restart is not None:
+            poll(self._restart.done, RESTART_SECONDS, 0.02)
+
+    def _wait_for_restart(self) -> bool:
+        restart, self._restart = self._restart, None
+        if restart is not None:
+            if not poll(restart.done, RESTART_SECONDS, 0.02):
+                raise TimeoutError(f"the operator did not restart in {RESTART_SECONDS:g} s. Check stop() and start()")
+            restart.result()
+        return restart is not None
+
+    def _converge(self, objects: StoredObjects) -> None:
+        traffic, is_first = self.traffic, True
+        started = changed_at = time.monotonic()
+        while True:
+            if self._wait_for_restart():
+                poll(lambda: len(traffic.log) > (traffic.fault_line or 0) + 1, 6 * self._timeout, 0.02)
+                started = changed_at = time.monotonic()
+            now = time.monotonic()
+            if (changes := objects.changes()) != self.changes or is_first:
+                self.changes, changed_at, is_first = changes, now, False
+                self.differences = self._expected.differences(changes) if self._expected else []
+            needed = self._settle if traffic.has_reacted else self._settle + _REACTION_SECONDS
+            patience = max(needed, self._timeout)
+            is_quiet = now - max(changed_at, traffic.active_at) >= (patience if self.differences else needed)
+            if is_quiet or now - started > patience * (_BUSY_FACTOR if self.differences else 1):
+                return
+            time.sleep(0.05)

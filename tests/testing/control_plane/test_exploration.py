@@ -1,0 +1,100 @@
+"""``pytest --explore-faults``. The tests with complete operators are in scheduled.py."""
+
+import re
+import shlex
+import shutil
+from xml.etree import ElementTree
+
+import pytest
+
+from pyetcd.testing.kubernetes.exploration.explorer import Explorer, Settings
+from pyetcd.testing.kubernetes.exploration.final_state import Change, ExpectedState
+from pyetcd.testing.kubernetes.exploration.points import Step, Vocabulary
+from pyetcd.testing.kubernetes.exploration.watch_stream import WatchStream
+from tests.testing.control_plane.planes import assets
+from tests.testing.control_plane.suite_runner import SUITES, guide_files, run_pytest
+
+EXPECTED = {
+    "correct": (False, "variants: 2 passed", "clean runs: configmaps/default/a-* metadata.labels.random"),
+    "lost": (True, "1 passed, 1 failed", "expected 1 of these objects, found 2", "500, but applied", "backoff"),
+    "accepted": (False, "1 passed, 1 accepted"),
+    "conflict": (True, "failed: fail:", "failed: conflict:", "default: 409", 'metadata.labels.a: expected "b"'),
+    "expire": (True, "expire:deleted:configmaps/default/a-*#1 (recurred", "410"),
+    "crash": (True, "5 passed, 1 failed", "failed: crash:create:configmaps/default/a#1"),
+    "flaky": (True, "did not recur"),
+    "no_credentials": (False, "variants: 2 passed"),
+    "unexplored": (False, "unexplored: no request arrived"),
+    "broken": (True, "broken without a fault", "unexplored: the test did not pass"),
+    "bad_marker": (True, "invalid explore_faults marker"),
+}
+
+
+@pytest.mark.all
+def test_junit_report_of_an_xdist_run_has_the_verdicts_and_a_working_rerun_command(tmp_path):
+    shutil.copy(SUITES / "explored.py", tmp_path / "test_a.py")
+    output = run_pytest(tmp_path, "--explore-faults", "-n1", "--junitxml=a.xml", "--timeout=200", **assets())
+    cases = {each.get("name"): each for each in ElementTree.parse(tmp_path / "a.xml").iter("testcase")}
+    assert len(cases) == len(EXPECTED) and "test_correct: variants: 2 passed" in output, output
+    for name, (has_failed, *parts) in EXPECTED.items():
+        text = ElementTree.tostring(cases[f"test_{name}"], "unicode")
+        assert ("<failure" in text or "<error" in text) == has_failed and all(each in text for each in parts), text
+    rerun = shlex.split(re.search("Rerun: pytest (.*test_lost.*)", output)[1])
+    assert "variants: 1 failed\n" in run_pytest(tmp_path, *rerun, **assets())
+
+
+@pytest.mark.all
+def test_exploration_finds_the_bug_of_the_guide_operator(tmp_path):
+    for name, text in guide_files("kubernetes-operators.md")[:-1]:
+        (tmp_path / name).write_text(text)
+    test = "test_greetings.py::test_greeting_gets_one_config_map"
+    output = run_pytest(tmp_path, test, "--explore-variant=crash:create:*", **assets())
+    assert "failed: crash:create:configmaps/default/hello*#1" in output and "assert 2 == 1" in output, output
+
+
+def secret(name="a", **fields):
+    return Change("secrets", {}, {"metadata": {"name": name}, **fields})
+
+
+def differences(clean, found, ignore=()):
+    vocabulary = Vocabulary([each.metadata["name"] for each in run] for run in clean)
+    return ExpectedState(clean, vocabulary, ignore).differences(found)
+
+
+def test_field_with_a_random_value_must_still_exist():
+    clean = [[secret(key=1)], [secret(key=2)]]
+    assert differences(clean, [secret(key=3)]) == []
+    assert differences(clean, [secret()]) == ["secrets/a: key: expected 1, found nothing"]
+
+
+def test_reference_to_a_generated_name_must_match_an_object():
+    def run(child, reference):
+        return [secret(child=f"a-{reference}"), secret(f"a-{child}")]
+
+    assert differences([run(*"xx"), run(*"yy")], run(*"zz")) == []
+    assert differences([run(*"xx"), run(*"yy")], run(*"zw")) == ['secrets/a: child: expected "a-*", found "a-w"']
+
+
+@pytest.mark.parametrize("pattern", ["status", "status.retries", "*.retries", "secrets/*", "secrets/*:status"])
+def test_marker_pattern_ignores_a_field(pattern):
+    assert differences([[secret()]] * 2, [secret(status={"retries": [1]})], [pattern]) == []
+
+
+def test_times_and_the_order_of_conditions_are_ignored():
+    def run(order, second):
+        return [secret(status={"conditions": [{"type": each, "at": f"2026-01-01T00:00:0{second}Z"} for each in order]})]
+
+    assert differences([run("ab", 1)] * 2, run("ba", 2)) == []
+
+
+def test_variants_that_were_not_reached_or_not_run_do_not_pass():
+    step = Step("create", "secrets", "a", "", ("lost", "fail"))
+    explorer = Explorer(Settings(), lambda run: run.traffic.count(step), print)
+    explorer.explore([], limit=1)
+    assert explorer.verdicts == {"lost:create:secrets/a#1": "not reached", "fail:create:secrets/a#1": "not run"}
+
+
+@pytest.mark.parametrize("is_protobuf", [False, True])
+def test_watch_events_are_split_at_any_byte(is_protobuf):
+    stream = WatchStream(is_protobuf)
+    events = [event for byte in stream.expiry() * 2 for event in stream.feed(bytes([byte]))]
+    assert [(each.type, each.frame) for each in events] == [("ERROR", stream.expiry())] * 2
