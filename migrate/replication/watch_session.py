@@ -72,12 +72,18 @@ class ReplicationSession:
         except grpc.RpcError as error:
             raise ClusterUnavailable(f"{self.endpoint}: {error_message(error)}") from None
         self._last_response_at = time.monotonic()  # verifying the source's identity may have taken a long time
+        first = self.transactions.last_revision
         reader = threading.Thread(target=self._read, name="watch", daemon=True)
         reader.start()
         try:
             while not self._stopped.is_set():
                 if self._apply_batch():
                     on_watch_healthy()
+        except ClusterUnavailable:
+            # If none of the waiting events have arrived, their response may be too large for the current mode.
+            is_stuck = self._is_created and first == self.transactions.last_revision < self.lag.source_revision
+            self.source.needs_fragments = is_stuck and not self.source.needs_fragments
+            raise
         finally:
             self._outbox.put(None)
             self._call.cancel()
@@ -92,7 +98,8 @@ class ReplicationSession:
     # -- requests to the source -------------------------------------------------------------------------------------
 
     def _requests(self) -> Iterator[bytes]:
-        yield self.transactions.create_request(self.source.end_of_keys, progress_notify=True).SerializeToString()
+        end, fragment = self.source.end_of_keys, self.source.needs_fragments
+        yield self.transactions.create_request(end, progress_notify=True, fragment=fragment).SerializeToString()
         progress = rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()).SerializeToString()
         attempts = 0
         while not self._stopped.is_set():

@@ -58,9 +58,9 @@ def review_switch(destination: Destination, *, may_compact: bool) -> Review:
         return review
     if not destination.keeps_floor:
         review.risks.append(
-            f"{label} has lower revision numbers than clients have seen (it is at revision "
-            f"{destination.ownership.revision} instead of {destination.position}), so watches can miss changes and "
-            "outdated comparisons can succeed. Restart all clients when they switch"
+            f"keys in {label} have lower revision numbers than clients have seen (that cluster is at revision "
+            f"{destination.ownership.revision}, and the primary at {destination.position}), "
+            "so watches can miss changes and outdated comparisons can succeed. Restart all clients when they switch"
         )
     elif not (may_compact and destination.may_compact) and not is_revision_compacted(cluster, destination.position + 1):
         review.risks.append(

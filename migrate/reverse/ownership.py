@@ -150,7 +150,9 @@ def read_history(cluster: ClusterClient, after: int, last: int) -> Iterator[Tran
     if is_revision_compacted(cluster, max(after, 1)):
         raise SourceCompacted(f"{cluster.endpoint} has compacted revision {after}")
     assembler = TransactionAssembler(after, gapless=False)
-    call = cluster.stream(WATCH, iter([assembler.create_request().SerializeToString()]), timeout=HISTORY_SECONDS)
+    call = cluster.stream(
+        WATCH, iter([assembler.create_request(fragment=False).SerializeToString()]), timeout=HISTORY_SECONDS
+    )
     try:
         for response in map(rpc.WatchResponse.FromString, call):
             raise_if_ended(cluster, cluster.endpoint, response)

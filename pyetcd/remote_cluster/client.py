@@ -82,6 +82,7 @@ class ClusterClient:
         self.identity: IdentityCheck = NoIdentityCheck()
         self.has_comparable_history = True  # False if the mirror was copied key by key, so that hashes cannot match
         self.is_kine, self.has_quorum = False, True
+        self.needs_fragments = False  # whether the next watch should ask for its responses in fragments
         self.fatal_reads = FatalReads(self._addresses)
         self.discovered: dict[str, str] = {}
         self._current = self.endpoints[0]

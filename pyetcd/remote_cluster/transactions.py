@@ -52,11 +52,16 @@ class TransactionAssembler:
         self._is_checked = True  # The cluster itself checks the first response, and one check covers all fragments.
         self._is_behind = False
 
-    def create_request(self, range_end: bytes = b"\0", *, progress_notify: bool = False) -> rpc.WatchRequest:
-        """Return the request that opens the watch."""
+    def create_request(
+        self, range_end: bytes = b"\0", *, progress_notify: bool = False, fragment: bool = True
+    ) -> rpc.WatchRequest:
+        """Return the request that opens the watch.
+
+        etcd needs quadratic time to split a response into fragments, which is minutes for one large deletion.
+        """
         start = max(self.last_revision, 1)
         create = rpc.WatchCreateRequest(
-            key=b"\0", range_end=range_end, start_revision=start, progress_notify=progress_notify, fragment=True
+            key=b"\0", range_end=range_end, start_revision=start, progress_notify=progress_notify, fragment=fragment
         )
         return rpc.WatchRequest(create_request=create)
 

@@ -217,7 +217,7 @@ def test_gap_that_is_too_large_to_close_is_reported_as_a_risk(pair, monkeypatch)
     pair.begin(exact=False)
     assert contents(pair.there) == contents(pair.here)
     [risk] = review_switch(pair.destination, may_compact=True).risks
-    assert "at revision 2 instead of 21" in risk
+    assert "at revision 2, and the primary at 21" in risk
 
 
 def test_candidates_keep_their_order_in_a_copy_in_merged_writes_and_after_a_lost_lease(pair):
