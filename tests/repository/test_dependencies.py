@@ -17,8 +17,8 @@ DISTRIBUTIONS = {
 }  # fmt: skip
 """The distribution of each import name that differs from its distribution's name."""
 OWN_PACKAGES = {"pyetcd", "pyetcd_entry"}
-OPTIONAL = {"opentelemetry", "obstore", "pytest"}
-"""pyetcd reports a missing `tracing` or `buckets` extra. The pytest plugin is imported only by pytest."""
+OPTIONAL = {"opentelemetry", "obstore", "rattler", "pytest", "_pytest"}
+"""pyetcd reports a missing `tracing`, `buckets` or `tools` extra. The pytest plugin is imported only by pytest."""
 OTHER_ENVIRONMENTS = ("compat/clients", "compat/applications")
 """These programs test third-party clients, and run in separate environments with their own requirements."""
 
