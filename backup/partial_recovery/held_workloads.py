@@ -16,6 +16,7 @@ class HeldWorkloads:
     def __init__(self, unreadable: Iterable[str]) -> None:
         self._policies: dict[str, ObjectID] = {}  # by namespace
         self._dependents: dict[str, ObjectID] = {}  # by the archived UID of the owner
+        self._claims_of_owners: dict[str, str] = {}  # an unusable claim's name, by the archived UID of the owner
         self._claims = {tuple(key.split("/")[-2:]) for key in unreadable if CLAIMS.decode() in key}
 
     def add_missing(self, archived: ArchivedObject) -> None:
@@ -24,6 +25,12 @@ class HeldWorkloads:
             self._policies[archived.id.namespace] = archived.id
         elif group_kind(archived) == CLAIM:
             self.add_unusable_claim(archived.id)
+            self._claims_of_owners.update((owner["uid"], archived.id.name) for owner in archived.owners)
+
+    def hold_owners(self, archived: ArchivedObject) -> None:
+        """Hold back the custom resources whose operators would start this workload without its claim."""
+        if name := self._unusable_claim(archived):
+            self._claims_of_owners.update((owner["uid"], name) for owner in archived.owners)
 
     def add_unusable_claim(self, claim: ObjectID) -> None:
         self._claims.add((claim.namespace, claim.name))
@@ -44,12 +51,16 @@ class HeldWorkloads:
 
     def claim_reason(self, archived: ArchivedObject) -> str:
         """Return why an object would start Pods without their data, or ""."""
+        name = self._unusable_claim(archived)
+        return name and (
+            f"the workload was not started, because its claim {name} was not restored; restore the claim and run the "
+            "command again, or provide another claim with that name and pass --kind "
+            f"{archived.id.kind}/{archived.id.name}"
+        )
+
+    def _unusable_claim(self, archived: ArchivedObject) -> str:
         if self._claims and (group_kind(archived) in WORKLOADS or archived.is_custom):
             for name in mounted_claims(archived.fields):
                 if (archived.id.namespace, name) in self._claims:
-                    return (
-                        f"the workload was not started, because its claim {name} was not restored; restore the claim "
-                        "and run the command again, or provide another claim with that name and pass --kind "
-                        f"{archived.id.kind}/{archived.id.name}"
-                    )
-        return ""
+                    return name
+        return self._claims_of_owners.get(archived.uid, "") if archived.is_custom else ""

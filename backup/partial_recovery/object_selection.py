@@ -18,7 +18,7 @@ from ..kubernetes.encryption import EncryptionKeys, decrypt
 from ..kubernetes.object_format import is_object
 from ..kubernetes.protobuf_objects import MAGIC, Object, decode_object
 from ..value_format import format_key
-from .claim_users import generated_claims
+from .claim_users import generated_claims, mounted_claims
 from .kind_names import Aliases, aliases_of, names_kind
 from .kubernetes_api import ObjectID
 
@@ -142,6 +142,13 @@ class ObjectSelector:
                 conversion = self._decoded[path].fields["spec"].get("conversion") or {}
                 each.is_custom, each.has_conversion_webhook = True, conversion.get("strategy") == "Webhook"
         needed = [each for dependent in selected for each in self._prerequisites(dependent)]
+        custom = {each.uid for each in selected if each.is_custom}
+        for each in selected:
+            # Like a StatefulSet, an operator can replace a missing claim with an empty one.
+            has_operator = any(owner.get("uid") in custom for owner in each.owners)
+            for name in (mounted_claims if has_operator else generated_claims)(each.fields):
+                for claim in self._prerequisite(CLAIMS + f"{each.id.namespace}/{name}".encode()):
+                    needed += (claim, *self._prerequisites(claim))
         return list({each.id: each for each in (*needed, *selected)}.values())
 
     def _matching(self, query: ObjectQuery, aliases: Aliases) -> list[ArchivedObject]:
@@ -204,9 +211,6 @@ class ObjectSelector:
             yield from self._prerequisite(path)
         if dependent.id[:2] == ("v1", "PersistentVolumeClaim"):
             yield from self._prerequisite(VOLUMES + dependent.fields["spec"].get("volumeName", "").encode())
-        for name in generated_claims(dependent.fields):
-            for claim in self._prerequisite(CLAIMS + f"{dependent.id.namespace}/{name}".encode()):
-                yield from (claim, *self._prerequisites(claim))
 
     @cached_property
     def _definition_paths(self) -> dict[tuple[str, str], bytes]:

@@ -49,7 +49,7 @@ from .overwrite_object import overwrite_object
 from .results import RecoveryAction as Action
 from .results import RecoveryOutcome, Result
 from .service_addresses import release_rejected_address
-from .volume_binding import VolumeBinding, claim_of
+from .volume_binding import VolumeBinding, claim_of, overwrite_risk
 from .workload_state import has_running_deployment, is_past_run, needs_old_revision
 
 OVERWRITTEN = "overwritten"
@@ -139,6 +139,8 @@ class ObjectRecovery:
 
     def _hold_workloads(self, archived: ArchivedObject, action: Action) -> None:
         kind = group_kind(archived)
+        if not skip_reason(archived, self._selected):
+            self._held.hold_owners(archived)
         if action != Action.FAIL:
             # A deleted claim remains until its Pods have ended, so the archived workload may still have used it.
             if kind == CLAIM and archived.fields["metadata"].get("deletionTimestamp") and self._is_missing(archived.id):
@@ -202,6 +204,9 @@ class ObjectRecovery:
         binding = self._volumes.recover_volume(archived, current, self._create)
         if current is None or archived.is_prerequisite:
             return binding
+        may_harm = self._overwrite and binding[0] != Action.REBIND and not current["metadata"].get("deletionTimestamp")
+        if may_harm and (risk := overwrite_risk(archived, current)):
+            return Action.FAIL, risk
         compared = self._handle_existing(archived, self._api.get(archived.id) or current)
         return _combine(binding, compared) if compared[0] == Action.SKIP else _combine(compared, binding)
 

@@ -13,6 +13,8 @@ from .object_selection import ArchivedObject
 from .results import RecoveryAction as Action
 from .results import Result
 
+UNUSABLE = "volume {} is being deleted or belongs to another PersistentVolumeClaim"
+
 
 class VolumeBinding:
     """Prepares both sides of a binding. The volume controller then completes the binding."""
@@ -59,8 +61,10 @@ class VolumeBinding:
     def check_volume(self, claim: ArchivedObject, current: Object) -> Result | None:
         """Return what to report if an existing claim does not have its archived volume."""
         name, now = claim.fields["spec"].get("volumeName"), current["spec"].get("volumeName")
-        if not name or name == now:
+        if not name:
             return None
+        if name == now:
+            return self._check_waiting(claim.id, current)
         difference = f"spec.volumeName is {now or 'not set'}, but the claim had volume {name} in the backup"
         with suppress(APIRequestRejected):  # A volume that the user may not read can still have the data.
             if self._is_gone(name, self._api.get(ObjectID("v1", VOLUME[1], "", name))):
@@ -69,6 +73,15 @@ class VolumeBinding:
             f"{difference}; to return to that volume, stop the workloads that use the claim, save any newer data, "
             "delete the claim, and run the command again"
         )
+
+    def _check_waiting(self, claim: ObjectID, current: Object) -> Result | None:
+        if current.get("status", {}).get("phase") != "Bound":
+            name = current["spec"]["volumeName"]
+            with suppress(APIRequestRejected):
+                volume = self._api.get(ObjectID("v1", VOLUME[1], "", name))
+                if volume is not None and not _is_usable(volume, claim):
+                    return Action.FAIL, UNUSABLE.format(name)
+        return None
 
     def is_intact(self, claim: ArchivedObject) -> bool:
         """Return whether a claim exists with its archived volume."""
@@ -99,16 +112,33 @@ class VolumeBinding:
             del manifest["spec"]["volumeName"]
             return f"volume {name} and its data are gone, so the claim gets a new, empty volume"
         if current is not None and not _is_usable(current, claim.id):
-            raise APIRequestRejected(
-                HTTPStatus.FAILED_DEPENDENCY,
-                f"volume {name} is being deleted or belongs to another PersistentVolumeClaim",
-            )
+            raise APIRequestRejected(HTTPStatus.FAILED_DEPENDENCY, UNUSABLE.format(name))
         if "storageClassName" not in manifest["spec"] and not self._dry_run:
             # A claim that receives the default class can never bind to its volume, which has no class.
             with suppress(APIRequestRejected):  # The actual request reports the error.
                 if self._api.create(manifest, dry_run=True)["spec"].get("storageClassName"):
                     manifest["spec"]["storageClassName"] = ""
         return f"the claim reuses its original PersistentVolume {name}"
+
+
+def overwrite_risk(archived: ArchivedObject, current: Object) -> str:
+    """Return why reverting a volume would take the volume from its claim or delete its data, or ""."""
+    holder = current["spec"].get("claimRef") or {}
+    if not holder.get("uid"):
+        return ""
+    if not _is_usable(current, claim_of(archived)):
+        return (
+            f"the volume was not overwritten, because it now belongs to the claim {holder.get('namespace')}/"
+            f"{holder.get('name')}; if that claim no longer needs the volume, remove spec.claimRef and run the "
+            "command again"
+        )
+    old, now = (each["spec"].get("persistentVolumeReclaimPolicy") for each in (archived.fields, current))
+    if old not in (now, "Retain") and current.get("status", {}).get("phase") != "Bound":
+        return (
+            f"the volume was not overwritten, because it is released and the reclaim policy {old} would erase its "
+            "data; recover the volume's claim first"
+        )
+    return ""
 
 
 def claim_of(volume: ArchivedObject) -> ObjectID:

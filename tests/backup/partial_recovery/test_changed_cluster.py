@@ -302,3 +302,74 @@ def test_dependents_of_a_skipped_pod_are_recovered_only_while_the_pod_exists(nam
     namespace.kubectl("delete replicaset a")
     assert until(lambda: namespace.api.get(created) is None)
     assert "ConfigMap" not in namespace.recover(kind)
+
+
+def recover_with_volumes(namespace, kind):
+    stored = {key: value for key, value in namespace.stored.items() if namespace.name.encode() in key}
+    objects = ObjectSelector(stored, "/registry", []).select(ObjectQuery("", kind), namespace.api.discover())
+    return {each.name.split()[0]: each.action for each in ObjectRecovery(namespace.api, objects, overwrite=True).run()}
+
+
+def add_bound_claim(namespace, volume, name="a"):
+    spec = CLAIM | {"storageClassName": namespace.name, "volumeName": volume.name}
+    claim = namespace.create("v1", "PersistentVolumeClaim", name, spec=spec)
+    assert until(lambda: volume.name in bound_volumes(namespace))
+    return claim
+
+
+def delete_object(namespace, resource, target):
+    namespace.kubectl(f"delete {resource} {target.name} --wait=false")
+    assert until(lambda: namespace.api.get(target) is None)
+
+
+def test_overwrite_does_not_make_kubernetes_delete_a_released_volume(namespace):
+    volume = add_volume(namespace, "data")
+    claim = add_bound_claim(namespace, volume)
+    namespace.api.patch(volume, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
+    namespace.back_up()
+    namespace.api.patch(volume, {"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+    delete_object(namespace, "pvc", claim)
+    actions = recover_with_volumes(namespace, "pv")
+    assert namespace.api.get(volume)["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+    assert actions["PersistentVolume"] == "fail"
+    assert recover_with_volumes(namespace, "pv,pvc")["PersistentVolume"] == "overwrite"
+    assert until(lambda: bound_volumes(namespace))
+
+
+def test_volume_of_another_claim_is_not_taken_and_the_waiting_claim_fails(namespace, volume):
+    namespace.api.patch(volume, {"spec": {"claimRef": None}})
+    add_bound_claim(namespace, volume, "other")
+    spec = CLAIM | {"storageClassName": namespace.name, "volumeName": volume.name}
+    namespace.create("v1", "PersistentVolumeClaim", "data-a-0", LABELS, spec=spec)
+    actions = namespace.recover()
+    recover_with_volumes(namespace, "pv,pvc")
+    holder = namespace.api.get(volume)["spec"]["claimRef"]["name"]
+    assert (holder, actions.get("PersistentVolumeClaim"), actions["StatefulSet"]) == ("other", "fail", "fail")
+
+
+@pytest.fixture
+def database(namespace):
+    """Return a custom resource and its volume. The resource's Pod and claim were backed up and then deleted."""
+    volume = add_volume(namespace, "data")
+    claim = add_bound_claim(namespace, volume)
+    found = namespace.create("example.com/v1", "Database", spec={"size": 1})
+    owner = {"apiVersion": "example.com/v1", "kind": "Database", "name": "a"}
+    metadata = {"ownerReferences": [owner | {"uid": namespace.api.get(found)["metadata"]["uid"]}]}
+    mounts = {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "a"}}]}
+    pod = namespace.create("v1", "Pod", metadata=metadata, spec=POD | mounts)
+    namespace.back_up()
+    namespace.api.patch(found, {"spec": {"size": 0}})
+    delete_object(namespace, "pod", pod)
+    delete_object(namespace, "pvc", claim)
+    return found, volume
+
+
+def test_stopped_custom_resource_is_not_reverted_if_the_claim_of_its_pod_fails(namespace, database):
+    resource, volume = database
+    namespace.api.patch(volume, {"spec": {"claimRef": {"name": "other"}}})
+    assert namespace.recover(overwrite=True)["Database"] == "fail"
+    assert namespace.api.get(resource)["spec"] == {"size": 0}
+
+
+def test_selected_custom_resource_gets_the_claim_of_its_pod(namespace, database):
+    assert namespace.recover("database", overwrite=True).get("PersistentVolumeClaim") == "create"
