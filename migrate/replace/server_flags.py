@@ -14,6 +14,7 @@ from ..errors import MigrateError
 PYETCD_ONLY = ("access-log", "compat-release", "inherited-", "record-")
 MEMBER_SPECIFIC = (
     "name", "wal-dir", "config-file", "log-outputs", "listen-", "advertise-", "initial-advertise-", "initial-cluster",
+    "force-new-cluster",
 )  # fmt: skip
 SINCE_3_6 = (
     "bootstrap-defrag-", "compact-hash-", "compaction-", "corrupt-check-", "discovery-", "distributed-tracing-",
@@ -60,6 +61,13 @@ def merge_flags(saved: Sequence[str], given: Sequence[str]) -> list[str]:
     """Add the ``given`` flags to the ``saved`` flags. A given flag replaces a saved flag with the same name."""
     names = flag_values(given)
     return [*(word for name, words in group_flags(saved) if name not in names for word in words), *given]
+
+
+def require_same_wal_dir(saved: Sequence[str], flags: Sequence[str]) -> None:
+    """Raise MigrateError if a member that runs with the ``saved`` flags would not find its WAL after a restart."""
+    old, new = (flag_values(each).get("wal-dir", "") for each in (saved, flags))
+    if os.path.normpath(old) != os.path.normpath(new):
+        raise MigrateError(f"--wal-dir cannot change from {old!r} to {new!r}, because the member already has a WAL")
 
 
 def flags_for_rollback(flags: Sequence[str], release: str, already_set: Sequence[str] = ()) -> list[str]:

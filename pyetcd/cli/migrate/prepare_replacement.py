@@ -21,7 +21,14 @@ from pyetcd.migrate.replace.membership import MembershipClient
 from pyetcd.migrate.replace.membership_model import ClusterView, MemberPair
 from pyetcd.migrate.replace.new_member_command_line import ServerProgram, command_line, oldest_release
 from pyetcd.migrate.replace.plan import ReplacePlan, make_replace_plan
-from pyetcd.migrate.replace.server_flags import chosen_quota, flags_for_rollback, merge_flags, program_argv, user_flags
+from pyetcd.migrate.replace.server_flags import (
+    chosen_quota,
+    flags_for_rollback,
+    merge_flags,
+    program_argv,
+    require_same_wal_dir,
+    user_flags,
+)
 from pyetcd.migrate.replace.state_file import TO_PYETCD, TO_UPSTREAM, ReplacementState, resolve_pairs
 from pyetcd.migrate.replace.tls_settings import with_tls_settings
 
@@ -57,7 +64,10 @@ def prepare(
     def validate(pair: MemberPair) -> None:
         program = server_program(settings, pairs)
         argv = command_line(program, pair, view, args.data_dir)
-        validate_command_line(program, argv, starts_here(settings["run"], pair.joins))
+        new = pair.new_member(view)
+        if pair.completes and new and new.is_healthy and direction in record.settings:
+            require_same_wal_dir(record.settings[direction].get("flags", []), settings["flags"])
+        validate_command_line(program, argv, starts_here(settings["run"], pair.joins), joins=not (new and new.name))
 
     uses_command_line = "{command}" in (settings["run"] or "{command}")
     plan = make_replace_plan(
@@ -97,13 +107,18 @@ def _settings(
     Each setting comes from the command line, or else from the state file, which has settings for each direction.
     """
     known = record.settings.get(direction, {})
+    begins_rollback = direction == TO_UPSTREAM != record.direction
+    saved = [] if args.reset_flags else known.get("flags", [])
+    own = [] if args.reset_flags else known.get("own_flags", saved)  # without the flags inherited from ``start``
     settings = {
         "program": args.program or known.get("program", ""),
         "run": args.run or known.get("run", ""),
-        "flags": merge_flags([] if args.reset_flags else known.get("flags", []), server_flags),
+        "flags": merge_flags(own if begins_rollback else saved, server_flags),
         "old_tls": known.get("old_tls", {}),
     }
-    if direction == TO_UPSTREAM != record.direction and not args.reset_flags:
+    if direction == TO_UPSTREAM:
+        settings["own_flags"] = merge_flags(own, server_flags)
+    if begins_rollback and not args.reset_flags:
         of_start = record.settings.get(TO_PYETCD, {}).get("flags", [])
         settings["flags"][:0] = flags_for_rollback(of_start, oldest_release(view.members), user_flags(settings))
     return settings

@@ -1,11 +1,15 @@
 """A rolling replacement merges its server flags, and validates them before it changes the cluster."""
 
+from types import SimpleNamespace
+
 import pytest
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.replace.identify_program import identify, is_wrapper, run_with_version_flag
 from pyetcd.migrate.replace.new_member_command_line import ServerProgram
 from pyetcd.migrate.replace.server_flags import chosen_quota, flags_for_rollback, merge_flags
+from pyetcd.migrate.replace.state_file import TO_PYETCD, TO_UPSTREAM, ReplacementState
 
+from pyetcd.cli.migrate.prepare_replacement import _settings
 from pyetcd.cli.migrate.replacement_flag_check import validate_command_line
 from pyetcd.operations.config.flags import FLAGS
 from tests.upstream_tools import require_tool
@@ -16,6 +20,23 @@ HTTPS = "--listen-peer-urls=https://127.0.0.1:1"
 def test_given_flag_replaces_only_the_saved_flag_with_the_same_name():
     saved = ["--quota-backend-bytes", "-1", "--client-cert-auth", "--cert-file", "c"]
     assert merge_flags(saved, ["--quota-backend-bytes=5"]) == [*saved[2:], "--quota-backend-bytes=5"]
+
+
+def test_second_rollback_keeps_its_own_flags_and_inherits_from_the_latest_start(tmp_path):
+    record = ReplacementState(tmp_path / "state")
+    args, view = SimpleNamespace(program="", run="ssh", reset_flags=False), SimpleNamespace(members=[])
+    given = (["--cert-file=old"], ["--enable-v2"], ["--cert-file=new"], [])
+    for direction, flags in zip([TO_PYETCD, TO_UPSTREAM] * 2, given, strict=True):
+        record.begin(direction, [], _settings(args, flags, record, direction, view))
+    assert record.settings[TO_UPSTREAM]["flags"] == ["--cert-file=new", "--enable-v2"]
+
+
+@pytest.mark.parametrize("flag", ["--initial-cluster-state=new", "--name=old"])
+def test_bootstrap_flag_of_an_old_member_is_rejected_only_before_the_member_has_joined(flag):
+    argv = ["pyetcd", "--name=a", "--initial-cluster=a=http://localhost:2380", "--initial-cluster-state=existing", flag]
+    validate_command_line(ServerProgram(argv[:1]), argv, False)
+    with pytest.raises(MigrateError, match="--initial-cluster"):
+        validate_command_line(ServerProgram(argv[:1]), argv, False, joins=True)
 
 
 def test_quota_is_found_in_the_flags_the_program_and_the_local_environment(monkeypatch):
@@ -44,6 +65,13 @@ def test_upstream_etcd_knows_every_flag_that_a_rollback_inherits(release, tool):
         ("--compat-release=3.5", False, "upstream etcd has no flag"),
         (HTTPS, False, "requires --peer-cert-file"),
         (f"{HTTPS} --peer-cert-file=missing --peer-key-file=missing", True, "missing"),
+        ("--log-level=verbose", False, "unrecognized level"),
+        ("--log-format=text", False, "unknown log format"),
+        ("--log-outputs=/missing/etcd.log", True, "not writable"),
+        ("--auth-token=JWT", False, "invalid --auth-token"),
+        ("--auth-token=jwt,sign-method=RS256,priv-key=missing", True, "missing"),
+        ("--cipher-suites=AES", False, "unknown suite 'AES'"),
+        ("--force-new-cluster", False, "split the member"),
         ("--enable-v2", True, "not defined: -enable-v2"),
     ],
 )
