@@ -9,6 +9,7 @@ from pyetcd.migrate.states import StateRecord
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.leases import REVOKE
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
+from tests.migrate.move.move_process import Move
 from tests.migrate.phases import PHASES, expected_value, saved_state, value_at
 from tests.migrate.workload import Client, until
 from tests.servers import Server, command_under_test
@@ -22,6 +23,7 @@ from tests.upgrades.migration_scenarios import (
     replace_and_roll_back,
 )
 from tests.upgrades.record_migrations import MIGRATIONS, extract
+from tests.upgrades.record_moves import MOVES
 from tests.upstream_tools import require_raft_extension
 
 pytestmark = pytest.mark.all
@@ -85,3 +87,17 @@ def test_rolling_replacement_continues_from_each_state_file_of_an_earlier_versio
     replace_and_roll_back(
         command_under_test(), tmp_path, lambda phase, state, values: extract(LATEST, phase, state.parent, **values)
     )
+
+
+@pytest.mark.parametrize("phase", MOVES)
+def test_recorded_move_resumes_and_completes(phase, tmp_path):
+    source, target = export_servers(tmp_path)
+    extract(MIGRATIONS / "move-format-1.tar.xz", phase, tmp_path)
+    with source, target, Move(source, target, tmp_path / "move") as move:
+        if phase == "reversing":
+            move.send("rollback")
+        Client(source.endpoint).put(b"key2", b"1")
+        move.send("verify")
+        move.send("cutover")
+        move.send("stop", "--complete")
+        assert contents(target) == {b"key": (b"old", 7), b"key2": (b"1", 0)}

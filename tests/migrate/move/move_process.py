@@ -26,6 +26,9 @@ class Move(Program):
         ends = f"--from={self.source.endpoint}", f"--to={self.target.endpoint}", f"--data-dir={self.state}"
         return [*self.command, "migrate", verb, *ends, *self.flags]
 
+    def start(self, timeout=120):
+        return super().start(timeout)
+
     def is_ready(self):
         return "Leave this command running" in self.log_text(self.log_start)
 
