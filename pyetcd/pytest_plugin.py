@@ -359,7 +359,7 @@ def control_plane(
         message += "Stop that client before its test ends, or call checkpoint() to keep the changes of a wider fixture"
         warnings.warn(message, ControlPlaneWarning, stacklevel=1)
     exploration = _exploration(request)
-    with plane._as_default(), exploration.observing(plane) if exploration else nullcontext():
+    with plane._as_default(), exploration.observing(plane, request.node) if exploration else nullcontext():
         yield plane
     plane.reset()
 
@@ -389,7 +389,7 @@ def _pyetcd_default_cluster(request: pytest.FixtureRequest) -> Iterator[None]:
     with ExitStack() as undo:
         if plane := _plane_of_wider_fixtures(request):
             undo.enter_context(plane._as_default())
-        elif {"control_plane", "control_plane_options", "etcd_release"} <= {*request.fixturenames}:  # not a namesake
+        elif _uses_control_plane(request):
             from pyetcd.testing.kubernetes.default_cluster import default_cluster
 
             undo.enter_context(default_cluster(None))
@@ -404,14 +404,30 @@ def _plane_of_wider_fixtures(request: pytest.FixtureRequest) -> ControlPlane | N
 def _wide_control_plane(options: dict[str, Any], release: str, request: pytest.FixtureRequest) -> ControlPlane:
     _skip_with_existing_server(request)
     _bypass_proxy(request)
+    plane = _shared_control_plane(options, release, request)
+    _wide_fixtures(request.session).add(request, plane)
+    return plane
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    if any(map(_uses_control_plane, session.items)):
+        _wide_fixtures(session)
+
+
+def _uses_control_plane(test: object) -> bool:
+    """Check for the fixture's dependencies too, because a project can have its own fixture named control_plane."""
+    names = set(getattr(test, "fixturenames", ()))
+    fixtures = ("control_plane", "control_plane_module", "control_plane_session")
+    return {"control_plane_options", "etcd_release"} <= names and not names.isdisjoint(fixtures)
+
+
+def _wide_fixtures(session: pytest.Session) -> Any:
     from pyetcd.testing.kubernetes.pytest_scopes import WideFixtures
 
-    plane = _shared_control_plane(options, release, request)
-    scopes: Any = request.config.pluginmanager.get_plugin(SCOPES_PLUGIN)
-    if scopes is None:
-        request.config.pluginmanager.register(scopes := WideFixtures(), SCOPES_PLUGIN)
-    scopes.add(request, plane)
-    return plane
+    plugins = session.config.pluginmanager
+    if not plugins.has_plugin(SCOPES_PLUGIN):
+        plugins.register(WideFixtures(each for each in session.items if not _uses_control_plane(each)), SCOPES_PLUGIN)
+    return plugins.get_plugin(SCOPES_PLUGIN)
 
 
 def _shared_control_plane(options: dict[str, Any], release: str, request: pytest.FixtureRequest) -> ControlPlane:

@@ -80,12 +80,13 @@ async def _install(
         programs = [
             name for name in PACKAGES if PACKAGES[name] == package and (name in names or (links / name).exists())
         ]
-        if not all(path.exists() for path in (prefix / ".complete", *(prefix / "bin" / name for name in programs))):
+        marker, cache = prefix / ".complete", links.with_name("packages")
+        if not marker.exists() or marker.read_text() != _sizes(prefix):
             report(f"Downloading {package} {version} ({sum(each.size or 0 for each in records) / 1e6:.0f} MB)")
             shutil.rmtree(prefix, ignore_errors=True)
-            cache = links.with_name("packages")
+            shutil.rmtree(cache, ignore_errors=True)  # Its files are hard links to the programs, which may be damaged.
             await install(records, prefix, cache, execute_link_scripts=False, show_progress=sys.stderr.isatty())
-            (prefix / ".complete").touch()
+            marker.write_text(_sizes(prefix))
         for name in programs:
             if not (prefix / "bin" / name).exists():
                 raise InstallError(f"{package} {version} has no {name} for this platform. Instead, {_ALTERNATIVES}")
@@ -109,6 +110,10 @@ async def _solve(package: str, version: str, channel: str, gateway: Any) -> list
         if not each.sha256:
             raise InstallError(f"{channel} lists no SHA-256 checksum for {each.file_name}. Use another --channel")
     return records
+
+
+def _sizes(prefix: Path) -> str:
+    return str({name: path.stat().st_size for name in PACKAGES if (path := prefix / "bin" / name).exists()})
 
 
 def _link(link: Path, target: Path) -> None:

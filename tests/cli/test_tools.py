@@ -78,6 +78,13 @@ def test_wrong_checksum_fails_and_keeps_the_installed_version(install, tmp_path)
     assert version_of("kubectl") == "1.3.1" and find_tool("etcdctl") is None
 
 
+def test_damaged_program_is_downloaded_again(install):
+    install("etcdctl")
+    Path(find_tool("etcdctl")).write_text("")
+    install("etcdctl")
+    assert version_of("etcdctl") == "1.32.0"
+
+
 def test_missing_package_names_the_alternatives(install):
     assert "https://kubernetes.io/releases/download/" in install("--kubernetes-version=1.2").stderr
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable
+from pathlib import Path
 from typing import Self
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -17,7 +18,8 @@ from pyetcd.testing.kubernetes.api_client import CRDS, Resource
 NAMESPACES = b"/registry/namespaces/"
 HEARTBEATS = (b"/registry/leases/kube-system/apiserver-", b"/registry/masterleases/", b"/registry/peerserverleases/")
 """The keys that the API server keeps rewriting for itself."""
-_CONTAINERS = (NAMESPACES, CRDS, b"/registry/apiregistration.k8s.io/")
+_API_SERVICES = b"/registry/apiregistration.k8s.io/apiservices/"
+_CONTAINERS = (NAMESPACES, CRDS, _API_SERVICES)
 _WRITES_AT_ONCE = 100
 
 Objects = dict[bytes, bytes]
@@ -27,8 +29,15 @@ Objects = dict[bytes, bytes]
 class Checkpoint:
     """The result of ``ControlPlane.checkpoint``. It lasts until ``end`` is called or its ``with`` block exits."""
 
-    def __init__(self, old: Objects, new: Objects, resources: set[Resource], end: Callable[[Checkpoint], None]) -> None:
-        self._replaced = {key: old.get(key) for key in differences(old, new)}
+    def __init__(
+        self,
+        replaced: dict[bytes, bytes | None],
+        resources: set[Resource],
+        files: dict[Path, bytes],
+        end: Callable[[Checkpoint], None],
+    ) -> None:
+        self._replaced = replaced  # the earlier value of each key that belongs to this checkpoint
+        self._files = files
         self._resources = resources  # those that this checkpoint added or removed
         self._end = end
 
@@ -47,7 +56,7 @@ class Checkpoint:
             if heir := next((each for each in later if key in each._replaced), None):
                 heir._replaced[key] = kv
             elif kv is None:
-                del saved[key]
+                saved.pop(key, None)
             else:
                 saved[key] = kv
         for resource in self._resources:
@@ -70,6 +79,13 @@ def created_since(old: Objects, new: Objects) -> list[bytes]:
     return [
         key for key, kv in new.items() if key not in old or (kv != old[key] and create_of(kv) != create_of(old[key]))
     ]
+
+
+def api_services_of(keys: list[bytes], objects: Objects) -> list[bytes]:
+    """Return the keys of the APIServices that the API server maintains for the CRDs among ``keys``."""
+    groups = {key.removeprefix(CRDS).partition(b".")[2] for key in keys if key.startswith(CRDS)}
+    names = (key.removeprefix(_API_SERVICES) for key in objects if key.startswith(_API_SERVICES))
+    return [_API_SERVICES + name for name in names if name.partition(b".")[2] in groups]
 
 
 def has_conversion_webhook(objects: Objects, resource: Resource) -> bool:

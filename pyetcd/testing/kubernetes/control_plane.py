@@ -26,6 +26,7 @@ from pyetcd.testing.kubernetes.checkpoint import (
     Checkpoint,
     Objects,
     advance_revision,
+    api_services_of,
     created_since,
     differences,
     has_conversion_webhook,
@@ -34,7 +35,7 @@ from pyetcd.testing.kubernetes.checkpoint import (
 )
 from pyetcd.testing.kubernetes.default_cluster import Cluster, default_cluster, environment_for
 from pyetcd.testing.kubernetes.late_writes import RemovedObjects
-from pyetcd.testing.kubernetes.manifests import Manifest, apply_manifests, read_manifests
+from pyetcd.testing.kubernetes.manifests import Manifest, apply_manifests, keys_of, read_manifests
 from pyetcd.testing.kubernetes.operator_process import OperatorProcess
 from pyetcd.testing.kubernetes.proxy.proxies import Proxies
 from pyetcd.testing.kubernetes.resource_faults import ResourceFaults
@@ -143,6 +144,8 @@ class ControlPlane:
         self._saved: Objects = {}
         self._resources: set[Resource] = set()
         self._checkpoints: list[Checkpoint] = []
+        self._loaded: list[Manifest] = []  # since the last reset or checkpoint
+        self._kubeconfigs = {path: path.read_bytes() for path in (self.kubeconfig, self._proxies.operator.kubeconfig)}
         self._running = ExitStack()
         self._process = 0  # the ID of the process in which the control plane is running
 
@@ -261,7 +264,12 @@ class ControlPlane:
         self._check_running()
         objects, resources = self._saved, self._resources
         self._save(timeout)
-        self._checkpoints.append(Checkpoint(objects, self._saved, resources ^ self._resources, self._end_checkpoint))
+        # An object that was loaded again without a change must outlast the checkpoint that first saved it.
+        keys = [*differences(objects, self._saved), *keys_of(self._loaded, self._resources)]
+        replaced = {key: objects.get(key) for key in keys + api_services_of(keys, self._saved)}
+        files = {path: path.read_bytes() for path in self._kubeconfigs}
+        self._loaded = []
+        self._checkpoints.append(Checkpoint(replaced, resources ^ self._resources, files, self._end_checkpoint))
         return self._checkpoints[-1]
 
     def reset(self, timeout: float = RESET_SECONDS) -> list[str]:
@@ -284,6 +292,10 @@ class ControlPlane:
         self.etcd._on_member(end_all_faults)
         if not _is_running(self.api_server):
             self.api_server.start()
+        self._loaded = []
+        for path, content in (self._checkpoints[-1]._files if self._checkpoints else self._kubeconfigs).items():
+            if path.exists() and path.read_bytes() != content:  # For example, 'kubectl config' has set a namespace.
+                path.write_bytes(content)
         unused = self.faults._end_all()
         undone: set[bytes] = set()
         deadline, quiet = 0.0, _QUIET_SECONDS
@@ -316,6 +328,7 @@ class ControlPlane:
                 "which nothing serves. Set the control plane's option 'webhooks' to 'redirect' or 'skip'"
             )
             warnings.warn(message, ControlPlaneWarning, stacklevel=3)
+        self._loaded += manifests
         return apply_manifests(self._api, manifests, last=with_service)
 
     def _end_checkpoint(self, checkpoint: Checkpoint) -> None:

@@ -22,8 +22,9 @@ from pyetcd.go_compat.yaml import parse_yaml
 _HOME_CONFIG = "~/.kube/config"
 _POD_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 _NO_CONFIG = f"{os.devnull}/this-fixture-must-request-control_plane"
-_OVERRIDES = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT", "KUBERNETES_MASTER", "HELM_KUBE", "HELM_NAMESPACE")
+_OVERRIDES = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT", "KUBERNETES_MASTER", "HELM_KUBE")
 """Prefixes of the environment variables that take precedence over KUBECONFIG."""
+_LIGHTKUBE = "lightkube.core.generic_client"
 _GENERATED_CLIENTS = ("kubernetes", "kubernetes.aio", "kubernetes_asyncio")
 
 
@@ -37,7 +38,7 @@ class Cluster(NamedTuple):
 class _Library(NamedTuple):
     module: str
     client: str
-    send: str  # the method of ``client`` that every request passes
+    send: str  # a method of ``client`` that runs before a request is sent
     settings: str  # the attribute of ``client`` that holds the settings
     settings_class: tuple[str, str]
     url: str  # the attribute of the settings
@@ -45,13 +46,22 @@ class _Library(NamedTuple):
 
 _LIBRARIES = (
     *(
-        _Library(f"{name}.client.api_client", "ApiClient", "call_api", "configuration",
+        _Library(f"{name}.client.api_client", "ApiClient", "update_params_for_auth", "configuration",
                  (f"{name}.client.configuration", "Configuration"), "host")
         for name in _GENERATED_CLIENTS
     ),
-    _Library("kr8s._api", "Api", "call_api", "auth", ("kr8s._auth", "KubeAuth"), "server"),
-    _Library("lightkube.core.generic_client", "GenericClient", "prepare_request", "",
-             ("lightkube.core.generic_client", "GenericClient"), "config.cluster.server"),
+    *(
+        _Library("kr8s._api", "Api", method, "auth", ("kr8s._auth", "KubeAuth"), "server")
+        for method in ("call_api", "open_websocket")
+    ),
+    *(
+        _Library(_LIGHTKUBE, client, method, "", (_LIGHTKUBE, "GenericClient"), "config.cluster.server")
+        for client, method in (
+            ("GenericClient", "prepare_request"),
+            ("GenericSyncClient", "ws_request"),
+            ("GenericAsyncClient", "ws_request"),
+        )
+    ),
 )  # fmt: skip
 
 
@@ -166,7 +176,11 @@ def _configured_servers() -> set[tuple[str, int]]:
 
 @lru_cache(16)
 def _servers_in(kubeconfig: bytes) -> set[tuple[str, int]]:
-    return {_address((each["cluster"] or {}).get("server") or "") for each in parse_yaml(kubeconfig)["clusters"]}
+    servers = set()
+    for each in parse_yaml(kubeconfig)["clusters"]:
+        with suppress(ValueError, LookupError, TypeError):  # Clients ignore an invalid entry that they do not use.
+            servers.add(_address(each["cluster"]["server"]))
+    return servers
 
 
 def _address(url: str) -> tuple[str, int]:

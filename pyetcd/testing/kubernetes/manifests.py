@@ -6,6 +6,7 @@ import codecs
 import json
 import re
 import time
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
@@ -13,11 +14,14 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+import yaml
+
 from pyetcd.go_compat.yaml import YamlSyntaxError, parse_documents
 from pyetcd.testing.kubernetes.api_client import POLICY_SECONDS, APIClient, Resource, wait_until
 
 _CRD = "CustomResourceDefinition"
 _SUFFIXES = (".yaml", ".yml", ".json")
+_KUSTOMIZE = "kustomize.config.k8s.io/"  # Flux has a custom resource of the same kind.
 _KUSTOMIZE_FILES = ("kustomization", "kustomizeconfig")
 _SPACE = re.compile(r"\s*")
 _INFORMER_SECONDS = 0.2  # The API server does not report when its admission plugins have seen a webhook.
@@ -50,7 +54,33 @@ def _parse(data: bytes) -> list[Any]:
             document, end = json.JSONDecoder().raw_decode(text, space.end())
             documents.append(document)
         return documents
-    return parse_documents(text.encode())
+    try:
+        return parse_documents(text.encode())
+    except YamlSyntaxError:
+        with suppress(yaml.YAMLError, YamlSyntaxError):
+            return parse_documents(_number_anchors(text).encode())
+        raise
+
+
+def _number_anchors(text: str) -> str:
+    """Give each definition of an anchor its own name. YAML allows a redefinition, but PyYAML does not."""
+    definitions: Counter[str] = Counter()
+    pieces, end = [], 0
+    for token in yaml.scan(text, yaml.SafeLoader):
+        if isinstance(token, yaml.AnchorToken | yaml.AliasToken):
+            definitions[token.value] += isinstance(token, yaml.AnchorToken)
+            pieces += [text[end : token.end_mark.index], f"-{definitions[token.value]}"]
+            end = token.end_mark.index
+    return "".join(pieces) + text[end:]
+
+
+def keys_of(manifests: list[Manifest], resources: Iterable[Resource]) -> Iterator[bytes]:
+    """Yield the etcd key of each object whose resource still exists."""
+    by_kind = {(each.api_version, each.kind): each for each in resources}
+    for _, found in manifests:
+        if resource := by_kind.get((found["apiVersion"], found["kind"])):
+            namespace = f"{found['metadata'].get('namespace') or 'default'}/" if resource.is_namespaced else ""
+            yield resource.prefix + f"{namespace}{found['metadata']['name']}".encode()
 
 
 def _is_manifest(file: Path) -> bool:
@@ -60,7 +90,9 @@ def _is_manifest(file: Path) -> bool:
 def _objects(file: Path, documents: list[Any]) -> Iterator[Manifest]:
     for document in documents:
         match document:
-            case None | {"kind": "Kustomization"}:
+            case None:
+                continue
+            case {"kind": "Kustomization"} if str(document.get("apiVersion", _KUSTOMIZE)).startswith(_KUSTOMIZE):
                 continue
             case {"kind": str(kind), "items": list() | None as items} if kind.endswith("List"):
                 implied = {"apiVersion": document.get("apiVersion"), "kind": kind.removesuffix("List") or None}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from os import PathLike
@@ -32,4 +33,5 @@ class OperatorProcess:
         if process is not None:
             with suppress(ProcessLookupError, PermissionError):  # macOS raises the latter if all members have exited.
                 os.killpg(process.pid, _SIGKILL)
-            process.wait()
+            if (status := process.wait()) != -_SIGKILL:
+                print(f"The operator {self._command[0]} exited by itself with status {status}.", file=sys.stderr)

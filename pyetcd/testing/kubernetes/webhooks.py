@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from base64 import b64encode
+from base64 import b64decode, b64encode
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Literal
 
 from pyetcd.launch.certificates import Authority
 from pyetcd.launch.ports import free_port
-from pyetcd.testing.kubernetes.proxy.encodings import parse_json
+from pyetcd.testing.kubernetes.proxy.encodings import parse_text
 
 WebhookMode = Literal["redirect", "skip"]
 _ADMISSION = ("mutatingwebhookconfigurations", "validatingwebhookconfigurations")
@@ -54,9 +55,29 @@ class Webhooks:
         return bool(named)
 
     def _adapt_body(self, plural: str, body: bytes) -> bytes:
-        if self._mode and plural in (*_ADMISSION, _DEFINITIONS) and self._adapt(plural, found := parse_json(body)):
-            return json.dumps(found, ensure_ascii=False).encode(errors="backslashreplace")
+        if not self._mode or plural not in (*_ADMISSION, _DEFINITIONS):
+            return body
+        found = parse_text(body)
+        with suppress(ValueError, TypeError, RecursionError):  # The API server reports what is wrong with the body.
+            if self._adapt(plural, found) | (self._mode == "redirect" and self._keep_trust(found)):
+                return json.dumps(found, ensure_ascii=False).encode()
         return body
+
+    def _keep_trust(self, found: Any) -> bool:
+        """Add our CA to each caBundle, which some operators replace at startup. Return whether there was a bundle."""
+        match found:
+            case {"clientConfig": {"caBundle": str()} as holder}:
+                key = "caBundle"
+            case {"op": "add" | "replace", "path": str(path), "value": str()} as holder if path.endswith("/caBundle"):
+                key = "value"
+            case dict() | list():
+                return sum(map(self._keep_trust, found.values() if isinstance(found, dict) else found)) > 0
+            case _:
+                return False
+        fields: Any = holder
+        if (ours := b64decode(self._ca_bundle)) not in (theirs := b64decode(fields[key])):
+            fields[key] = b64encode(ours + theirs).decode()
+        return True
 
 
 def _service(hook: object) -> dict[str, Any] | None:

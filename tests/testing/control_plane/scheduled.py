@@ -62,7 +62,9 @@ def test_benchmark_of_a_passing_variant(run_suite):
         "correct", "--keep-duplicates", *["test_a.py::test_greetings[correct]"] * 8, "--durations=0", "-vvv"
     )
     test = sum(median(map(float, re.findall(rf"([\d.]+)s {each} ", plain))) for each in ("setup", "call", "teardown"))
-    variants = [float(each) for each in re.findall(r"passed in ([\d.]+) s", run_suite("correct", "--explore-faults"))]
+    variants = [
+        float(each) for each in re.findall(r"passed in ([\d.]+) s", run_suite("correct", "--explore-variant=*kept*"))
+    ]
     assert variants
     print(f"\nmedian test {test:.1f} s, median variant {median(variants):.1f} s, slowest variant {max(variants):.1f} s")
 

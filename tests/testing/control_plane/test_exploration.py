@@ -3,12 +3,14 @@
 import re
 import shlex
 import shutil
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
 
 from pyetcd.testing.kubernetes.exploration.explorer import Explorer, Settings
 from pyetcd.testing.kubernetes.exploration.final_state import Change, ExpectedState
+from pyetcd.testing.kubernetes.exploration.plugin import FaultExploration
 from pyetcd.testing.kubernetes.exploration.points import Step, Vocabulary
 from pyetcd.testing.kubernetes.exploration.watch_stream import WatchStream
 from tests.testing.control_plane.planes import assets
@@ -21,6 +23,7 @@ EXPECTED = {
     "conflict": (True, "failed: fail:", "failed: conflict:", "default: 409", 'metadata.labels.a: expected "b"'),
     "expire": (True, "expire:deleted:configmaps/default/a-*#1 (recurred", "410"),
     "crash": (True, "5 passed, 1 failed", "failed: crash:create:configmaps/default/a#1"),
+    "asyncio": (False, "variants: 2 passed"),
     "flaky": (True, "did not recur"),
     "no_credentials": (False, "variants: 2 passed"),
     "unexplored": (False, "unexplored: no request arrived"),
@@ -86,10 +89,36 @@ def test_times_and_the_order_of_conditions_are_ignored():
     assert differences([run("ab", 1)] * 2, run("ba", 2)) == []
 
 
+def test_copies_of_a_random_value_must_stay_equal():
+    def run(first, second):
+        return [secret(key=first * 8), secret("b", key=second * 8)]
+
+    assert differences([run(*"xx"), run(*"yy")], run(*"zz")) == []
+    assert "expected the same value as secrets/a" in differences([run(*"xx"), run(*"yy")], run(*"zw"))[0]
+
+
+@pytest.mark.parametrize(
+    ("clean", "found", "message"),
+    [
+        ({"spec": {}}, {"spec": {"ingress": [{}]}}, "found {}"),
+        ({"text": "x" * 500 + "1"}, {"text": "x" * 500 + "2"}, 'x2"'),
+        ({"status": {"observedGeneration": 2}}, {"status": {"observedGeneration": 1}}, "out of date"),
+    ],
+)
+def test_small_difference_is_shown(clean, found, message):
+    metadata = {"name": "a", "generation": 2}
+    assert message in differences([[secret(metadata=metadata, **clean)]] * 2, [secret(metadata=metadata, **found)])[0]
+
+
+def test_unknown_fault_in_a_variant_pattern_is_a_usage_error():
+    with pytest.raises(pytest.UsageError, match="one of lost, fail"):
+        FaultExploration(SimpleNamespace(getoption=lambda name: ["lots:*"]), [])
+
+
 def test_variants_that_were_not_reached_or_not_run_do_not_pass():
     step = Step("create", "secrets", "a", "", ("lost", "fail"))
     explorer = Explorer(Settings(), lambda run: run.traffic.count(step), print)
-    explorer.explore([], limit=1)
+    explorer.explore(["lost:*#1", "fail:*"], limit=1)
     assert explorer.verdicts == {"lost:create:secrets/a#1": "not reached", "fail:create:secrets/a#1": "not run"}
 
 

@@ -1,15 +1,18 @@
 """Manifest files, flags and relayed HTTP messages, without an API server."""
 
 import json
+from base64 import b64decode
 from contextlib import closing
 
 import pytest
 from twisted.internet.testing import StringTransport
 
 from pyetcd.testing import KubeAPIServer
+from pyetcd.testing.kubernetes.default_cluster import _servers_in
 from pyetcd.testing.kubernetes.manifests import read_manifests
 from pyetcd.testing.kubernetes.proxy.connection import Exchange, Relay
 from pyetcd.testing.kubernetes.proxy.request import Request
+from pyetcd.testing.kubernetes.webhooks import Webhooks
 
 OBJECT = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}}
 YAML = "\ufeff---\napiVersion: v1\nkind: Secret\nmetadata: {name: a}\n"
@@ -21,6 +24,24 @@ LIST = {"apiVersion": "v1", "kind": "SecretList", "items": [{"metadata": {"name"
 def test_json_streams_joined_files_and_typed_lists_are_read(tmp_path, text, encoding):
     (tmp_path / "a.yaml").write_text(text, encoding)
     assert [found for _, found in read_manifests([tmp_path])] == [OBJECT] * 2
+
+
+def test_flux_kustomization_with_a_redefined_anchor_is_read(tmp_path):
+    text = "{apiVersion: kustomize.toolkit.fluxcd.io/v1, kind: &a Kustomization, b: &a é, metadata: {name: *a}}"
+    (tmp_path / "a.yaml").write_text(f"kind: Kustomization\n---\n{text}", "utf-8")
+    assert [found["metadata"] for _, found in read_manifests([tmp_path])] == [{"name": "é"}]
+
+
+def test_invalid_kubeconfig_entry_does_not_hide_the_other_clusters():
+    assert _servers_in(b"clusters: [{}, {cluster: {server: 'a:PORT'}}, {cluster: {server: 'a:1'}}]") == {("a", 1)}
+
+
+def test_yaml_patch_of_a_ca_bundle_keeps_the_ca_of_redirected_webhooks(tmp_path):
+    patch = b"webhooks: [{clientConfig: {caBundle: YQ==}}]"
+    (hook,) = json.loads(Webhooks("redirect", 1, tmp_path)._adapt_body("mutatingwebhookconfigurations", patch))[
+        "webhooks"
+    ]
+    assert b64decode(hook["clientConfig"]["caBundle"]) == (tmp_path / "ca.crt").read_bytes() + b"a"
 
 
 def test_users_flags_replace_the_defaults_and_keep_the_administrator(tmp_path):
@@ -40,6 +61,7 @@ def test_users_flags_replace_the_defaults_and_keep_the_administrator(tmp_path):
         (b'[{"op": "test", "path": "/metadata/resourceVersion", "value": "1"}]', True),
         (b'[{"op": "remove", "path": "/data"}]', False),
         (b"k8s\0\x12\x05\x0a\x03\x32\x011", True),
+        (b"data: {resourceVersion: a}", False),
         (b"k8s\0\x12\x7f", False),
     ],
 )

@@ -6,6 +6,8 @@ import ssl
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http.client import HTTPSConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
@@ -132,6 +134,16 @@ def test_egress_filter_relays_a_connection_to_localhost(plane):
             assert client.recv(2) == b"ab"
 
 
+def test_proxy_closes_an_idle_watch_when_its_client_disconnects(plane):
+    proxy = plane._proxies.operator
+    with closing(
+        HTTPSConnection(proxy.url.removeprefix("https://"), context=plane.api_server._client_context())
+    ) as client:
+        client.request("GET", "/api/v1/secrets?watch=1", headers={"Authorization": f"Bearer {plane.token}"})
+        assert client.getresponse().status == 200
+    assert eventually(lambda: not proxy.has_connections())
+
+
 def test_flag_enables_the_admission_plugin_that_is_disabled_by_default(api):
     assert "service account" in rejection(api, manifest("Pod", spec=POD | {"serviceAccountName": "missing"}))
 
@@ -143,9 +155,12 @@ def test_load_creates_and_updates_an_object_with_a_duplicate_variable(api, load)
         assert api("PodTemplate").get("a", "default").template.spec.containers[0].image == image
 
 
-def test_ending_a_checkpoint_removes_its_crd_version_and_objects(plane, load, monkeypatch):
+def test_loaded_objects_stay_until_their_last_checkpoint_ends(plane, load, monkeypatch):
     monkeypatch.setattr(plane.webhooks, "_mode", "skip")
     load(converted_crd(), GREETING)
+    first = plane.checkpoint()
+    load(converted_crd(), GREETING)
     with plane.checkpoint():
-        assert plane.reset() == []
+        first.end()
+        assert plane.api_server.get(SECOND_VERSION, 60)[0] == 200
     assert [plane.api_server.get(SECOND_VERSION.replace("v2", each), 60)[0] for each in ("v1", "v2")] == [404, 404]

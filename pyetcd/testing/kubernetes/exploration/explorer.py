@@ -55,6 +55,7 @@ class Explorer:
         self._is_confirmed = False
         self._variants: dict[str, None] = {}
         self.expected: ExpectedState | None = None
+        self._phases: list[ExpectedState] = []
         self.verdicts: dict[str, str] = {}
         self.alarms: list[Alarm] = []
         self.unexplored = ""
@@ -85,24 +86,30 @@ class Explorer:
         selected = []
         for pattern in patterns:
             is_name = pattern.partition(":")[0] in FAULTS and pattern.rpartition("#")[2].isdecimal()
-            selected += [pattern] if is_name else [each for each in self._variants if fnmatchcase(each, pattern)]
+            matches = [each for each in self._variants if fnmatchcase(each, pattern)]
+            selected += [pattern] if pattern in self._variants or (is_name and not matches) else matches
         return selected
 
     def _learn(self, *clean: Run) -> None:
         self._vocabulary = Vocabulary(each.names() for each in clean)
         self.expected = ExpectedState([each.changes for each in clean], self._vocabulary, self._settings.ignore)
+        earlier = zip(*(each.phases[:-1] for each in clean), strict=False)
+        self._phases = [
+            *(ExpectedState(each, self._vocabulary, self._settings.ignore) for each in earlier),
+            self.expected,
+        ]
         for each in clean:
             self._variants |= dict.fromkeys(self._vocabulary.variants(each.traffic.steps))
 
     def _run_clean(self, settle: float) -> Run:
-        self._execute(run := Run("", Vocabulary(), None, settle, self._settings.timeout))
+        self._execute(run := Run("", Vocabulary(), [], settle, self._settings.timeout))
         if run.failure or run.is_skipped:
             raise CleanRunFailed
         return run
 
     def _run(self, variant: str) -> Run:
         self._execute(
-            run := Run(variant, self._vocabulary, self.expected, self._settings.settle, self._settings.timeout)
+            run := Run(variant, self._vocabulary, self._phases, self._settings.settle, self._settings.timeout)
         )
         return run
 

@@ -7,6 +7,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
+from os.path import commonprefix
 from typing import Any, NamedTuple
 
 from pyetcd.testing.kubernetes.exploration.points import WORD, Vocabulary, object_name
@@ -16,11 +17,12 @@ _VOLATILE = (
     "metadata.annotations.deployment.kubernetes.io/revision",
     "metadata.annotations.*/touch-dummy",  # kopf writes it to schedule a retry.
     "*.resourceVersion",
-    "*.observedGeneration",
+    "status.*.observedGeneration",
     "services/*:spec.*[nN]odePort",
 )
 _UID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[-+]\d\d:?\d\d)?")
+_RANDOM_TEXT = re.compile(r'"(?=.*[A-Za-z])[^\s:]{8,}"')  # such as a password, but not a time or a counter
 _EXISTENCE, _UNCHANGED, _ABSENT = "", "its original value", "nothing"
 
 Fields = dict[tuple[str, str], list[str]]
@@ -53,6 +55,12 @@ class ExpectedState:
         self.unstable = {
             key for one in self._clean for key in one if any(other.get(key) != one[key] for other in self._clean)
         }
+        copies = defaultdict(list)
+        for key in sorted(self.unstable):
+            values = tuple(",".join(each.get(key, ())) for each in self._clean)
+            if all(map(_RANDOM_TEXT.fullmatch, values)):
+                copies[values].append(key)
+        self._copies = [(first, key) for first, *others in copies.values() for key in others]
 
     def differences(self, changes: list[Change]) -> list[str]:
         expected, found = self._clean[0], self._fields(changes)
@@ -63,15 +71,22 @@ class ExpectedState:
             if wanted == values or is_tolerated or name in miscounted:
                 continue
             if path != _EXISTENCE:
-                lines.append(f"{name}: {path}: expected {self._show(name, wanted)}, found {self._show(name, values)}")
+                lines.append(f"{name}: {path}: {self._contrast(name, wanted, values)}")
                 continue
             miscounted.add(name)
             counts = [int(not each) if name in self._existing else len(each) for each in (wanted, values)]
             lines.append(f"{name}: expected {counts[0]} of these objects, found {counts[1]}")
-        return lines
+        return lines + [
+            f"{': '.join(copy)}: expected the same value as {': '.join(first)}"
+            for first, copy in self._copies
+            if first in found and copy in found and found[first] != found[copy]
+        ]
 
-    def _show(self, name: str, values: list[str]) -> str:
-        return ", ".join(values)[:200] or (_UNCHANGED if name in self._existing else _ABSENT)
+    def _contrast(self, name: str, *sides: list[str]) -> str:
+        texts = [", ".join(each) or (_UNCHANGED if name in self._existing else _ABSENT) for each in sides]
+        start = max(0, len(commonprefix(texts)) - 80)  # noqa: RUF071  # The texts are not paths.
+        expected, found = (("..." if start else "") + each[start : start + 200] for each in texts)
+        return f"expected {expected}, found {found}"
 
     def _name(self, change: Change) -> str:
         name = object_name(change.metadata)
@@ -91,7 +106,10 @@ class ExpectedState:
         fields: Fields = defaultdict(list)
         for change in changes:
             name = self._name(change)
-            old, new = ({path: mask(value) for path, value in self._flatten(name, "", each)} for each in change[1:])
+            old, new = (
+                {path: mask(value) for path, value in self._flatten(name, "", _with_relative_generation(each))}
+                for each in change[1:]
+            )
             if change.old:
                 self._existing.add(name)
             if not (change.old and change.new) and not self._is_ignored(name, _EXISTENCE):
@@ -107,6 +125,8 @@ class ExpectedState:
     def _flatten(self, name: str, path: str, value: Any) -> Iterator[tuple[str, str]]:
         if self._is_ignored(name, path):
             return
+        if value == {} and path.startswith("spec."):  # For example, an empty ingress rule allows all traffic.
+            yield path, "{}"
         if isinstance(value, list):
             if path.endswith((".conditions", ".finalizers", ".ownerReferences")):  # Their order has no meaning.
                 value = sorted(value, key=_identity)
@@ -118,6 +138,14 @@ class ExpectedState:
             yield path, "<address>"
         elif value is not None:
             yield path, json.dumps(value, ensure_ascii=False)
+
+
+def _with_relative_generation(found: dict[str, Any]) -> dict[str, Any]:
+    match found:
+        case {"metadata": {"generation": current}, "status": {"observedGeneration": observed}}:
+            state = "<current>" if observed == current else "<out of date>"
+            return found | {"status": found["status"] | {"observedGeneration": state}}
+    return found
 
 
 def _identity(item: object) -> str:

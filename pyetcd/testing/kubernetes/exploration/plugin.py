@@ -5,12 +5,15 @@ pytest has no public API to run a test again, so this module uses internals. It 
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
 import time
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
-from functools import partial
+from fnmatch import fnmatchcase
+from functools import partial, wraps
+from inspect import iscoroutinefunction
 from typing import Any
 
 import pytest
@@ -19,6 +22,7 @@ from _pytest.runner import runtestprotocol
 from pyetcd.testing.kubernetes.control_plane import ControlPlane
 from pyetcd.testing.kubernetes.exploration.explorer import NOT_REACHED, CleanRunFailed, Explorer, Settings
 from pyetcd.testing.kubernetes.exploration.objects import StoredObjects
+from pyetcd.testing.kubernetes.exploration.points import FAULTS
 from pyetcd.testing.kubernetes.exploration.report import describe_alarm, summarize
 from pyetcd.testing.kubernetes.exploration.run import Run
 from pyetcd.testing.kubernetes.exploration.traffic import Interceptor
@@ -33,6 +37,12 @@ class FaultExploration:
     def __init__(self, config: pytest.Config, options: list[str]) -> None:
         self._config, self._options = config, options
         self._patterns: list[str] = config.getoption("pyetcd_explore_variant")
+        for pattern in self._patterns:
+            start = pattern.partition(":")[0].partition("*")
+            if not any(fnmatchcase(fault, start[0] + start[1]) for fault in FAULTS):
+                raise pytest.UsageError(
+                    f"--explore-variant {pattern!r} must start with * or one of {', '.join(FAULTS)}"
+                )
         self._interceptors: dict[ControlPlane, Interceptor] = {}
         self._run: Run | None = None
         self._objects: StoredObjects | None = None
@@ -43,30 +53,49 @@ class FaultExploration:
         """Give the code under test its own port."""
         plane._proxies.intercept_operator = self._interceptors[plane] = Interceptor(plane.token)
         plane._operator_entrance = plane._proxies.operator
-        plane._before_operator_stops = self._finish
+        plane._before_operator_stops = partial(self._finish, is_last=False)
 
     @contextmanager
-    def observing(self, plane: ControlPlane) -> Iterator[None]:
+    def observing(self, plane: ControlPlane, item: pytest.Item) -> Iterator[None]:
         """Assign the operator's requests to the current run. The control plane must have just been reset."""
         if self._run is not None:
             self._run.objects = self._objects = self._objects or StoredObjects(plane)
             self._run.traffic.start_revision = self._objects.revision()
             self._interceptors[plane].traffic = self._run.traffic
+        else:
+            item.user_properties.append((PROPERTY, "unexplored: add control_plane to the arguments of the test"))
         try:
             yield
         finally:
             self._interceptors[plane].traffic = None
 
-    def _finish(self, has_passed: bool) -> None:
+    def _finish(self, has_passed: bool, is_last: bool = True) -> None:
         if self._run is not None and not self._run.traffic.is_closed:
-            self._run.finish(has_passed)
+            self._run.finish(has_passed, is_last)
+
+    def _finishing_in_event_loop(self, test: Any) -> Any:
+        """An operator that is an asyncio task can only retry while the test's event loop runs."""
+
+        @wraps(test)
+        async def run(*arguments: Any, **fixtures: Any) -> None:
+            await test(*arguments, **fixtures)
+            try:
+                loop = asyncio.get_running_loop()
+            except RuntimeError:  # The test uses another library, such as Trio.
+                return
+            await loop.run_in_executor(None, self._finish, True)
+
+        return run
 
     @pytest.hookimpl(wrapper=True, trylast=True)
-    def pytest_runtest_call(self) -> Generator[None, Any, None]:
+    def pytest_runtest_call(self, item: Any) -> Generator[None, Any, None]:
         __tracebackhide__ = True
         has_passed = False
         try:
-            yield
+            with pytest.MonkeyPatch.context() as patch:
+                if self._run is not None and iscoroutinefunction(getattr(item, "obj", None)):
+                    patch.setattr(item, "obj", self._finishing_in_event_loop(item.obj))
+                yield
             has_passed = True
         finally:
             self._finish(has_passed)
@@ -140,7 +169,7 @@ class FaultExploration:
             if run.variant and self._config.getoption("tbstyle", "") == "auto":
                 patch.setattr(self._config.option, "tbstyle", "short")
             reports = runtestprotocol(item, log=False, nextitem=item.parent)  # The parent keeps wider fixtures alive.
-        run.failure = "\n".join(each.longreprtext or f"{each.when} failed" for each in reports if each.failed)
+        run.failure += "\n".join(each.longreprtext or f"{each.when} failed" for each in reports if each.failed)
         run.is_skipped = any(each.skipped or hasattr(each, "wasxfail") for each in reports)
         run.output = "".join(text for _, text in reports[-1].sections)
         if not run.variant:
@@ -154,15 +183,15 @@ class FaultExploration:
             terminal.write(f"\n{item.name} {line} ", flush=True)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if self._run is not None and report.failed:  # Only subtests are reported during a run.
+            self._run.failure += f"{report.longreprtext}\n"
         if summary := dict(report.user_properties).get(PROPERTY):
             self._summaries[report.nodeid] = str(summary)
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         terminalreporter.section("fault exploration")
         lines = [f"{name}: {summary}" for name, summary in self._summaries.items()]
-        terminalreporter.write_line(
-            "\n".join(lines) or "Nothing was explored, because no test requested control_plane."
-        )
+        terminalreporter.write_line("\n".join(lines) or "No test that requests control_plane has finished.")
 
 
 def _report(item: pytest.Item, when: Any, action: Any) -> pytest.TestReport:

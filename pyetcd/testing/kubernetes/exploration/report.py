@@ -33,8 +33,10 @@ def describe_alarm(alarm: Alarm, command: Sequence[str]) -> str:
 def _hints(run: Run) -> Iterator[str]:
     if INJECTED in run.failure:
         yield "The fault's error reached the test. Send the test's own requests through control_plane.kubeconfig."
+    elif run.traffic.fault == "crash" and run.traffic.fault_line == len(run.traffic.log) - 1:
+        yield "The restarted operator sent no request. Check its output, and allow for its startup time in the test."
     elif not run.was_connected:
-        yield "The operator was no longer connected. If the test stops it, move it to a fixture so that it can retry."
+        yield "The operator was no longer connected. Either it exited (see its output), or the test stopped it early."
     yield "If the wait timed out, a long retry backoff is a possible cause. Shorten the operator's backoff in tests."
 
 

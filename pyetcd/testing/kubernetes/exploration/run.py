@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
 from concurrent.futures import Future
 from threading import Thread
 
@@ -19,18 +20,19 @@ _BUSY_FACTOR = 3  # An operator that keeps writing gets this multiple of the tim
 
 
 class Run:
-    """A clean run if ``variant`` is empty.
+    """A clean run if ``variant`` is empty. ``expected`` has a state for each of the ``phases``.
 
     Attributes:
         failure: The text of the error if the test or a fixture did not pass.
         output: The captured output.
+        phases: The objects at each time that the test stopped an operator, and at its end.
         changes: The final objects.
         differences: How the final objects differ from the expected state.
         was_connected: Whether the operator still had a connection at the end.
     """
 
     def __init__(
-        self, variant: str, vocabulary: Vocabulary, expected: ExpectedState | None, settle: float, timeout: float
+        self, variant: str, vocabulary: Vocabulary, expected: Sequence[ExpectedState], settle: float, timeout: float
     ) -> None:
         self.variant, self._expected, self._settle, self._timeout = variant, expected, settle, timeout
         self.traffic = Traffic(variant, vocabulary, self)
@@ -38,6 +40,7 @@ class Run:
         self.failure = self.output = ""
         self.is_skipped, self.was_connected = False, True
         self.changes: list[Change] = []
+        self.phases: list[list[Change]] = []
         self.differences: list[str] = []
         self._restart: Future[None] | None = None
 
@@ -82,16 +85,20 @@ class Run:
 
         Thread(target=restart, name="operator restart", daemon=True).start()
 
-    def finish(self, has_passed: bool) -> None:
+    def finish(self, has_passed: bool, is_last: bool) -> None:
         """Wait for the final objects while the operator still runs. After a failure, only read them."""
         if self.objects is None:
             return
+        phase = -1 if is_last else min(len(self.phases), len(self._expected) - 1)
+        expected = self._expected[phase] if self._expected else None
         try:
             if has_passed:
-                self._converge(self.objects)
-            elif self._expected:
-                self.differences = self._expected.differences(self.objects.changes())
+                self._converge(self.objects, expected)
+            elif expected:
+                self.differences = expected.differences(self.objects.changes())
         finally:
+            self.phases.append(self.changes)
+            self.traffic.is_closed = is_last
             self.was_connected = self.objects.plane._proxies.operator.has_connections()
             self._wait_for_restart()
 
@@ -108,7 +115,7 @@ class Run:
             restart.result()
         return restart is not None
 
-    def _converge(self, objects: StoredObjects) -> None:
+    def _converge(self, objects: StoredObjects, expected: ExpectedState | None) -> None:
         traffic, is_first = self.traffic, True
         started = changed_at = time.monotonic()
         while True:
@@ -118,7 +125,7 @@ class Run:
             now = time.monotonic()
             if (changes := objects.changes()) != self.changes or is_first:
                 self.changes, changed_at, is_first = changes, now, False
-                self.differences = self._expected.differences(changes) if self._expected else []
+                self.differences = expected.differences(changes) if expected else []
             needed = self._settle if traffic.has_reacted else self._settle + _REACTION_SECONDS
             patience = max(needed, self._timeout)
             is_quiet = now - max(changed_at, traffic.active_at) >= (patience if self.differences else needed)

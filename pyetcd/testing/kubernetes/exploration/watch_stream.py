@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from pyetcd.testing.kubernetes.proxy.encodings import PROTOBUF, parse_json, protobuf_field, read_metadata
+from pyetcd.testing.kubernetes.proxy.encodings import PROTOBUF, parse_text, protobuf_field, read_metadata
 
 INJECTED = "injected by --explore-faults"
 
@@ -44,7 +44,7 @@ class WatchStream:
         if self._is_protobuf:
             metadata = read_metadata(protobuf_field(frame[4:], 2, 1))
             return WatchEvent(frame, protobuf_field(frame[4:], 1).decode(), metadata or {})
-        match parse_json(frame):
+        match parse_text(frame):
             case {"type": str(kind), "object": {"metadata": dict(found)}}:
                 return WatchEvent(frame, kind, found)
         return WatchEvent(frame, "", {})

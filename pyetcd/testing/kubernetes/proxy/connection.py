@@ -7,7 +7,9 @@ from http.client import responses
 from typing import Any, NamedTuple
 
 import h11
+from twisted.internet.interfaces import IHalfCloseableProtocol
 from twisted.internet.protocol import Protocol
+from zope.interface import classImplements
 
 from pyetcd.testing.kubernetes.proxy.request import Headers, Request
 
@@ -67,9 +69,17 @@ class Side(Protocol):
     def connectionLost(self, reason: Any = None) -> None:
         self._on_close()
 
+    def readConnectionLost(self) -> None:
+        self._on_close()  # By itself, a transport stays open while it has a producer.
+
+    def writeConnectionLost(self) -> None: ...
+
     def send(self, *events: h11.Event) -> None:
         if data := b"".join(self.http.send(each) or b"" for each in events):
             self.transport.write(data)
+
+
+classImplements(Side, IHalfCloseableProtocol)
 
 
 class Relay:

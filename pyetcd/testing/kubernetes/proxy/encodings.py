@@ -1,22 +1,22 @@
-"""Reads and writes the few parts of Kubernetes messages that the proxy needs, in JSON and in protobuf."""
+"""Reads and writes the few parts of Kubernetes messages that the proxy needs, in JSON, YAML and protobuf."""
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 from google.protobuf.message import DecodeError
 
+from pyetcd.go_compat.yaml import parse_yaml
 from pyetcd.pb.nesting_limit import submessages
 
 PROTOBUF = b"k8s\0"
 _METADATA_FIELDS = {"name": 1, "generateName": 2, "namespace": 3, "resourceVersion": 6}
 
 
-def parse_json(data: bytes) -> Any:
-    """Return the JSON value in ``data``, or None if ``data`` has another format."""
+def parse_text(data: bytes) -> Any:
+    """Return the JSON or YAML value in ``data``, or None if ``data`` has another format."""
     try:
-        return json.loads(data)
+        return parse_yaml(data)
     except (ValueError, RecursionError):
         return None
 
@@ -36,7 +36,7 @@ def read_metadata(data: bytes) -> dict[str, str] | None:
     if data.startswith(PROTOBUF):
         raw = protobuf_field(data.removeprefix(PROTOBUF), 2, 1)  # Unknown.raw, and then the ObjectMeta
         return {name: protobuf_field(raw, number).decode(errors="replace") for name, number in _METADATA_FIELDS.items()}
-    match parse_json(data):
+    match parse_text(data):
         case {"metadata": dict(metadata)}:
             return {name: str(metadata.get(name) or "") for name in _METADATA_FIELDS}
         case dict():

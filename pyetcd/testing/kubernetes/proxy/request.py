@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from urllib.parse import parse_qsl, unquote
 
-from pyetcd.testing.kubernetes.proxy.encodings import parse_json, read_metadata
+from pyetcd.testing.kubernetes.proxy.encodings import parse_text, read_metadata
 
 FROM_MANAGER = (b"baggage", b"pyetcd=controller-manager")
 CANNOT_CONFLICT = (b"baggage", b"pyetcd=cannot-conflict")
@@ -49,8 +49,8 @@ class Request:
             return self.verb == "delete" and b'"resourceVersion"' in self.body
         if (metadata := read_metadata(self.body)) is not None:
             return bool(metadata["resourceVersion"])
-        if isinstance(operations := parse_json(self.body), list):
+        if isinstance(operations := parse_text(self.body), list):
             return any(
                 isinstance(each, dict) and each.get("path") == "/metadata/resourceVersion" for each in operations
             )
-        return b"resourceVersion" in self.body  # YAML or CBOR
+        return b"resourceVersion" in self.body  # CBOR

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import subprocess
+from functools import partial
 
 import kopf
 import kr8s
@@ -10,7 +11,7 @@ import kubernetes_asyncio
 import lightkube
 import pytest
 from kopf.testing import KopfRunner
-from kubernetes import client, config
+from kubernetes import client, config, stream
 from lightkube.resources.core_v1 import ConfigMap
 
 from pyetcd.launch.polling import poll
@@ -50,6 +51,7 @@ def test_default_configuration_reaches_the_control_plane(control_plane):
     kubectl("create configmap a")
     assert list(names_by_client()) == [["a"]] * 6
     assert "HELM_KUBEAPISERVER" not in os.environ
+    kubectl("config set-context --current --namespace=missing")  # The reset must undo this for the next test.
 
 
 def test_kopf_runner_reaches_the_control_plane(control_plane):
@@ -65,7 +67,13 @@ def test_kopf_runner_reaches_the_control_plane(control_plane):
 
 
 def test_clients_that_were_created_on_import_fail(control_plane):
-    for request in (lambda: names(OFFICIAL), lambda: list(KR8S.get("cm")), lambda: list(LIGHTKUBE.list(ConfigMap))):
+    execute = partial(stream.stream, OFFICIAL.connect_get_namespaced_pod_exec, "a", "default")
+    for request in (
+        execute,
+        lambda: names(OFFICIAL),
+        lambda: list(KR8S.get("cm")),
+        lambda: list(LIGHTKUBE.list(ConfigMap)),
+    ):
         with pytest.raises(RuntimeError, match="not the test's control plane"):
             request()
 
@@ -74,8 +82,14 @@ def test_explicit_kubeconfig_still_works(control_plane):
     assert names(client.CoreV1Api(config.new_client_from_config("~/.kube/config"))) == ["own"]
 
 
+@pytest.fixture(scope="module")
+def earlier_error():
+    with pytest.raises(config.ConfigException):
+        config.load_kube_config()
+
+
 @pytest.fixture
-def early_error():
+def early_error(earlier_error):
     with pytest.raises(config.ConfigException) as error:
         config.load_kube_config()
     return error
@@ -101,6 +115,10 @@ def installed_for_class(control_plane_module):
 
 @pytest.mark.usefixtures("installed_for_class")
 class TestClassScope:
+    @classmethod
+    def setup_class(cls):
+        assert names() == []
+
     def test_class_checkpoint_is_kept(self, control_plane):
         assert names() == ["class"]
 

@@ -80,6 +80,11 @@ def test_crash(control_plane):
                 break
 
 
+@pytest.mark.asyncio
+async def test_asyncio():
+    ensure(name="a")
+
+
 def test_flaky():
     try:
         create(name="a")
