@@ -59,7 +59,8 @@ def read_ahead(kvs: Iterator[kvpb.KeyValue]) -> Iterator[kvpb.KeyValue]:
     """Read the next part of ``kvs`` on another thread, so that both clusters work at the same time."""
 
     def next_part() -> list[kvpb.KeyValue]:
-        part, size = [], 0
+        part: list[kvpb.KeyValue] = []
+        size = 0
         while size < PAGE_BYTES and len(part) < PAGE_KEYS and (kv := next(kvs, None)) is not None:
             part.append(kv)
             size += kv.ByteSize()

@@ -43,6 +43,8 @@ def test_every_flag_mentioned_in_the_docs_exists() -> None:
     unknown, found = [], 0
     for page, line in commands():
         command = list(takewhile(re.compile("[a-z]+").fullmatch, line.split()))
+        if command == ["migrate"]:
+            command.append("start")  # the default subcommand
         known = (
             SERVERS if not command else flags_of(*command) | (SERVERS if command[0] in ("migrate", "compat") else set())
         )
