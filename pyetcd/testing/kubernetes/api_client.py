@@ -140,6 +140,10 @@ class APIClient:
 
         def is_current() -> bool:
             status, body = self.send(f"{resource.path()}?{query}")
+            if status == 429 and b"conversion webhook" not in body:
+                # Kubernetes 1.32 omits the reason. A list with a limit bypasses the cache, and fails in the same way.
+                direct_status, direct_body = self.send(f"{resource.path()}?limit=100000")
+                body = body if direct_status == 200 else direct_body
             return status == 200 or b"conversion webhook" in body
 
         wait_until(is_current, f"the watch cache of {resource.plural}")

@@ -35,8 +35,8 @@ def run_suite(request, tmp_path_factory):
     else:
         command = [sys.executable, "-m", "kopf", "run", "-A", "--standalone", str(SUITES / "kopf_greeter.py")]
         variables = {"OPERATOR": shlex.join(command), "OPERATOR_SCOPE": "module"}
-    return lambda bug, *options: run_pytest(
-        folder, f"test_a.py::test_greetings[{bug}]", *options, **variables, **assets()
+    return lambda bug, *options, test="greetings": run_pytest(
+        folder, f"test_a.py::test_{test}", "-k", bug, *options, **variables, **assets()
     )
 
 
@@ -58,9 +58,8 @@ def test_correct_operator_raises_no_alarm(run_suite, busy_processes, request):
 
 
 def test_benchmark_of_a_passing_variant(run_suite):
-    plain = run_suite(
-        "correct", "--keep-duplicates", *["test_a.py::test_greetings[correct]"] * 8, "--durations=0", "-vvv"
-    )
+    plain = run_suite("correct", "--durations=0", "--durations-min=0", test="baseline")
+    assert "7 passed" in plain, plain
     test = sum(median(map(float, re.findall(rf"([\d.]+)s {each} ", plain))) for each in ("setup", "call", "teardown"))
     variants = [
         float(each) for each in re.findall(r"passed in ([\d.]+) s", run_suite("correct", "--explore-variant=*kept*"))

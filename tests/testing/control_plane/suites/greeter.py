@@ -36,3 +36,8 @@ def test_greetings(control_plane, operator):
         greet(f"removed-{suffix}")
         greet(f"kept-{suffix}")
         api.delete_namespaced_custom_object(*GREETINGS, f"removed-{suffix}")
+
+
+@pytest.mark.parametrize("repetition", range(7))
+def test_baseline(control_plane, operator, repetition):
+    test_greetings(control_plane, operator)
