@@ -15,6 +15,7 @@ from pyetcd.migrate.replace.new_member_command_line import ServerProgram
 from pyetcd.migrate.replace.server_flags import PYETCD_ONLY, group_flags
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
+from pyetcd.operations.config.initial_cluster import parse_initial_cluster, verify_bootstrap
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.config.logging_flags import build_logger
 from pyetcd.operations.config.raw_flag_values import FatalExit, Settings
@@ -39,6 +40,8 @@ def validate_command_line(
     """
     try:
         settings = parse_command_line(list(_known_flags(program, argv)))
+        if settings.values.get("version"):
+            raise MigrateError("--version would make the member exit")
         if settings.text("config-file") and not starts_here:
             return
         if not (starts_here and program.is_pyetcd):  # Only this installation needs its optional packages.
@@ -47,6 +50,9 @@ def validate_command_line(
         config, _ = load_config(argv, settings, os.environ if starts_here else {}, log)
         is_direct = starts_here and not is_wrapper(program.argv)
         _check_bootstrap(config, joins)
+        if joins and is_direct and config.initial_cluster:  # Names can resolve differently on another machine.
+            cluster = parse_initial_cluster(config.initial_cluster)
+            verify_bootstrap(cluster, config.name, config.initial_advertise_peer_urls)
         _check_logging(settings, is_direct and not joins)  # The first start creates --data-dir, which may hold logs.
         _check_tokens(config, is_direct)
         if suite := unknown_suite(config.client_tls.cipher_suites):

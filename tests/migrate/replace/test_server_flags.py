@@ -72,6 +72,7 @@ def test_upstream_etcd_knows_every_flag_that_a_rollback_inherits(release, tool):
         ("--auth-token=jwt,sign-method=RS256,priv-key=missing", True, "missing"),
         ("--cipher-suites=AES", False, "unknown suite 'AES'"),
         ("--force-new-cluster", False, "split the member"),
+        ("--version", False, "make the member exit"),
         ("--enable-v2", True, "not defined: -enable-v2"),
     ],
 )
@@ -93,6 +94,14 @@ def test_remote_member_needs_no_local_files(flags):
 )
 def test_remote_program_is_identified_by_its_name(command, is_pyetcd):
     assert identify(command.split(), may_run=False) == (is_pyetcd, "")
+
+
+def test_peer_url_that_contradicts_the_initial_cluster_is_rejected():
+    program = ServerProgram([str(require_tool("etcd"))], is_pyetcd=False)
+    flags = "--name=a --initial-cluster-state=existing --initial-cluster=a=http://127.0.0.1:1"
+    argv = [*program.argv, *flags.split(), "--initial-advertise-peer-urls=http://127.0.0.1:2"]
+    with pytest.raises(MigrateError, match="initial-advertise-peer-urls"):
+        validate_command_line(program, argv, True, joins=True)
 
 
 def test_scripts_and_launchers_count_as_wrappers_but_servers_do_not(tmp_path):
