@@ -168,7 +168,10 @@ class ClusterClient:
         with self._lock:
             if self.endpoint == failed:
                 endpoints = self.all_endpoints
-                self._current = endpoints[(endpoints.index(failed) + 1) % len(endpoints)]
+                following = endpoints[(endpoints.index(failed) + 1) % len(endpoints)]
+                # No request would have noticed if that endpoint's connection was replaced while it was unused.
+                self.identity.mark_unverified(following)
+                self._current = following
 
     def switch_to(self, endpoint: str) -> None:
         with self._lock:
