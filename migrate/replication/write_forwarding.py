@@ -14,12 +14,14 @@ from itertools import groupby
 from typing import Any, NamedTuple
 
 import grpc
+from pyetcd.grpc_client.single_connection import was_never_sent
 from pyetcd.remote_cluster.auth import is_access_denied
-from pyetcd.remote_cluster.client import ClusterClient, is_retryable
+from pyetcd.remote_cluster.client import WITHOUT_IDENTITY, ClusterClient, Metadata, is_retryable
 from pyetcd.remote_cluster.recent_errors import describe_error
 
 from .batch_workers import BatchWorkers
 from .renewal_stream import RenewalStream
+from .verified_connection import VerifiedConnection
 
 UNAVAILABLE = 14
 CANCELED = "etcdserver: the forwarded request was canceled"
@@ -66,6 +68,7 @@ class WriteForwarder:
         self.source = source
         self._is_fenced = is_fenced
         self._update_users = update_users
+        self._connection: VerifiedConnection | None = None
         self._writes = BatchWorkers("forwarding writes", self._verify_and_forward)
         self._renewals = BatchWorkers("forwarding renewals", self._renew, RENEWAL_STREAMS, RENEWAL_BATCH)
         self._reads = BatchWorkers("reading the source's revision", self._query_revision)
@@ -83,17 +86,19 @@ class WriteForwarder:
         The callback ``on_response`` runs on an arbitrary thread. It receives (response body, 0, "") on success, or
         (b"", gRPC status code, error message) on failure.
         """
-        endpoint = self.source.endpoint
-        if self.source.identity.is_verified(endpoint) and not self._is_fenced():
-            return partial(_cancel, self._forward(endpoint, path, message, on_response, logs_in=False))
+        endpoint, connection = self.source.endpoint, self._connection
+        is_ready = self.source.identity.is_verified(endpoint) and not self._is_fenced()
         write = _Write(path, message, on_response, Future())
-        self._writes.submit(write)
+        if is_ready and connection is not None and connection.reaches(endpoint):
+            self._forward(endpoint, connection, write, WITHOUT_IDENTITY)
+        else:
+            self._writes.submit(write)
         return partial(_cancel, write.canceled)
 
-    def _forward(self, endpoint: str, path: str, message: bytes, on_response: OnResponse, *, logs_in: bool) -> Any:
-        future = self.source.forward(endpoint, path, message, logs_in=logs_in)
-        future.add_done_callback(lambda done: self._done(endpoint, done, on_response))
-        return future
+    def _forward(self, endpoint: str, connection: VerifiedConnection, write: _Write, metadata: Metadata) -> None:
+        future = connection.send(write.path, write.message, metadata)
+        future.add_done_callback(partial(self._done, endpoint, connection, write))
+        write.canceled.add_done_callback(lambda _: future.cancel())
 
     def _verify_and_forward(self, writes: list[_Write]) -> None:
         """Verify that the current endpoint still belongs to the source cluster, and then forward the requests there."""
@@ -112,8 +117,10 @@ class WriteForwarder:
         if write.canceled.done():
             write.on_response(b"", UNAVAILABLE, CANCELED)
         else:
-            future = self._forward(endpoint, write.path, write.message, write.on_response, logs_in=self._is_fenced())
-            write.canceled.add_done_callback(lambda _: future.cancel())
+            metadata = self.source.metadata(endpoint) if self._is_fenced() else WITHOUT_IDENTITY
+            if self._connection is None or not self._connection.reaches(endpoint):
+                self._connection = VerifiedConnection(self.source, endpoint)
+            self._forward(endpoint, self._connection, write, metadata)
 
     def request_revision(self, on_revision: OnRevision) -> None:
         """Query the current revision of the source cluster in the background.
@@ -142,15 +149,20 @@ class WriteForwarder:
         for on_revision in callbacks:
             on_revision(*result)
 
-    def _done(self, endpoint: str, future: Any, on_response: OnResponse) -> None:
+    def _done(self, endpoint: str, connection: VerifiedConnection, write: _Write, future: Any) -> None:
         try:
             body = future.result()
         except grpc.RpcError as error:
-            on_response(b"", *self._handle_error(endpoint, error))
+            if error.code() is grpc.StatusCode.UNAVAILABLE:
+                connection.retire()
+            if was_never_sent(error):
+                self._writes.submit(write)
+            else:
+                write.on_response(b"", *self._handle_error(endpoint, error))
         except grpc.FutureCancelledError:
-            on_response(b"", UNAVAILABLE, CANCELED)
+            write.on_response(b"", UNAVAILABLE, CANCELED)
         else:
-            on_response(body, 0, "")
+            write.on_response(body, 0, "")
 
     def renew(self, lease: int, is_authorized: bool, on_response: OnResponse) -> None:
         """Renew a lease. If the member has authorized the renewal, the request carries the migration's identity."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
+from copy import copy
 from pathlib import Path
 from threading import Lock
 
@@ -15,6 +16,7 @@ import grpc
 from .channel import KEEPALIVE, open_channel
 from .credentials import BadCertificate, channel_credentials
 from .endpoints import Endpoint
+from .single_connection import open_single_connection
 
 
 class ReloadingChannels:
@@ -31,6 +33,7 @@ class ReloadingChannels:
         is_secure = any(each.secure for each in self._endpoints.values())
         self._contents = dict.fromkeys(self._endpoints, self._read_files() if is_secure else ())
         credentials = channel_credentials(*self._files) if is_secure else None
+        self._credentials = dict.fromkeys(self._endpoints, credentials)
         self._channels = {name: open_channel(each, credentials, KEEPALIVE) for name, each in self._endpoints.items()}
 
     def __getitem__(self, target: str) -> grpc.Channel:
@@ -42,8 +45,15 @@ class ReloadingChannels:
             if endpoint.target not in self._channels and not self._is_closed:
                 self._contents[endpoint.target] = self._read_files() if endpoint.secure else ()
                 credentials = channel_credentials(*self._files) if endpoint.secure else None
-                self._endpoints[endpoint.target] = endpoint
+                self._endpoints[endpoint.target], self._credentials[endpoint.target] = endpoint, credentials
                 self._channels[endpoint.target] = open_channel(endpoint, credentials, KEEPALIVE)
+
+    def with_new_channel(self, target: str) -> ReloadingChannels:
+        """Return a copy with its own channel to ``target``, which never reconnects. Raises OSError."""
+        other = copy(self)
+        channel = open_single_connection(self._endpoints[target], self._credentials[target])
+        other._channels, other._is_closed = {**self._channels, target: channel}, True
+        return other
 
     def reload(self, target: str) -> None:
         """Replace the channel to ``target`` if the TLS files have changed.
@@ -58,7 +68,8 @@ class ReloadingChannels:
         with self._lock, suppress(BadCertificate, OSError):
             if endpoint.secure and not self._is_closed and (contents := self._read_files()) != self._contents[target]:
                 # grpcio closes the old channel when the last request that uses it has ended.
-                self._channels[target] = open_channel(endpoint, channel_credentials(*self._files), KEEPALIVE)
+                self._credentials[target] = channel_credentials(*self._files)
+                self._channels[target] = open_channel(endpoint, self._credentials[target], KEEPALIVE)
                 self._contents[target] = contents
 
     def close(self) -> None:

@@ -106,6 +106,16 @@ class ClusterClient:
         one.identity, one.retry_timeout = NoIdentityCheck(), min(self.retry_timeout, retry_timeout)
         return one
 
+    def with_own_connection(self, endpoint: str) -> tuple[ClusterClient, grpc.Channel]:
+        """Return a client like that of ``for_endpoint`` with a channel that never reconnects, and that channel."""
+        self._channels.reload(endpoint)
+        one = self.for_endpoint(endpoint)
+        try:
+            one._channels = self._channels.with_new_channel(endpoint)
+        except OSError as error:
+            raise ClusterUnavailable(f"cannot connect to {endpoint}: {error}") from None
+        return one, one._channels[endpoint]
+
     def without_login(self) -> ClusterClient:
         """Return a client that shares the connections, but sends no auth token."""
         anonymous = copy(self)
@@ -409,15 +419,6 @@ class ClusterClient:
 
     def _is_stale_token(self, error: grpc.RpcError) -> bool:
         return bool(self.access.user) and any(text in error_message(error) for text in STALE_TOKEN_ERRORS)
-
-    def forward(self, endpoint: str, path: str, message: bytes, *, logs_in: bool = False) -> Any:
-        """Start forwarding a client's serialized request to a verified endpoint, without a timeout.
-
-        Return a future that resolves to the serialized response. The request has only the rights of an anonymous
-        client, unless ``logs_in`` is true. A login can block.
-        """
-        metadata = self.metadata(endpoint) if logs_in else WITHOUT_IDENTITY
-        return self._channels[endpoint].unary_unary(path).future(message, metadata=metadata)
 
     # -- common requests --------------------------------------------------------------------------------------------
 

@@ -252,6 +252,11 @@ class ClusterIdentity:
             raise
         self._last_check = endpoint_in_use, time.monotonic()
 
+    def check_connection(self, cluster: ClusterClient) -> None:
+        header = self._header(cluster, cluster.endpoint)
+        if not self._matches_fingerprint(cluster):
+            self._has_known_change(cluster, cluster.endpoint, header)  # This raises the error for a contradiction.
+
     def _matches_fingerprint(self, cluster: ClusterClient) -> bool:
         for key, revision in self._latest_first():
             found = has_change(cluster, key, revision)

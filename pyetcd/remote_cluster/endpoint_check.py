@@ -64,6 +64,9 @@ class IdentityCheck(Protocol):
     def record_write(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
         """Record a transaction that this process has committed."""
 
+    def check_connection(self, cluster: Any) -> None:
+        """Raise WrongCluster if the ClusterClient of a new connection reaches another cluster."""
+
     def stay_recognizable(self) -> None:
         """If the keys that identify the cluster are deleted, find others before a compaction removes their history."""
 
@@ -103,6 +106,8 @@ class NoIdentityCheck:
     def record_guard_failure(self) -> None: ...
 
     def record_write(self, operations: Sequence[rpc.RequestOp], revision: int) -> None: ...
+
+    def check_connection(self, cluster: Any) -> None: ...
 
     def stay_recognizable(self) -> None: ...
 

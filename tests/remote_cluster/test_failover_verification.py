@@ -1,12 +1,36 @@
 """A forwarded write has no guard, so it relies on the verification of its endpoint."""
 
+from concurrent.futures import Future
 from contextlib import closing
 
+from pyetcd.migrate.replication.write_forwarding import WriteForwarder
 from pyetcd.migrate.state_file import StateFile
 
+from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from tests.migrate.migration_process import upstream_server
+from tests.migrate.proxy import Proxy
+from tests.migrate.workload import KV, Client, until
+
+
+def test_write_is_not_forwarded_over_a_connection_that_was_silently_replaced(tmp_path):
+    def forward():
+        text = Future()
+        forwarder.send(KV + "Put", rpc.PutRequest(key=b"k").SerializeToString(), lambda *each: text.set_result(each[2]))
+        return text.result(120)
+
+    with upstream_server(tmp_path / "source") as source, upstream_server(tmp_path / "other") as other:
+        Client(source.endpoint).put(b"known", b"")
+        with closing(Proxy(source.endpoint)) as proxy, closing(ClusterClient([proxy.endpoint])) as client:
+            ClusterIdentity(client, StateFile(tmp_path), "cluster", lambda _: None, str).adopt_or_verify()
+            forwarder = WriteForwarder(client)
+            assert forward() == ""
+            proxy.lead(other.endpoint)
+            assert until(lambda: "does not belong" in forward())
+            assert Client(other.endpoint).revision() == 1
+            proxy.lead(source.endpoint)
+            assert until(lambda: forward() == "")
 
 
 def test_endpoint_that_was_unused_must_be_verified_again_after_a_failover(tmp_path):
