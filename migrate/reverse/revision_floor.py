@@ -14,7 +14,7 @@ from .origin import read_key
 from .target_writer import RESPONSE_TIMEOUT_SECONDS, TargetWriter, raise_first_error
 
 PADDING_KEY = b"pyetcd/migrate/padding"
-MAX_PADDING = 200_000
+MAX_PADDING = 150_000
 """The largest gap that the engine closes, which takes about a minute."""
 IN_FLIGHT = 200
 
