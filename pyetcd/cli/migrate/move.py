@@ -43,6 +43,7 @@ def plan_or_start(args: argparse.Namespace, server_flags: Sequence[str]) -> int:
     if args.verb == "plan":
         return _plan(args, options)
     lock_data_dir(str(options.data_dir), MOVE_KINDS)  # The directory stays locked until the process exits.
+    sys.setswitchinterval(0.0005)  # The thread that reads ahead needs the interpreter several times for each page.
     status = MoveCommand(options, as_json=args.json).run()
     sys.stdout.flush()
     exit_process(status)  # Requests to a cluster that is down must not delay the exit.
