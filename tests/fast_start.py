@@ -3,8 +3,8 @@
 A fork server (fork_server.py) imports the modules once, and forks for each start. The new process is an ordinary child
 of the test process, with its own PID, signal handlers, files and exit status.
 
-Other programs start normally, and so does ``pyetcd`` with different Python environment variables. If
-``PYETCD_UNDER_TEST`` is set, every process starts normally.
+If ``PYETCD_UNDER_TEST`` is the ``pyetcd`` of another virtual environment, such as the mypyc build, it gets a second fork
+server. Other programs start normally, and so does ``pyetcd`` with different Python environment variables.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from typing import Any
 
 from pyetcd.launch.etcd_process import PYETCD
 from tests.fork_server import MAX_REQUEST_BYTES
+from tests.servers import command_under_test
 
 PROGRAM = str(Path(sys.executable).parent / "pyetcd")
 _PR_SET_CHILD_SUBREAPER = 36  # from <sys/prctl.h>
@@ -37,23 +38,32 @@ _DEFAULT_OPTIONS: Mapping[str, object] = {
 
 def install() -> None:
     """Make ``subprocess`` start ``pyetcd`` through the fork server. This function has an effect only on Linux."""
-    if sys.platform != "linux" or "PYETCD_UNDER_TEST" in os.environ:
+    if sys.platform != "linux":
         return
     # _execute_child is the only method in which Popen creates a process.
     start = subprocess.Popen._execute_child  # type: ignore[attr-defined]
     signature = inspect.signature(start)
-    fork_server, owner, startup_variables = ForkServer(), os.getpid(), _startup_variables(os.environ)
+    fork_servers = {program: ForkServer(python) for program, python in _interpreters().items()}
+    owner, startup_variables = os.getpid(), _startup_variables(os.environ)
 
     def start_quickly(process: Any, *arguments: Any) -> None:
         options = signature.bind(process, *arguments).arguments
         options["args"] = _use_script(options["args"])
         environment = dict(os.environ if options["env"] is None else options["env"])
-        if os.getpid() == owner and _can_fork(options) and _startup_variables(environment) == startup_variables:
+        fork_server = fork_servers.get(options["args"][0]) if _can_fork(options) else None
+        if fork_server and os.getpid() == owner and _startup_variables(environment) == startup_variables:
             _start(fork_server, process, options, environment)
         else:
             start(process, *arguments)
 
     subprocess.Popen._execute_child = start_quickly  # type: ignore[attr-defined]
+
+
+def _interpreters() -> dict[str, str]:
+    """Return the Python interpreter of each ``pyetcd`` script that gets a fork server."""
+    script = Path(command_under_test()[0])
+    is_in_environment = script.name == "pyetcd" and (script.parent.parent / "pyvenv.cfg").exists()
+    return ({str(script): str(script.with_name("python"))} if is_in_environment else {}) | {PROGRAM: sys.executable}
 
 
 def _use_script(argv: Any) -> Any:
@@ -67,11 +77,10 @@ def _startup_variables(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def _can_fork(options: Mapping[str, Any]) -> bool:
-    """Return whether the arguments start ``pyetcd`` without any option that the fork server cannot handle."""
+    """Return whether the arguments start a program without any option that the fork server cannot handle."""
     argv = options["args"]
     return (
         isinstance(argv, list | tuple)
-        and argv[0] == PROGRAM
         and all(options.get(name, default) == default for name, default in _DEFAULT_OPTIONS.items())
         and sum(map(len, map(str, argv))) < MAX_REQUEST_BYTES // 4
     )
@@ -95,8 +104,8 @@ def _start(fork_server: ForkServer, process: Any, options: Mapping[str, Any], en
 class ForkServer:
     """A client of the fork server. The server starts before the first test, so that no module appears to leak it."""
 
-    def __init__(self) -> None:
-        self._requests = self._launch()
+    def __init__(self, python: str) -> None:
+        self._requests = self._launch(python)
         self._lock = Lock()
 
     def start(self, request: bytes, files: list[int]) -> int:
@@ -113,10 +122,10 @@ class ForkServer:
                 prctl(_PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
         return pid
 
-    def _launch(self) -> socket.socket:
+    def _launch(self, python: str) -> socket.socket:
         """Start the fork server, and return the socket for requests."""
         client_socket, server_socket = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        program = [sys.executable, "-P", str(Path(__file__).with_name("fork_server.py"))]
+        program = [python, "-P", str(Path(__file__).with_name("fork_server.py"))]
         with server_socket:
             self._process = subprocess.Popen(program, stdin=server_socket.fileno(), stdout=subprocess.DEVNULL)
         return client_socket
