@@ -128,6 +128,7 @@ nav:
           - protocol/flags.md
           - protocol/logs-and-metrics.md
           - protocol/kubernetes.md
+          - protocol/differences.md
   - Concepts:
       - concepts/how-backup-works.md
       - concepts/how-migration-works.md

@@ -1,4 +1,4 @@
-"""A deleted and recreated key survives a crash, unlike in etcd 3.7.1 (docs/reference/differences.md#requests)."""
+"""A deleted and recreated key survives a crash, unlike in etcd 3.7.1 (docs/reference/differences.md)."""
 
 from pathlib import Path
 
