@@ -41,6 +41,8 @@ validation:
   unrecognized_links: warn
   anchors: warn
 
+not_in_nav: reference/commands/
+
 nav:
   - Home: index.md
   - Getting started:
@@ -93,6 +95,7 @@ nav:
       - reference/cli.md
       - reference/server-flags.md
       - reference/json-output.md
+      - reference/backup.md
       - reference/mirror.md
       - reference/metrics.md
       - Python API:
@@ -143,5 +146,6 @@ nav:
       - project/contributing.md
       - project/conformance-suite.md
       - project/client-tests.md
+      - project/long-running-tests.md
       - project/security-policy.md
       - project/changelog.md

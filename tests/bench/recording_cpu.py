@@ -59,12 +59,12 @@ def main() -> None:
     parser.add_argument("--repeats", type=int, default=5, help="Runs of each configuration (default: %(default)s).")
     parser.add_argument("--scale", type=float, default=1.0, help="Factor for the number of operations (default: 1).")
     args = parser.parse_args()
-    print(f"{machine()}\n\n| Workload | CPU per operation | Added by recording | Added by the access log |")
-    print("| --- | ---: | ---: | ---: |")
+    print(f"{machine()}\n\n| Workload | Added by recording | Added by the access log |")
+    print("| --- | ---: | ---: |")
     for workload in args.workloads:
         plain, *others = added_cpu(workload, (RECORDING, ACCESS_LOG), args.repeats, args.scale)
         added = " | ".join(f"{each / plain - 1:.0%}" for each in others)
-        print(f"| {WORKLOADS[workload][1].work} | {plain * 1e6:.1f} µs | {added} |", flush=True)
+        print(f"| {WORKLOADS[workload][1].work} | {added} |", flush=True)
 
 
 if __name__ == "__main__":

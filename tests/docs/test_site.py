@@ -5,13 +5,14 @@ from __future__ import annotations
 import pytest
 
 from pyetcd.cli.command_table import SUB_COMMANDS
-from tools.docs_site import command_reference, flag_reference, with_site_links
+from tools.docs_site import command_pages, flag_reference, with_site_links
 
 
 def test_command_reference_includes_every_command_and_nested_subcommands() -> None:
-    reference = command_reference()
-    assert [name for name in SUB_COMMANDS if f"### pyetcd {name}\n" not in reference] == []
-    nested = reference.partition("##### pyetcd migrate replace start\n")[2].partition("\n#")[0]
+    pages = command_pages()
+    assert [name for name in SUB_COMMANDS if f"commands/{name}.md" not in pages] == []
+    assert "(migrate-replace-start.md)" in pages["commands/migrate.md"]
+    nested = pages["commands/migrate-replace-start.md"]
     assert "--new NAME=CLIENT_URL,PEER_URL" in nested and 'id="pyetcd-migrate-replace-start-new"' in nested
 
 

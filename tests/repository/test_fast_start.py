@@ -10,15 +10,14 @@ from pathlib import Path
 import pytest
 
 from tests.fast_start import PROGRAM
+from tests.servers import command_under_test
 
-quick = pytest.mark.skipif(
-    sys.platform != "linux" or "PYETCD_UNDER_TEST" in os.environ, reason="the fork server is not in use"
-)
+quick = pytest.mark.skipif(sys.platform != "linux", reason="the fork server is not in use")
 
 
 def outcome(words: list[str], directory: Path, *, ordinary: bool) -> tuple[int, str, str]:
     """Run pyetcd, and return its exit status and output. Starting it through ``env`` bypasses the fork server."""
-    command = ["env", PROGRAM, *words] if ordinary else [PROGRAM, *words]
+    command = [*(["env"] if ordinary else []), *command_under_test(), *words]
     done = subprocess.run(command, cwd=directory, env={**os.environ, "ETCD_NAME": "x"}, capture_output=True, text=True)
     return done.returncode, done.stdout, done.stderr
 

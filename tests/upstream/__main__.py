@@ -10,6 +10,7 @@ from collections import ChainMap
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
+from pyetcd.cli.build_info import find_commit
 from tests.doc_pages import rewrite
 from tests.servers import UPSTREAM_ETCD, command_under_test
 from tests.upstream import lists, report, robustness
@@ -44,8 +45,9 @@ def run_selected(options: argparse.Namespace) -> int:
     """Run the selected cases. Return 0 if every case passes or has a reason in reasons.txt."""
     selected = [line for line in lists.read(lists.SELECTED) if options.only in line.test]
     reasons = lists.read(lists.REASONS)
+    commit = find_commit()
     verdicts = all_verdicts(selected, options)
-    text = report.table(selected, lists.read(lists.LEFT_OUT), reasons, verdicts)
+    text = report.table(selected, lists.read(lists.LEFT_OUT), reasons, verdicts, commit[:8] + commit[40:])
     print(text)
     print(report.summary(verdicts))
     if not options.only and tuple(shlex.split(options.server)) == command_under_test():

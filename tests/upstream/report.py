@@ -17,14 +17,14 @@ Verdicts = Mapping[tuple[str, str], str]
 """The result of each case on pyetcd, by (suite, case). A result is "pass", "fail" or "skip"."""
 
 
-def table(selected: list[Line], left_out: list[Line], reasons: list[Line], ours: Verdicts) -> str:
+def table(selected: list[Line], left_out: list[Line], reasons: list[Line], ours: Verdicts, commit: str) -> str:
     """Return the entire generated section."""
-    return f"{counts(selected, left_out, ours)}\n\n{failing(selected, reasons, ours)}"
+    return f"{counts(selected, left_out, ours, commit)}\n\n{failing(selected, reasons, ours)}"
 
 
-def counts(selected: list[Line], left_out: list[Line], ours: Verdicts) -> str:
+def counts(selected: list[Line], left_out: list[Line], ours: Verdicts, commit: str) -> str:
     rows = [
-        f"These are the suites of etcd {RELEASE}. A case is a test or subtest that has no subtests.",
+        f"These are the suites of etcd {RELEASE}, run on pyetcd {commit}. A case is a test without subtests.",
         "",
         "| Suite | Cases | Passed on etcd | Passed on pyetcd | Skipped |",
         "| --- | ---: | ---: | ---: | ---: |",
