@@ -14,8 +14,8 @@ leader regularly asks a quorum to confirm its leadership, by making a ReadIndex 
 leader made its last successful ReadIndex request, and let E be the election timeout. The guarantee follows from two
 rules:
 
-1. The current leader acknowledges renewals only until t + E/2. No client therefore expects its lease to last beyond t +
-   E/2 + TTL.
+1. The current leader acknowledges only renewals that arrived before t + E/2, however long they have waited since. No
+   client therefore expects its lease to last beyond t + E/2 + TTL.
 2. A new leader gives each lease its full TTL plus E. Any new leader is elected after t, so it expires no lease before t
    + E + TTL. A renewal within E/2 after the takeover counts from the end of that period, because the previous leader
    may acknowledge a later renewal of the same lease until then.
@@ -85,6 +85,11 @@ class Waiter:
         self.index: int | None = None
         self.cancel_timer: Callable[[], None] | None = None
 
+    def is_ready(self, applied: int, confirmed_until: float) -> bool:
+        if self.needs_state:
+            return self.index is not None and self.index <= applied
+        return self.since < confirmed_until
+
 
 class Leadership:
     """Tracks whether this member is the leader, and whether it may renew and expire leases.
@@ -93,7 +98,7 @@ class Leadership:
         term: The term in which this member is the leader, or 0 while it is not the leader.
         is_primary: True if this member is the primary lessor, which is the member that renews and expires leases. A
             leader becomes the primary lessor when it has applied an entry of its own term.
-        confirmed_until: The event loop time until which this member may renew leases without asking a quorum.
+        confirmed_until: Renewals that arrived before this event loop time need no further confirmation by a quorum.
         awaits_applier: True while a new leader or a lease request is waiting for log entries to be applied. While it is
             True, the member must call ``Leadership.applied`` each time it has processed Raft's output.
         on_promoted: A callback that runs once per term, when this member becomes the primary lessor.
@@ -371,7 +376,7 @@ class Leadership:
 
     def _serve_waiters(self) -> None:
         applied = self._consensus.engine.applied_index
-        for waiter in [waiter for waiter in self._waiters if waiter.index is not None and waiter.index <= applied]:
+        for waiter in [waiter for waiter in self._waiters if waiter.is_ready(applied, self.confirmed_until)]:
             self._finish(waiter, None)
 
     def _drop_canceled(self) -> None:

@@ -41,6 +41,7 @@ class PendingProposals:
                 at which the proposal was made.
         """
         self.failed = self.size = 0
+        self._finished_size = 0  # the part of ``size`` that belongs to finished proposals behind an unfinished one
         self.requests: list[tuple[bytes, Proposal]] = []
         self.changes: list[tuple[bytes, Proposal]] = []
         self._undelivered: list[tuple[bytes, Proposal]] = []
@@ -85,6 +86,10 @@ class PendingProposals:
             return
         for proposal in _take_canceled(self.requests) + _take_canceled(self.changes):
             self._fail(proposal, DeadlineExceeded())
+        self._forget_all_finished()
+
+    def _forget_all_finished(self) -> None:
+        self._finished_size = 0
         waiting = [each for each in self._waiting if each.done is not None]
         self._waiting.clear()
         self._waiting.extend(waiting)
@@ -134,13 +139,20 @@ class PendingProposals:
         self._durations.record_responses(results, self._loop.now(), self._timeout)
         failed = self._loop.failed
         for proposal, outcome in results:
-            proposal.finish(outcome, failed)
+            if proposal.done is not None:
+                self._finished_size += proposal.size
+                proposal.finish(outcome, failed)
         self._forget_finished()
 
     def _forget_finished(self) -> None:
         waiting = self._waiting
         while waiting and waiting[0].done is None:
-            self.size -= waiting.popleft().size
+            size = waiting.popleft().size
+            self.size -= size
+            self._finished_size -= size
+        # A lost proposal stays at the head until its deadline. The threshold keeps the cost per proposal constant.
+        if self._finished_size > self.size // 8:
+            self._forget_all_finished()
 
     def fail_all(self, error: EtcdError) -> None:
         """Fail all proposals with ``error``, because none of them will be applied."""
@@ -150,6 +162,7 @@ class PendingProposals:
         self.size = 0
         for proposal in waiting:
             self._fail(proposal, error)
+        self._finished_size = 0
 
     def watch_deadlines(self) -> None:
         """Fail the proposals whose deadline has passed, and schedule the next check.
@@ -164,6 +177,7 @@ class PendingProposals:
             self.size -= proposal.size
             if proposal.done is not None:
                 self._fail(proposal, self._timeout_error(proposal, proposal in unsent))
+            self._finished_size -= proposal.size
         self._loop.later(waiting[0].deadline - now if waiting else self._timeout, self.watch_deadlines)
 
     def _timeout_error(self, proposal: Proposal, is_unsent: bool) -> EtcdError:
@@ -173,6 +187,8 @@ class PendingProposals:
 
     def _fail(self, proposal: Proposal, error: EtcdError) -> None:
         self.failed += 1
+        if proposal.done is not None:
+            self._finished_size += proposal.size
         self._durations.record_failure(proposal, self._loop.now(), self._timeout)
         proposal.finish(error, self._loop.failed)
 

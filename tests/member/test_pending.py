@@ -62,3 +62,16 @@ def test_proposals_that_failed_in_a_leader_change_do_not_delay_a_shutdown() -> N
     assert not member.pending
     member.pending.fail_lost([member.sent()[1]])
     assert not member.pending
+
+
+def test_finished_proposals_behind_a_lost_proposal_do_not_count_against_the_limit():
+    member = Leaderless()
+    proposals = [member.sent()[1] for _ in range(20)]
+    for proposal in proposals:
+        proposal.size = 1000
+        member.pending.size += 1000
+    for proposal in proposals[1:]:
+        member.pending.respond([(proposal, Timeout())])
+    assert member.pending.size == 1000
+    member.loop.advance(TIMEOUT)
+    assert member.pending.size == 0 and len(member.results) == 20

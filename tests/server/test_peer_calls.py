@@ -139,3 +139,22 @@ def test_renewals_that_the_leader_holds_do_not_block_later_renewals():
     assert len(forwarder.sent) < 30
     forwarder.clock.pump([0.1] * 5)
     assert forwarder.sent[-1] == ("/leases", rpc.LeaseKeepAliveRequest(ID=100).SerializeToString())
+
+
+def test_queries_share_a_batch_and_a_skipped_query_is_sent_again_by_itself():
+    forwarder = Forwarder(1, "/leases")
+    for _ in range(3):
+        forwarder.post("/leases/internal", b"", forwarder.results.append)
+    forwarder.clock.advance(0)
+    forwarder.respond(200, lease_batch.encode_responses([b"found", None, b""]))
+    assert forwarder.results == [Reply(200, b"found"), Reply(404, b"")]
+    assert [path for path, _ in forwarder.sent[1:]] == [lease_batch.TIME_TO_LIVE_PATH, "/leases/internal"]
+
+
+def test_queries_to_a_distant_leader_without_batch_support_use_spare_connections():
+    forwarder = Forwarder(1)
+    forwarder.respond(404)
+    for _ in range(100):
+        forwarder.post("/leases/internal", b"", forwarder.results.append)
+    forwarder.clock.pump([0.1] * 6)
+    assert len(forwarder.sent) == 102

@@ -8,7 +8,7 @@ for a request that has no version headers.)
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -68,6 +68,7 @@ _NOT_PRIMARY = "not a primary lessor"
 _APPLY_TIMEOUT = "waiting for node to catch up its applied index has timed out"
 _BAD_REQUEST = "error unmarshalling request"
 _LARGEST_BODY = 64 * 1024
+_BATCH_KEYS, _BATCH_BYTES = 10_000, 1 << 20  # A batch of queries lists no further keys beyond either limit.
 _LONGEST_ID = 4000  # digits, slightly below the limit of int()
 
 
@@ -93,6 +94,7 @@ def peer_site(
         "/leases": WithBody(peer.renew, rejects_large=False),
         "/leases/internal": WithBody(peer.time_to_live, rejects_large=False),
         lease_batch.PATH: WithBody(peer.renew_batch),
+        lease_batch.TIME_TO_LIVE_PATH: WithBody(peer.time_to_live_batch),
         "/downgrade/enabled": peer.downgrade,
         "/raft": peer.pipeline,
         "/raft/probing": peer.probing,
@@ -310,7 +312,7 @@ class PeerHandlers:
                 ttl = Renewal(member, parsed.ID, respond, WaitingRequest(done)).start_when_caught_up()
             else:
                 ttl = (
-                    renew_immediately(member, parsed.ID)
+                    renew_immediately(member, parsed.ID, member.now())
                     or Renewal(member, parsed.ID, respond, WaitingRequest(done)).start()
                 )
         except NotPrimaryLessor as error:
@@ -333,30 +335,43 @@ class PeerHandlers:
         if not _check_method("POST", done, request) or not self._check_cluster(request, done):
             return
         ids, leadership = lease_batch.decode(request.body or b""), self._member.leadership
-        respond = partial(self._respond_batch, ids, done)
+        now = self._member.now()
+        for id in ids:
+            self._member.lessor.postpone_expiry(id, now)
+        respond = partial(self._respond_batch, ids, now, done)
         if not ids:
             done(http_error(400, _BAD_REQUEST))
         elif not leadership.is_primary:
             respond(NotPrimaryLessor())
-        elif self._member.now() < leadership.confirmed_until:
+        elif now < leadership.confirmed_until:
             respond(None)
         else:
             leadership.when_confirmed(respond, WaitingRequest(done))
 
-    def _respond_batch(self, ids: Iterable[int], done: Done, error: EtcdError | None) -> None:
+    def _respond_batch(self, ids: Iterable[int], arrived: float, done: Done, error: EtcdError | None) -> None:
         if error is not None:
             done(_lease_error(500, error))
             return
         member = self._member
-        ttls = [0 if member.applier.has_waiting_revoke(id) else renew_immediately(member, id) for id in ids]
+        ttls = [0 if member.applier.has_waiting_revoke(id) else renew_immediately(member, id, arrived) for id in ids]
         done(Response(200, lease_batch.encode(ttls), {"Content-Type": "application/octet-stream"}))
 
     def time_to_live(self, request: Request, done: Done) -> None:
         parsed_request = _decode_post(leases.LeaseInternalRequest, request, done)
-        if parsed_request is None:
+        if parsed_request is not None:
+            self._when_caught_up(partial(self._respond_time_to_live, parsed_request.LeaseTimeToLiveRequest, done), done)
+
+    def time_to_live_batch(self, request: Request, done: Done) -> None:
+        if not _check_method("POST", done, request) or not self._check_cluster(request, done):
             return
+        numbers = lease_batch.decode(request.body or b"")
+        if not 0 < len(numbers) <= 2 * lease_batch.MAX_REQUESTS or len(numbers) % 2:
+            done(http_error(400, _BAD_REQUEST))
+        else:
+            self._when_caught_up(partial(self._respond_time_to_live_batch, numbers, done), done)
+
+    def _when_caught_up(self, respond: Callable[[EtcdError | None], object], done: Done) -> None:
         leadership = self._member.leadership
-        respond = partial(self._respond_time_to_live, parsed_request.LeaseTimeToLiveRequest, done)
         if not leadership.is_primary:
             respond(NotPrimaryLessor())
         elif leadership.is_caught_up():
@@ -367,20 +382,39 @@ class PeerHandlers:
     def _respond_time_to_live(self, parsed: rpc.LeaseTimeToLiveRequest, done: Done, error: EtcdError | None) -> None:
         if error is not None:
             done(_lease_error(500, error))
-            return
-        found = self._member.lessor.time_to_live(parsed.ID, self._member.now())
-        if found is None:
+        elif body := self._encode_time_to_live(parsed.ID, parsed.keys):
+            done(Response(200, body, {"Content-Type": "application/protobuf"}))
+        else:
             done(http_error(404, "lease not found"))
+
+    def _respond_time_to_live_batch(self, numbers: tuple[int, ...], done: Done, error: EtcdError | None) -> None:
+        if error is not None:
+            done(_lease_error(500, error))
             return
+        responses: list[bytes | None] = []
+        keys = size = 0
+        for id, with_keys in zip(numbers[::2], map(bool, numbers[1::2]), strict=True):
+            if with_keys and (keys > _BATCH_KEYS or size > _BATCH_BYTES):
+                responses.append(None)
+                continue
+            responses.append(body := self._encode_time_to_live(id, with_keys))
+            keys += with_keys * len(self._member.lessor.keys_view(id))
+            size += len(body)
+        done(Response(200, lease_batch.encode_responses(responses), {"Content-Type": "application/octet-stream"}))
+
+    def _encode_time_to_live(self, id: int, with_keys: bool) -> bytes:
+        """Return a LeaseInternalResponse, or empty bytes if the lease does not exist."""
+        found = self._member.lessor.time_to_live(id, self._member.now(), with_keys)
+        if found is None:
+            return b""
         granted, remaining, keys = found
         response = leases.LeaseInternalResponse()
         response.LeaseTimeToLiveResponse.header.SetInParent()
         response.LeaseTimeToLiveResponse.MergeFrom(
-            rpc.LeaseTimeToLiveResponse(ID=parsed.ID, TTL=remaining, grantedTTL=granted)
+            rpc.LeaseTimeToLiveResponse(ID=id, TTL=remaining, grantedTTL=granted)
         )
-        if parsed.keys:
-            response.LeaseTimeToLiveResponse.keys.extend(keys)
-        done(Response(200, response.SerializeToString(), {"Content-Type": "application/protobuf"}))
+        response.LeaseTimeToLiveResponse.keys.extend(keys)
+        return response.SerializeToString()
 
     # -- raft ------------------------------------------------------------------------------------------------------
 

@@ -32,8 +32,15 @@ MAX_CACHED_REQUESTS: Final = 4096
 """The size of the cache of decoded renewals. Clients renew the same leases repeatedly, often on new streams."""
 MAX_CACHED_REQUEST_BYTES: Final = 11
 """The maximum size in bytes of a request that contains only an ID. Larger requests are not cached."""
-MAX_FORWARDED_PER_STREAM: Final = 256
-"""The number of concurrently forwarded renewals of one stream. Go clients use one stream for all their leases."""
+FORWARDED_PER_STREAM: Final = 256
+"""The number of renewals that a stream may always forward concurrently. Go clients use one stream for all leases."""
+SHARED_FORWARDED: Final = 4096
+"""A stream may forward more renewals while all streams together have fewer than this many in progress."""
+SHARED_ON_LEADER: Final = 256
+"""On the leader, a stream may start a second renewal while all streams together have fewer than this many in progress.
+
+This number does not limit the throughput, because a quorum's confirmation also covers the queued renewals.
+"""
 MAX_QUEUED_RENEWALS: Final = (32 << 20) // 200
 """The number of renewals that may be queued on all streams together, which is 32 MiB at about 200 bytes each."""
 _SHORT_QUEUE: Final = 16
@@ -57,7 +64,7 @@ class LeaseService:
         self.leader = LeaseForwarder(member)
         self.quota = member.machine.quota
         self.sessions: dict[KeepAliveSession, None] = {}
-        self.queued_renewals = 0
+        self.queued_renewals = self.started_renewals = 0
         self.request_cache: dict[bytes, tuple[int, bytes]] = {}
 
     def methods(self) -> list[Method]:
@@ -138,7 +145,7 @@ class LeaseService:
                 raise error
             if member.auth.enabled:  # keys may have been attached during the wait
                 self._check_time_to_live(call, r)
-            found = member.lessor.time_to_live(r.ID, member.now())
+            found = member.lessor.time_to_live(r.ID, member.now(), r.keys)
         except NotPrimaryLessor:
             self._forward_time_to_live(call, r)
             return
@@ -148,8 +155,7 @@ class LeaseService:
         response = rpc.LeaseTimeToLiveResponse(ID=r.ID, TTL=-1)
         if found is not None:
             response.grantedTTL, response.TTL, keys = found
-            if r.keys:
-                response.keys.extend(keys)
+            response.keys.extend(keys)
         self._respond_time_to_live(call, response)
 
     def _forward_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest) -> None:
@@ -201,9 +207,10 @@ class LeaseService:
 class _StartedRenewal:
     """A renewal whose response has not been sent. ``result`` is the TTL or an error, or None until it is known."""
 
-    __slots__ = ("cancel", "response_prefix", "result")
+    __slots__ = ("cancel", "id", "response_prefix", "result")
 
-    def __init__(self, response_prefix: bytes) -> None:
+    def __init__(self, id: int, response_prefix: bytes) -> None:
+        self.id = id
         self.response_prefix = response_prefix
         self.result: int | EtcdError | None = None
         self.cancel: Callable[[], None] | None = None
@@ -212,20 +219,20 @@ class _StartedRenewal:
 class KeepAliveSession:
     """The handler of one LeaseKeepAlive stream, which responds to the renewal requests in the order of arrival.
 
-    If a renewal has to wait on the leader (see :class:`Renewal`), all later requests on the stream also wait. A
-    follower forwards the renewals of different leases concurrently. After the client half-closes the stream, the stream
-    ends when all requests have been answered.
+    Renewals that have to wait (see :class:`Renewal`) run concurrently up to a limit, and further renewals are queued.
+    After the client half-closes the stream, the stream ends when all requests have been answered.
     """
 
-    __slots__ = ("_ended", "_member", "_service", "_started", "_waiting", "call")
+    __slots__ = ("_ended", "_is_resuming", "_member", "_service", "_started", "_waiting", "call")
 
     def __init__(self, service: LeaseService, call: Call) -> None:
         self._service = service
         self._member = service.member
         self.call = call
-        self._waiting: deque[tuple[int, bytes]] | None = None  # created when the first request has to wait
-        self._started: dict[int, _StartedRenewal] | None = None  # by lease ID
-        self._ended = False
+        # Both queues are created when they are first needed. A waiting item has the arguments of _renew.
+        self._waiting: deque[tuple[int, bytes, float]] | None = None
+        self._started: deque[_StartedRenewal] | None = None
+        self._ended = self._is_resuming = False
         call.on_cancel = self.closed
 
     def message(self, body: bytes) -> None:
@@ -244,10 +251,10 @@ class KeepAliveSession:
         member = self._member
         # Build the header before renewing, so that its revision is not later than a revocation that wins the race.
         response_prefix = member.header(member.store.revision) + echo
-        if self._waiting or (self._started and not self._may_start(id)):
+        if self._waiting or (self._started and not self._may_start()):
             self._enqueue(id, response_prefix)
         else:
-            self._renew(id, response_prefix)
+            self._renew(id, response_prefix, member.now())
 
     def half_close(self) -> None:
         self._ended = True
@@ -261,30 +268,42 @@ class KeepAliveSession:
         if self._waiting:
             self._service.queued_renewals -= len(self._waiting)
         if self._started:
-            for renewal in self._started.values():
+            self._service.started_renewals -= len(self._started)
+            for renewal in self._started:
                 if renewal.cancel is not None:
                     renewal.cancel()
+                    renewal.cancel = None
         self._waiting = None
         self._started = None
         self.call.on_cancel = None
 
     def _enqueue(self, id: int, response_prefix: bytes) -> None:
+        now = self._member.now()
+        if self._member.lessor.primary:
+            try:
+                self._permit(id)
+                self._member.lessor.postpone_expiry(id, now)
+            except EtcdError:
+                """The client receives the error when it is this renewal's turn."""
         if self._waiting is None:
             self._waiting = deque()
         if self._service.queued_renewals >= MAX_QUEUED_RENEWALS and len(self._waiting) >= _SHORT_QUEUE:
             self._respond(response_prefix, TooManyRequests())
         else:
-            self._waiting.append((id, response_prefix))
+            self._waiting.append((id, response_prefix, now))
             self._service.queued_renewals += 1
 
     def _is_follower(self) -> bool:
         return not (self._member.lessor.primary or self._member.engine.is_single_node)
 
-    def _may_start(self, id: int) -> bool:
-        started = self._started
-        return not started or (len(started) < MAX_FORWARDED_PER_STREAM and id not in started and self._is_follower())
+    def _may_start(self) -> bool:
+        if not self._started:
+            return True
+        if self._is_follower():
+            return len(self._started) < FORWARDED_PER_STREAM or self._service.started_renewals < SHARED_FORWARDED
+        return self._service.started_renewals < SHARED_ON_LEADER
 
-    def _renew(self, id: int, response_prefix: bytes) -> None:
+    def _renew(self, id: int, response_prefix: bytes, arrived: float) -> None:
         """Renew the lease ``id``, and send the keep-alive response now or when it is this renewal's turn.
 
         ``response_prefix`` contains the encoded response fields that precede the TTL.
@@ -293,60 +312,76 @@ class KeepAliveSession:
         try:
             if member.auth.enabled:
                 self._service.guard.check_renewal(self.call, id)
-            ttl = renew_immediately(member, id)
-            if not ttl:
-                if self._is_follower():
-                    self._forward(id, self._track(id, response_prefix))
-                    return
-                ttl = Renewal(member, id, partial(self._renewed_here, id), self.call, partial(self._permit, id)).start()
-                if ttl == LATER:
-                    self._track(id, response_prefix)
-                    return
+            ttl = renew_immediately(member, id, arrived)
         except EtcdError as error:
             self._track(id, response_prefix).result = error
-            self._send_results()
+        else:
+            if not ttl:
+                self._start(self._track(id, response_prefix))
+            elif self._started:
+                self._track(id, response_prefix).result = ttl
+            else:
+                self.call.send(response_prefix + b"\x18" + varint(ttl))
+                return
+        self._send_results()
+
+    def _start(self, renewal: _StartedRenewal) -> None:
+        if self._is_follower():
+            self._forward(renewal)
             return
-        self.call.send(response_prefix + b"\x18" + varint(ttl) if ttl else response_prefix)
+        done, permit = partial(self._renewed_here, renewal), partial(self._permit, renewal.id)
+        try:
+            ttl = Renewal(self._member, renewal.id, done, self.call, permit).start()
+            renewal.result = None if ttl == LATER else ttl
+        except EtcdError as error:
+            renewal.result = error
 
     def _track(self, id: int, response_prefix: bytes) -> _StartedRenewal:
         if self._started is None:
-            self._started = {}
-        renewal = _StartedRenewal(response_prefix)
-        self._started[id] = renewal
+            self._started = deque()
+        renewal = _StartedRenewal(id, response_prefix)
+        self._started.append(renewal)
+        self._service.started_renewals += 1
         return renewal
 
     def _permit(self, id: int) -> None:
         if self._member.auth.enabled:
             self._service.guard.check_renewal(self.call, id)
 
-    def _forward(self, id: int, renewal: _StartedRenewal) -> None:
-        renewal.cancel = self._service.leader.renew(id, abort_on_error(self.call, partial(self._renewed, id)))
+    def _forward(self, renewal: _StartedRenewal) -> None:
+        done = abort_on_error(self.call, partial(self._renewed, renewal))
+        renewal.cancel = self._service.leader.renew(renewal.id, done)
 
-    def _renewed_here(self, id: int, ttl: int | EtcdError) -> None:
+    def _renewed_here(self, renewal: _StartedRenewal, ttl: int | EtcdError) -> None:
         """Handle the result of a renewal that this member could not complete immediately.
 
         ``ttl`` is the lease's TTL or an error. If this member lost leadership while the renewal was waiting, forward
         the renewal to the new leader.
         """
         if self._started and isinstance(ttl, NotPrimaryLessor):
-            self._forward(id, self._started[id])
+            self._forward(renewal)
         else:
-            self._renewed(id, ttl)
+            self._renewed(renewal, ttl)
 
-    def _renewed(self, id: int, ttl: int | EtcdError) -> None:
+    def _renewed(self, renewal: _StartedRenewal, ttl: int | EtcdError) -> None:
+        renewal.cancel = None  # breaks a reference cycle
         if self._started:
-            self._started[id].result = ttl
+            renewal.result = ttl
             self._send_results()
-            self._resume()
+            if not self._is_resuming:
+                self._resume()
 
     def _send_results(self) -> None:
         """Send the responses in the order of the requests, up to the first renewal that has no result yet."""
         while self._started:
-            id = next(iter(self._started))
-            result = self._started[id].result
+            result = self._started[0].result
             if result is None:
                 return
-            self._respond(self._started.pop(id).response_prefix, result)
+            self._service.started_renewals -= 1
+            renewal = self._started.popleft()
+            if isinstance(result, int) and result:  # The client may count the TTL from this delayed response.
+                self._member.lessor.postpone_expiry(renewal.id, self._member.now())
+            self._respond(renewal.response_prefix, result)
 
     def _respond(self, response_prefix: bytes, ttl: int | EtcdError) -> None:
         if isinstance(ttl, EtcdError):
@@ -357,12 +392,14 @@ class KeepAliveSession:
 
     def _resume(self) -> None:
         """Process the queued keep-alive requests in order, until the queue is empty or a request has to wait."""
+        self._is_resuming = False
         for _ in range(_RENEWALS_PER_ITERATION):
-            if not self._waiting or not self._may_start(self._waiting[0][0]):
+            if not self._waiting or not self._may_start():
                 if self._ended and self.call.open:
                     self.half_close()
                 return
-            id, response_prefix = self._waiting.popleft()
+            id, response_prefix, arrived = self._waiting.popleft()
             self._service.queued_renewals -= 1
-            self._renew(id, response_prefix)
+            self._renew(id, response_prefix, arrived)
+        self._is_resuming = True
         self._member.soon(abort_on_error(self.call, self._resume))

@@ -22,13 +22,12 @@ Renewed = Callable[[int | EtcdError], object]
 """Receives the TTL in seconds, 0 if the lease does not exist, or an error."""
 
 
-def renew_immediately(member: Member, id: int) -> int:
-    """Try to renew a lease without waiting, and return the lease's TTL in seconds.
+def renew_immediately(member: Member, id: int, arrived: float) -> int:
+    """Try to serve a renewal that arrived at the time ``arrived`` without waiting, and return the TTL in seconds.
 
     Return 0 if the lease was not renewed. The caller must then use :class:`Renewal`, which can wait.
     """
-    now = member.now()
-    return member.lessor.renew_if_running(id, now) if now < member.leadership.confirmed_until else 0
+    return member.lessor.renew_if_running(id, member.now()) if arrived < member.leadership.confirmed_until else 0
 
 
 class Renewal:
@@ -57,7 +56,7 @@ class Renewal:
         self._done = done
         self._call = call
         self._authorize = authorize
-        self._is_confirmed = False  # a quorum has confirmed the leader since the request arrived
+        self._arrived = member.now()
         self._is_caught_up = False  # the state has all entries that were committed when the request arrived
 
     def start(self) -> int:
@@ -72,14 +71,15 @@ class Renewal:
         lessor, leadership, now = member.lessor, member.leadership, member.now()
         if not lessor.primary:
             raise NotPrimaryLessor
+        lessor.postpone_expiry(id, now)
         if id not in lessor:
             if self._may_report_missing():
                 return 0
             # A committed entry that has not been applied yet may grant the lease.
             leadership.when_caught_up(self._caught_up, self._call)
-        elif not self._may_acknowledge(now):
+        elif self._arrived >= leadership.confirmed_until:
             # No quorum has recently confirmed that this member is still the leader.
-            leadership.when_confirmed(self._confirmed, self._call)
+            leadership.when_confirmed(self._resume, self._call)
         elif lessor.has_checkpoint(id):
             # The lease has a saved remaining TTL (a checkpoint), which must be cleared first.
             self._clear_checkpoint()
@@ -109,9 +109,6 @@ class Renewal:
         """
         return self._is_caught_up or self._member.leadership.is_caught_up()
 
-    def _may_acknowledge(self, now: float) -> bool:
-        return self._is_confirmed or now < self._member.leadership.confirmed_until
-
     def _clear_checkpoint(self) -> None:
         """Propose a log entry that clears the lease's checkpoint on every member.
 
@@ -131,12 +128,8 @@ class Renewal:
             self._member.lessor.clear_proposed_checkpoint(self._id, serial)
             self._resume(None)
 
-    def _confirmed(self, error: EtcdError | None) -> None:
-        self._is_confirmed = True
-        self._resume(error)
-
     def _caught_up(self, error: EtcdError | None) -> None:
-        self._is_confirmed = self._is_caught_up = True
+        self._is_caught_up = True
         self._resume(error)
 
     def _settled(self) -> None:

@@ -6,7 +6,7 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from itertools import islice
+from itertools import islice, zip_longest
 from typing import Any
 
 from twisted.internet.task import deferLater
@@ -16,8 +16,9 @@ from pyetcd.consensus.rafthttp.http_client import HTTPResponse
 from pyetcd.errors import EtcdError, NoLeader, Timeout, TooManyRequests
 from pyetcd.member.member import Member
 from pyetcd.member.peer_interface import OnPeerResponse, Reply
+from pyetcd.pb import lease_pb2 as leases
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.peers.worker_queue import WorkerQueue
+from pyetcd.server.peers.worker_queue import SpareWorkers, WorkerQueue
 from pyetcd.transport.net.twisted_event_loop import Reactor
 
 MAX_PENDING_BYTES = 32 << 20
@@ -47,6 +48,35 @@ class _Request:
     size: int
 
 
+class _RenewalBatch:
+    path = lease_batch.PATH
+
+    def __init__(self, bodies: list[bytes]) -> None:
+        self.numbers = [rpc.LeaseKeepAliveRequest.FromString(body).ID for body in bodies]
+
+    def replies(self, body: bytes) -> list[Reply | None]:
+        """Return each request's reply, or None if the leader skipped it. The list is empty if ``body`` is malformed."""
+        ttls = lease_batch.decode(body)
+        if len(ttls) != len(self.numbers):
+            return []
+        return [
+            Reply(200, rpc.LeaseKeepAliveResponse(ID=id, TTL=ttl).SerializeToString()) if ttl else None
+            for id, ttl in zip(self.numbers, ttls, strict=True)
+        ]
+
+
+class _QueryBatch:
+    path = lease_batch.TIME_TO_LIVE_PATH
+
+    def __init__(self, bodies: list[bytes]) -> None:
+        queries = (leases.LeaseInternalRequest.FromString(body).LeaseTimeToLiveRequest for body in bodies)
+        self.numbers = [number for query in queries for number in (query.ID, query.keys)]
+
+    def replies(self, body: bytes) -> list[Reply | None]:
+        responses = lease_batch.decode_responses(body, len(self.numbers) // 2)
+        return [None if each is None else Reply(200 if each else 404, each) for each in responses]
+
+
 class LeaderRequests:
     """Retries each request until the leader gives a final response, the request times out, or the caller cancels it.
 
@@ -62,14 +92,20 @@ class LeaderRequests:
         self._pending: OrderedDict[_Request, None] = OrderedDict()  # in the order of their deadlines
         self._size = 0
         self._timer: Any = None
-        self._leader_accepts_batches = True
-        self._batches = WorkerQueue(reactor, self._send_batch, 4, lease_batch.MAX_RENEWALS)
-        # A leader holds the renewal of an expired lease until the lease is revoked. Without spare workers, a few such
-        # renewals would block the queue until the other leases had also expired.
-        self._renewals = WorkerQueue(reactor, self._send_single, 24, spare_workers=216)
-        self._queries = WorkerQueue(reactor, self._send_single, 8)
-        self._promotions = WorkerQueue(reactor, self._send_single, 2)
-        self._queues = (self._batches, self._renewals, self._queries, self._promotions)
+        self._unbatched: set[str] = set()  # the paths for which the current leader accepts no batches
+        # Without spare workers, a slow round trip would limit the throughput. A leader also holds the renewal of an
+        # expired lease until the lease is revoked, which would block the queue until the other leases had expired.
+        spare, size = SpareWorkers(196), lease_batch.MAX_REQUESTS
+        self._batches = {
+            _RENEW: WorkerQueue(reactor, self._send_batch, spare, 4, size, spare_workers=32),
+            _TIME_TO_LIVE: WorkerQueue(reactor, self._send_batch, spare, 4, size, spare_workers=16),
+        }
+        self._singles = {
+            _RENEW: WorkerQueue(reactor, self._send_single, spare, 24, spare_workers=spare.limit),
+            _TIME_TO_LIVE: WorkerQueue(reactor, self._send_single, spare, 24, spare_workers=128),
+        }
+        self._promotions = WorkerQueue(reactor, self._send_single, spare, 2)
+        self._queues = spare.queues
 
     def post(
         self, path: str, body: bytes, on_response: OnPeerResponse, headers: Mapping[str, str] | None = None
@@ -94,8 +130,8 @@ class LeaderRequests:
         The previous leader may be frozen, and a lease could expire while its renewal waits for that leader's response.
         """
         if self._member.leader:
-            self._leader_accepts_batches = True
-            for queue in (self._batches, self._renewals, self._queries):
+            self._unbatched.clear()
+            for queue in (*self._batches.values(), *self._singles.values()):
                 queue.clear()
             for request in self._pending:
                 if request.path in (_RENEW, _TIME_TO_LIVE):
@@ -113,10 +149,8 @@ class LeaderRequests:
     def _enqueue(self, request: _Request, *, may_batch: bool = True) -> None:
         if request not in self._pending:
             return
-        if request.path == _RENEW:
-            (self._batches if may_batch and self._leader_accepts_batches else self._renewals).add(request)
-        else:
-            (self._queries if request.path == _TIME_TO_LIVE else self._promotions).add(request)
+        queues = self._batches if may_batch and request.path not in self._unbatched else self._singles
+        queues.get(request.path, self._promotions).add(request)
 
     def _remove(self, request: _Request) -> None:
         if request in self._pending:
@@ -147,18 +181,18 @@ class LeaderRequests:
             await self._retry(requests)
 
     async def _send_batch(self, requests: list[_Request]) -> None:
-        ids = [rpc.LeaseKeepAliveRequest.FromString(request.body).ID for request in requests]
-        response = await self._try_leader(lease_batch.PATH, lease_batch.encode(ids))
+        path = requests[0].path
+        batch = (_RenewalBatch if path == _RENEW else _QueryBatch)([request.body for request in requests])
+        response = await self._try_leader(batch.path, lease_batch.encode(batch.numbers))
         if response is _NO_RESPONSE or response.status >= 500 or response.status == 408:
             await self._retry(requests)
             return
-        ttls = lease_batch.decode(response.body) if response.status == 200 else ()
-        if len(ttls) != len(ids):  # etcd and earlier versions of pyetcd respond with 404.
-            self._leader_accepts_batches = False
-            ttls = (0,) * len(ids)
-        for request, id, ttl in zip(requests, ids, ttls, strict=True):
-            if ttl:
-                self._finish(request, Reply(200, rpc.LeaseKeepAliveResponse(ID=id, TTL=ttl).SerializeToString()))
+        replies = batch.replies(response.body) if response.status == 200 else []
+        if not replies:  # etcd and earlier versions of pyetcd respond with 404.
+            self._unbatched.add(path)
+        for request, reply in zip_longest(requests, replies):
+            if reply is not None:
+                self._finish(request, reply)
             else:
                 self._enqueue(request, may_batch=False)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from pyetcd.consensus.rafthttp.task_group import TaskGroup
 from pyetcd.transport.net.twisted_event_loop import Reactor
@@ -14,23 +14,35 @@ SLOW_CALL_SECONDS = 0.06
 """This is longer than the pause before a retry, so that failing requests do not start spare workers."""
 
 
+class SpareWorkers:
+    """The limit on the spare workers of several queues together."""
+
+    def __init__(self, limit: int) -> None:
+        self.limit = limit
+        self.queues: list[WorkerQueue[Any]] = []
+
+
 class WorkerQueue(Generic[T]):
     """Passes up to ``batch_size`` items at a time to ``process``, with at most ``workers`` calls in progress.
 
     At most one worker starts in each event loop iteration, which also spreads out the TLS handshakes of a burst.
     Up to ``spare_workers`` additional workers stand in for workers whose call takes longer than SLOW_CALL_SECONDS.
+    The spare workers also count against the limit ``shared``.
     """
 
     def __init__(
         self,
         reactor: Reactor,
         process: Callable[[list[T]], Awaitable[None]],
+        shared: SpareWorkers,
         workers: int,
         batch_size: int = 1,
         spare_workers: int = 0,
     ) -> None:
         self._reactor = reactor
         self._process = process
+        self._shared = shared
+        shared.queues.append(self)
         self._spare_workers = spare_workers
         self._slow_calls: set[object] = set()
         self._workers = workers
@@ -69,9 +81,14 @@ class WorkerQueue(Generic[T]):
                 await self._run(batch)
         finally:
             self._running -= 1
+        for queue in self._shared.queues:
+            queue._start_worker()
 
     def _limit(self) -> int:
-        return self._workers + min(len(self._slow_calls), self._spare_workers)
+        if not self._slow_calls:
+            return self._workers
+        taken = sum(max(queue._running - queue._workers, 0) for queue in self._shared.queues if queue is not self)
+        return self._workers + min(len(self._slow_calls), self._spare_workers, self._shared.limit - taken)
 
     async def _run(self, batch: list[T]) -> None:
         call = object()

@@ -192,7 +192,7 @@ class Lessor:
         lease = self._leases.get(id)
         return lease.keys if lease is not None else ()
 
-    def time_to_live(self, id: int, now: float) -> tuple[int, int, list[bytes]] | None:
+    def time_to_live(self, id: int, now: float, with_keys: bool = True) -> tuple[int, int, list[bytes]] | None:
         """Return a lease's granted TTL, remaining TTL and keys, or None if the lease does not exist.
 
         Both TTLs are in seconds. Raises NotPrimaryLessor if the lease exists but this member is not the leader, because
@@ -206,7 +206,7 @@ class Lessor:
         remaining = lease.remaining(now)
         if lease.deadline == self.renewals_count_from + lease.ttl:  # As in etcd, a renewed lease shows no extra time.
             remaining = min(remaining, lease.ttl - 1)
-        return lease.ttl, remaining, list(lease.keys)
+        return lease.ttl, remaining, list(lease.keys) if with_keys else []
 
     def leases(self, now: float) -> list[int]:
         """Return the IDs of all leases in order of expiry."""
@@ -267,6 +267,15 @@ class Lessor:
         lease.deadline = (now if now > self.renewals_count_from else self.renewals_count_from) + lease.ttl
         self.renewed_count += 1
         return lease.ttl
+
+    def postpone_expiry(self, id: int, now: float) -> None:
+        """Give a running lease its full TTL, on behalf of a renewal whose acknowledgment is delayed.
+
+        Unlike an acknowledgment, a later deadline promises nothing, so it needs no confirmation by a quorum.
+        """
+        lease = self._leases.get(id)
+        if lease is not None and lease.deadline > min(now, self.renewals_read_until):
+            lease.deadline = max(lease.deadline, now + lease.ttl)
 
     def has_checkpoint(self, id: int) -> bool:
         """Return whether this member is the leader and the lease ``id`` has a stored or proposed checkpoint.

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pyetcd.api.http.response_writer import Request, Response
-from pyetcd.api.rpc.lease import MAX_FORWARDED_PER_STREAM, MAX_QUEUED_RENEWALS
+from pyetcd.api.rpc.lease import FORWARDED_PER_STREAM, MAX_QUEUED_RENEWALS, SHARED_FORWARDED
 from pyetcd.consensus.rafthttp import lease_batch
 from pyetcd.member.peer_interface import Reply
 from pyetcd.pb import lease_pb2
@@ -210,9 +210,11 @@ def follower_with_held_requests():
 
 def test_follower_forwards_the_renewals_of_one_stream_concurrently_and_responds_in_order():
     node, held = follower_with_held_requests()
-    ids = [*range(1, 300), 299, 299]
+    ids = [1, *range(1, SHARED_FORWARDED + 50)]
     call = node.renew(*ids)
-    assert len(held) == MAX_FORWARDED_PER_STREAM
+    assert len(held) == SHARED_FORWARDED
+    node.renew(*range(1, 300))
+    assert len(held) == SHARED_FORWARDED + FORWARDED_PER_STREAM
     while held:
         held.pop()(Reply(404, b""))
     assert [response.ID for response in call.sent] == ids and node.leases.queued_renewals == 0
@@ -223,13 +225,14 @@ def test_canceled_lease_requests_leave_the_queues():
     for call in (node.renew(1, 2, 2), node.time_to_live(1)):
         assert held
         call.on_cancel()
-    assert not held and node.leases.queued_renewals == 0
+    assert not held and node.leases.queued_renewals == node.leases.started_renewals == 0
 
 
 def test_full_renewal_queue_ends_only_a_stream_with_a_long_backlog():
     node, _ = follower_with_held_requests()
     node.leases.queued_renewals = MAX_QUEUED_RENEWALS
-    assert node.renew(1, 1, 1).open and not node.renew(*[1] * 100).open
+    node.leases.started_renewals = SHARED_FORWARDED
+    assert [node.renew(*[1] * (FORWARDED_PER_STREAM + backlog)).open for backlog in (3, 100)] == [True, False]
 
 
 def post_batch(node, *ids):
@@ -261,3 +264,15 @@ def test_batch_is_not_acknowledged_by_a_follower_or_a_deposed_leader():
     responses = post_batch(cluster.first, 1)
     cluster.run_until(lambda: responses)
     assert outcome(responses)[0] == 500
+
+
+def test_batch_of_queries_skips_further_key_lists_once_its_response_is_large(monkeypatch):
+    monkeypatch.setattr("pyetcd.api.http.peer_port._BATCH_KEYS", 0)
+    cluster, responses = SteppedCluster(), []
+    cluster.grant(LEASE, 60)
+    cluster.first.propose("put", rpc.PutRequest(key=b"l2", lease=LEASE))
+    cluster.settle()
+    body = lease_batch.encode([LEASE, 1, LEASE, 1, 99, 0])
+    cluster.first.peer_port.time_to_live_batch(Request("POST", "", body=body), responses.append)
+    single = outcome(post(cluster.first, "/leases/internal", TIME_TO_LIVE))[1]
+    assert lease_batch.decode_responses(outcome(responses)[1], 3) == [single, None, b""]
