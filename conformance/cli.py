@@ -110,7 +110,7 @@ def _add_run(group: CommandParser) -> None:
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
     _add_selection(parser)
     _add_reports(parser)
-    add("--kubernetes", action="store_true", help="Check only the requests and fields that Kubernetes uses.")
+    _add_profile(parser)
     add(
         "--any-release",
         action="store_true",
@@ -241,7 +241,7 @@ def _add_stress(group: CommandParser) -> None:
         {RUNNING_SERVER_WARNING}""",
         "pyetcd conformance stress --server pyetcd --seconds 60",
     )
-    parser.add_argument("--kubernetes", action="store_true", help="Send only the requests that Kubernetes uses.")
+    _add_profile(parser)
     where = parser.add_mutually_exclusive_group(required=True)
     where.add_argument(
         "--endpoint",
@@ -383,13 +383,23 @@ def _add_hunt_traffic(parser: argparse.ArgumentParser) -> None:
         "'always' adds the load in every test round, 'sometimes' in about half of the rounds, and 'never' in no round. "
         "The results of these writes are not checked.",
     )
-    add("--kubernetes", action="store_true", help="Send only the types of key-value requests that Kubernetes uses.")
+    _add_profile(parser)
     add(
         "--strict-leases",
         action="store_true",
         help="Also check the lease renewals that a member acknowledges right after it resumes from a pause. By "
         "default, these renewals are not checked, because even upstream etcd 3.7.1 sometimes renews a revoked lease "
         "after a pause.",
+    )
+
+
+def _add_profile(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_mutually_exclusive_group().add_argument
+    add("--kubernetes", action="store_true", help="Check only the requests and fields that Kubernetes uses.")
+    add(
+        "--full",
+        action="store_true",
+        help="Require the full API. By default, a server without DeleteRange is tested as with --kubernetes.",
     )
 
 

@@ -19,7 +19,13 @@ from .case_format.case import Case
 from .case_format.case_files import CASES, load_all, matches
 from .case_format.parse import CaseError
 from .differential.command import duel
-from .execution.accepted_differences import release_baseline, remove_accepted
+from .execution.accepted_differences import (
+    FULL_PROFILE,
+    KUBERNETES_PROFILE,
+    release_baseline,
+    remove_accepted,
+    requires_full_profile,
+)
 from .execution.kubernetes_requests_only import version_warning
 from .execution.record_expected import RELEASE
 from .execution.record_expected import record as record_case
@@ -82,7 +88,7 @@ def _apply_baselines(arguments: argparse.Namespace, report: Report, release: Bas
     if release.entries:
         remove_accepted(report.results, release)
         report.reference = f"etcd {report.version[:3]}"
-    baseline = Baseline(arguments.baseline)
+    baseline = Baseline([*arguments.baseline, KUBERNETES_PROFILE if arguments.kubernetes else FULL_PROFILE])
     was_tested = remove_accepted(report.results, baseline).__contains__
     report.accepted, report.fixed = baseline.accepted_count, baseline.fixed(was_tested)
     write_reports(arguments, was_tested, write_baseline=baseline.updated_text)
@@ -156,7 +162,9 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
 
 
 def _detect_kubernetes_only(arguments: argparse.Namespace, channel: grpc.Channel) -> None:
-    if not arguments.kubernetes and serves_only_kubernetes(channel):
+    if arguments.kubernetes or arguments.full:
+        return
+    if serves_only_kubernetes(channel) and not requires_full_profile(arguments.baseline):
         arguments.kubernetes = True
         terminal().print(ONLY_KUBERNETES)
 
@@ -165,7 +173,7 @@ def _command(arguments: argparse.Namespace) -> str:
     """Return the command line that repeats this run, without certificates and passwords."""
     where = ["--server", arguments.server] if arguments.server else ["--endpoint", arguments.endpoint]
     how = ["--kubernetes"] * arguments.kubernetes + ["--any-release"] * arguments.any_release
-    how += ["--own-release"] * arguments.own_release
+    how += ["--own-release"] * arguments.own_release + ["--full"] * arguments.full
     return shlex.join(
         ["pyetcd", "conformance", "run", *where, *how, *["--cases", arguments.cases] * bool(arguments.cases)]
     )

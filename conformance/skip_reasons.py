@@ -13,6 +13,7 @@ OWN_TOKEN = "the request sets its own auth token, so it cannot use the credentia
 SINGLE_NODE_ONLY = "the expected response is valid only for a single-node cluster"
 NO_HTTP = "HTTP/1.1 requests are not tested over a Unix socket or with authentication enabled"
 UNKNOWN = "the request might be unsafe for a cluster that is in use"
+CRASHES = "the request crashes etcd 3.5 and earlier"
 RAFT_INDEX = "the Raft index would differ from the expected index, because earlier steps were skipped"
 NOT_USED_BY_KUBERNETES = "Kubernetes does not send these requests"
 NEEDS_NEW_SERVER = "the case requires a newly started server"
@@ -31,6 +32,7 @@ IDENTIFIERS = {
     SINGLE_NODE_ONLY: "its recorded answer tells of a member alone",
     NO_HTTP: "it goes over HTTP/1.1, which is not judged on a Unix socket or with authentication on",
     UNKNOWN: "nobody knows what such a call does",
+    CRASHES: "it would crash this version of etcd",
     RAFT_INDEX: "it counts the log entries of steps that were left out",
     NOT_USED_BY_KUBERNETES: "Kubernetes does not make these calls",
     NEEDS_NEW_SERVER: "it needs a freshly started server",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 
@@ -102,6 +102,13 @@ class Step:
         Sorting is necessary because the order of responses for different watchers is undefined.
         """
         return self.any_order or self.kind is StepKind.SETTLE
+
+    def expand(self) -> list[Step]:
+        """Return one step for each request of a ``fill`` step. Any other step stands for itself."""
+        if self.kind is not StepKind.FILL:
+            return [self]
+        texts = (self.request.replace("{i}", str(each)).replace("{i:03}", f"{each:03}") for each in self.numbers)
+        return [replace(self, kind=StepKind.CALL, request=text) for text in texts]
 
 
 @dataclass(slots=True)

@@ -20,6 +20,8 @@ BY_PATH = {each.path: each for each in RPCS.values()}
 GATEWAY_PATHS = {
     "kv/put": "KV.Put",
     "kv/txn": "KV.Txn",
+    "kv/deleterange": "KV.DeleteRange",
+    "lease/grant": "Lease.LeaseGrant",
     "lock/lock": "Lock.Lock",
     "election/campaign": "Election.Campaign",
     "cluster/member/add": "Cluster.MemberAdd",
@@ -39,7 +41,7 @@ GATEWAY_PATHS = {
     "auth/role/add": "Auth.RoleAdd",
     "auth/": "Auth.UserAdd",  # stands for all other Auth RPCs
 }
-"""The JSON gateway paths whose RPCs write keys or need a safety check. The first match is used."""
+"""The JSON gateway paths whose RPCs change the store or need a safety check. The first match is used."""
 
 
 class _DummyVariables(dict[str, int | str]):
@@ -85,7 +87,7 @@ def _decode_http_request(step: Step) -> tuple[Rpc | None, Message | None]:
     if found is None:
         return None, None
     try:
-        return found, json_format.Parse(step.request, found.request())
+        return found, json_format.Parse(step.request, found.request(), ignore_unknown_fields=True)
     except json_format.ParseError:
         return found, None
 

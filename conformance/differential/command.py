@@ -140,6 +140,7 @@ def run_random_script(
             if divergence is not None:
                 return script[:played], divergence
             bar.update(task, completed=played)
+        runner.check_servers_worked()
     return script, None
 
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
-from ..case_format.case import RECORDED_KINDS, Outcome, ResponseMessage, Step, StepKind
+from ..case_format.case import RECORDED_KINDS, Outcome, ResponseMessage, Status, Step, StepKind
 from ..case_format.compare import Comparison, compare, normalize, sort_key
 from ..case_format.id_mapping import IdMapping
 from ..case_format.parse import parse_case
 from ..execution.step_runner import StepResult, StepRunner
 from ..targets.target import Session
+from ..wire.probe_endpoint import CannotTest
 
 REPEATS = 10
 
@@ -39,6 +40,7 @@ class SideBySideRunner:
         self._reference = StepRunner(reference, recording=True, lenient=True)
         self._endpoint = StepRunner(endpoint, recording=True, lenient=True)
         self._pool = ThreadPoolExecutor(1)
+        self._shared_failure = ""  # Equal responses prove nothing if both servers are broken.
 
     def step(self, step: Step, index: int) -> tuple[Outcome | None, Divergence | None]:
         """Run one step of a test script, such as a request, on both servers, and compare the responses.
@@ -69,6 +71,10 @@ class SideBySideRunner:
             if found.same
             else Divergence(index, step, left.method, outcome, found.normalized or right.actual, found)
         )
+        if found.same and (status := outcome.status) and _is_server_failure(step, status):
+            self._shared_failure = (
+                f"{left.method} failed on both servers with {status.code} {status.text or ''}".strip()
+            )
         return outcome, divergence
 
     def _wait_for_slower_server(self, step: Step, left: StepResult, right: StepResult) -> None:
@@ -102,6 +108,11 @@ class SideBySideRunner:
                 variable.recorded = known.actual
         return mapping
 
+    def check_servers_worked(self) -> None:
+        """Raise CannotTest if the servers agreed only because both failed."""
+        if self._shared_failure:
+            raise CannotTest(f"{self._shared_failure}. Check that the reference server is healthy")
+
     def had_unexpected_election(self) -> bool:
         """Return whether either cluster held an election that no step requested."""
         return self._reference.session.had_unexpected_election() or self._endpoint.session.had_unexpected_election()
@@ -113,6 +124,14 @@ class SideBySideRunner:
         self._reference.close()
         self._endpoint.close()
         self._pool.shutdown()
+
+
+def _is_server_failure(step: Step, status: Status) -> bool:
+    """Return whether a well-formed key-value request got an error that does not come from etcd's API."""
+    is_key_value = step.method in ("KV.Range", "KV.Put", "KV.DeleteRange", "KV.Txn")
+    is_api_error = (status.text or "").startswith(("etcdserver:", "auth:"))
+    is_expected = step.outcome is not None and step.outcome.status is not None
+    return is_key_value and not (is_api_error or is_expected or step.request.startswith("raw"))
 
 
 def _copy(step: Step) -> Step:

@@ -134,6 +134,7 @@ def compare_case(case: Case, servers: ServerPair, seed: int) -> Divergence | Non
                 raise UnexpectedElection
             if divergence is not None:
                 return divergence
+        runner.check_servers_worked()
     return None
 
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 import zlib
 from collections import Counter
+from collections.abc import Collection
 from pathlib import Path
 
 from ..baseline import ANY, Baseline, Entry, read_baseline
 from ..case_format.allowed_differences import without_patch_number
+from ..case_format.case_files import load_all
 from ..case_format.compare import Difference, normalize_spaces
 from ..wire.probe_endpoint import CannotTest
 from .runner import CaseResult
@@ -17,6 +19,16 @@ RELEASES = Path(__file__).parent.with_name("releases")
 GENERATED_NUMBER = re.compile(r"\b[0-9a-f]{12,}\b|\d{5,}")
 VARYING_FIELDS = ("bytes", "encoding", "raftAppliedIndex")
 MAX_TEXT_LENGTH = 100
+FULL_PROFILE, KUBERNETES_PROFILE = (Entry("(run)", "profile", name) for name in ("full", "kubernetes"))
+"""The entries with which a baseline records the profile of the run that wrote it."""
+
+
+def requires_full_profile(entries: Collection[Entry]) -> bool:
+    """Return whether a baseline is from the full profile. An older file shows that only through its cases."""
+    if not entries or {FULL_PROFILE, KUBERNETES_PROFILE} & set(entries):
+        return FULL_PROFILE in entries
+    names = {entry.where.partition(":")[0] for entry in entries}
+    return any(case.name in names and not case.kubernetes_effect for case in load_all())
 
 
 def release_baseline(version: str) -> list[Entry]:

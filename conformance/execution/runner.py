@@ -16,7 +16,7 @@ from ..targets.external.skip_unsafe_requests import StepSelection, filter_steps
 from ..targets.server_process import has_placeholders
 from ..targets.target import ManagedTarget, RemoteTarget, Session, Target
 from ..terminal import pluralize
-from ..wire.client import to_status
+from ..wire.client import describe_error
 from ..wire.probe_endpoint import ServerInUse
 from .kubernetes_requests_only import compare_as_kubernetes
 from .stall_detection import StallDetector
@@ -132,6 +132,5 @@ def _describe_error(error: Exception) -> str:
     if isinstance(error, NotReady):
         return error.sentence
     if isinstance(error, grpc.RpcError):
-        status = to_status(error)
-        return f"{status.code} {status.text or ''}".rstrip()
+        return describe_error(error)
     return str(error)

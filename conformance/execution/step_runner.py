@@ -16,7 +16,7 @@ from ..case_format.compare import Comparison, Difference, compare, digest, norma
 from ..case_format.id_mapping import IdMapping, Variable
 from ..case_format.schema import Rpc, rpc_for
 from ..case_format.text_format import parse
-from ..targets.target import Session
+from ..targets.target import Session, created_by
 from ..wire.client import MAX_RECORDED_BYTES, Call, call_unary, close_channel, connect, to_outcome
 from ..wire.http_requests import fetch
 from ..wire.pending_watch_responses import next_response, settle
@@ -78,6 +78,7 @@ class StepRunner:
         if step.kind not in RECORDED_KINDS:
             return None
         assert outcome is not None
+        created_by(self.session).record_response(step, outcome)
         self._capture(step, outcome)
         result = StepResult(step, self.method(step), outcome)
         if self.recording:
@@ -121,8 +122,7 @@ class StepRunner:
 
     def _fill(self, step: Step) -> Outcome:
         outcome = Outcome()
-        for number in step.numbers:
-            one = replace(step, request=step.request.replace("{i}", str(number)).replace("{i:03}", f"{number:03}"))
+        for one in step.expand():
             outcome = self._call(one)
             if outcome.status is not None and outcome.status.code != "OK":
                 break

@@ -37,6 +37,8 @@ def hunt(args: argparse.Namespace) -> int:
         Path(args.keep).mkdir(parents=True, exist_ok=True)
     with closing(Sandbox(plan.members)) as sandbox, closing(RoundExecutor(sandbox)) as executor:
         plan = _restrict_to_supported(plan, executor, result)
+        if args.full and plan.kubernetes:
+            raise CannotTest("--full requires DeleteRange, which the server does not implement. Use --kubernetes")
         _hunt(HuntRunner(executor, result, known, args.again, args.keep), plan, result, args)
     return int(bool(result.violations))
 
@@ -104,4 +106,6 @@ def _hunt(runner: HuntRunner, plan: Plan, result: HuntResult, args: argparse.Nam
         if result.rounds:
             write_reports(args, result, json=as_json, json_summary=as_json_summary, junit=as_junit, html=as_html)
             outages = runner.outages.lines() if args.outages else ()
-            terminal().print("\n".join([*outages, result.describe_totals(), result.summary()]))
+            terminal().print(
+                "\n".join([*outages, *result.describe_unchecked(), result.describe_totals(), result.summary()])
+            )

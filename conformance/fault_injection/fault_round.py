@@ -11,15 +11,15 @@ from random import Random
 import grpc
 from pyetcd.launch.program import NotReady
 
-from ..stress.command import Run, store_violations, watch_violations
+from ..stress.command import ERROR_FREE, Run, exercised_guarantees, store_violations, watch_violations
 from ..stress.history import Operation
 from ..stress.workload import WorkloadConfig
 from ..terminal import pluralize
 from .consistency import check_hashes, check_revisions
-from .faults.registry import FAULTS
+from .faults.registry import FAULTS, NONE
 from .faults.target_member import FaultTarget
-from .guarantees import STARTS, BrokenGuarantee, Violated
-from .leases.checker import violations
+from .guarantees import CONSISTENT, DURABLE, STARTS, BrokenGuarantee, Violated
+from .leases.checker import exercised_lease_guarantees, violations
 from .plan import Plan
 from .sandbox.cluster import Cluster
 from .sandbox.node import Node
@@ -37,6 +37,7 @@ class Round:
     Attributes:
         injections: The injected faults, in order.
         requests: The number of recorded key-value, lease and lock requests.
+        checked: The guarantees that the round has exercised and checked.
         cluster_reusable: Whether the next round can reuse the cluster. A violated guarantee prevents reuse, unless the
             guarantee concerns only watches.
     """
@@ -50,6 +51,8 @@ class Round:
         self.injections: list[InjectedFault] = []
         self.history: list[Operation] = []
         self.requests = 0
+        self.checked = {STARTS}
+        self._errors: list[str] = []  # of the requests that no fault can have affected
         self.broken: list[BrokenGuarantee] = []
         self.cluster_reusable = False
 
@@ -60,7 +63,7 @@ class Round:
     def describe(self) -> str:
         load = " with background load" if self.plan.load == "always" else ""
         broken = f"; violates {', '.join(each.guarantee for each in self.broken)}" if self.broken else ""
-        faults = pluralize(len(self.injections), "fault")
+        faults = pluralize(sum(each.fault != NONE for each in self.injections), "fault")
         return f"{self.requests:5} requests, {faults}{load}: {', '.join(self.faults)}{broken}"
 
     def run(self) -> None:
@@ -70,6 +73,7 @@ class Round:
             self.broken = [violated.broken]
         except NotReady as error:
             self.broken = [BrokenGuarantee(STARTS, error.sentence)]
+        self.broken += [BrokenGuarantee(ERROR_FREE, text) for text in self._errors[:1]]
 
     def _run(self) -> None:
         workload = Workload(self._cluster, self._load)
@@ -95,6 +99,8 @@ class Round:
         while time.monotonic() < end or len(self.injections) < self.plan.min_injections:
             workload.ensure_background_load()
             node, injection = self._choose_target(next(faults))
+            if all(each.fault == NONE for each in self.injections):
+                self._errors = workload.unexpected_errors()
             self.injections.append(injection)
             with suppress(grpc.RpcError):  # a request of the fault failed; its effects so far are still checked
                 FAULTS[injection.fault].inject(FaultTarget(node, self._cluster, workload, self._random))
@@ -123,17 +129,23 @@ class Round:
         self._cluster.wait_for_all()
         if self.plan.members > 1:
             check_hashes(self._cluster, check_revisions(self._cluster))
+            self.checked.add(CONSISTENT)
         run = workload.collect_run()
         # Raise, so that the round skips the watch and lease checks. Those checks would report misleading violations if
         # the store itself is incorrect.
         for guarantee, messages in store_violations(run).items():
             raise Violated(guarantee, messages[0])
+        if any(FAULTS[fault].crashes for fault in self.faults):
+            self.checked.add(DURABLE)
         return run
 
     def _check_leases(self, workload: Workload) -> list[BrokenGuarantee]:
         history = workload.leases.finish()
+        self.checked |= exercised_lease_guarantees(history)
         return violations(replace(history, pauses=[]) if self.plan.strict_leases else history)
 
     def _check_watches(self, workload: Workload, run: Run) -> list[BrokenGuarantee]:
-        verdicts = watch_violations(replace(run, watches=workload.collect_watches()))
+        run = replace(run, watches=workload.collect_watches())
+        self.checked |= exercised_guarantees(run)
+        verdicts = watch_violations(run)
         return [BrokenGuarantee(guarantee, messages[0]) for guarantee, messages in verdicts.items()]

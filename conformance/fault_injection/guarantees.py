@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from ..stress.command import ERROR_FREE
+
 DURABLE, CONSISTENT, LINEARIZABLE, RELIABLE, STARTS = "durable", "consistent", "linearizable", "reliable", "starts"
 LEASE_TTL, LEASE_REVOKED, LEASE_FOUND, LEASE_EXPIRES = "lease_ttl", "lease_revoked", "lease_found", "lease_expires"
 MUTUAL_EXCLUSION = "mutual_exclusion"
@@ -20,6 +22,7 @@ DESCRIPTIONS = {
     LINEARIZABLE: "each request takes effect at a single instant between its start and its response",
     "log": "the version, create revision and previous value in each event match the earlier events",
     STARTS: "a member recovers from each fault and never exits unexpectedly",
+    ERROR_FREE: "no request fails without a fault, except for timeouts and overload",
     "ordered": "a watch delivers events in revision order",
     "unique": "a watch delivers no event twice",
     "atomic": "a watch delivers all events of a revision in one response",

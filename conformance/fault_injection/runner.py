@@ -45,7 +45,7 @@ class HuntRunner:
         self.outages = Outages()
 
     def hunt(self, plan: Plan, seconds: float) -> None:
-        self._result.planned, self._result.leases = plan.faults, plan.leases
+        self._result.planned = plan.faults
         for each in plan.rounds():
             test_round = self._run_round(each)
             self.outages.record(test_round.injections, test_round.history)
@@ -59,6 +59,7 @@ class HuntRunner:
     def _run_round(self, plan: Plan) -> Round:
         test_round, result = self._executor.run_round(plan), self._result
         result.rounds += 1
+        result.checked |= test_round.checked
         result.requests += test_round.requests
         result.faults.update(injection.fault for injection in test_round.injections)
         result.seconds = round(time.monotonic() - self._started_at, 1)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from ..terminal import pluralize
 from .faults.registry import NONE
-from .guarantees import DESCRIPTIONS, LEASE_DESCRIPTIONS
+from .guarantees import DESCRIPTIONS
 
 
 @dataclass
@@ -54,7 +54,7 @@ class HuntResult:
     Attributes:
         planned: The faults that were selected and that the machine and the servers support.
         skipped_faults: Maps each unsupported fault to the reason why it cannot be injected.
-        leases: Whether the lease workload ran.
+        checked: The guarantees that at least one round has exercised and checked.
         faults: How often each fault was injected.
         known: For each guarantee, the number of violations that the ``--known-violations`` file excuses.
     """
@@ -62,7 +62,7 @@ class HuntResult:
     name: str
     planned: tuple[str, ...] = ()
     skipped_faults: dict[str, str] = field(default_factory=dict)
-    leases: bool = True
+    checked: set[str] = field(default_factory=set)
     violations: dict[str, Violation] = field(default_factory=dict)
     faults: Counter[str] = field(default_factory=Counter)
     known: Counter[str] = field(default_factory=Counter)
@@ -80,7 +80,7 @@ class HuntResult:
             return "violated"
         if guarantee in self.known:
             return "known violation"
-        return "not checked" if guarantee in LEASE_DESCRIPTIONS and not self.leases else "held"
+        return "held" if guarantee in self.checked else "not checked"
 
     def summary(self) -> str:
         violated = f"{pluralize(len(self.violations), 'guarantee')} violated ({', '.join(self.violations)})"
@@ -90,8 +90,13 @@ class HuntResult:
         return f"{found} in {pluralize(self.rounds, 'round')}{known}{missed if self.not_tried else ''}"
 
     def describe_totals(self) -> str:
-        faults = f"{pluralize(self.faults.total(), 'fault')} of {pluralize(len(self.faults), 'kind')}"
+        counts = [count for fault, count in self.faults.items() if fault != NONE]
+        faults = f"{pluralize(sum(counts), 'fault')} of {pluralize(len(counts), 'kind')}"
         return f"{pluralize(self.requests, 'request')} and {faults} in {self.seconds:.0f} s"
+
+    def describe_unchecked(self) -> list[str]:
+        names = [name for name in DESCRIPTIONS if self.state(name) == "not checked"]
+        return [f"not checked: {', '.join(names)}"] if names else []
 
     def skip_messages(self) -> list[str]:
         by_reason = defaultdict(list)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -21,6 +22,7 @@ from .sandbox.node import Node
 
 WATCH_DRAIN_SECONDS = 60.0  # the wait for watchers to receive all events
 RETRY_SECONDS = 0.05  # the delay after a failed request
+TRANSIENT = re.compile("unavailable|deadline|cancel|too many requests|proposal dropped", re.IGNORECASE)
 
 
 class Workload:
@@ -59,6 +61,8 @@ class Workload:
         for number, watch in enumerate((kubernetes_watchers if load.kubernetes else default_watchers)(load, start)):
             self._add_watcher(watch, self._failover_client(number), reconnects=number % 2 == 1)
         self._add_watcher(self._all_keys_watch("slow reader", start), self._failover_client(), slow=True)
+        for kind in self.fault_client.KINDS:  # Once a fault is injected, it excuses any error.
+            self.fault_client.call(kind, load.prefix + b"0")
         self._client_threads = [_start_thread(self._run_client, client) for client in self._client_locks]
         if load_target is not None:
             self._background_load = BackgroundLoad(load_target.endpoint, transactions=not load.kubernetes)
@@ -98,6 +102,10 @@ class Workload:
         """The operations of all clients, sorted by start time."""
         found = (operation for client in self._clients for operation in client.history)
         return sorted(found, key=lambda operation: operation.start)
+
+    def unexpected_errors(self) -> list[str]:
+        """Return the clients' errors so far, except those that the load or an election can cause."""
+        return [text for client in self._clients for text in list(client.errors) if not TRANSIENT.search(text)]
 
     def latest_revision_seen(self) -> int:
         """Return the latest revision that any client has observed."""

@@ -9,6 +9,7 @@ from pathlib import Path
 
 STYLE = Path(__file__).with_name("style.css")
 COMMAND = re.compile(r"(?![\w+]+://)\S*/([^/\s]+)(?:\s.*)?|(\S+) --?\w.*")
+RESULT_STYLES = {"held": "same", "violated": "different"}
 LONG_WORD = re.compile(r"(\S{32,})")
 
 
@@ -38,4 +39,6 @@ def table(columns: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
 
 
 def _cell(text: str) -> str:
+    if text in RESULT_STYLES:
+        return f"<td class={RESULT_STYLES[text]}>{text}</td>"
     return f"<td{' class=long' if LONG_WORD.search(text) else ''}>{escape(text)}</td>"

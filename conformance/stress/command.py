@@ -5,28 +5,32 @@ from __future__ import annotations
 import argparse
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
+from math import ceil
 from pathlib import Path
 
+import grpc
 from pyetcd.pb import rpc_pb2
 from rich.console import Console
 
 from ..case_format.case import Case
-from ..case_format.parse import parse_step
-from ..targets.target import ManagedTarget, Target, remote_targets, restore_external_servers
-from ..terminal import terminal
-from ..wire.client import Credentials, connect
+from ..case_format.requests import compare_and_swap_txn
+from ..targets.target import ManagedTarget, Session, Target, created_by, remote_targets, restore_external_servers
+from ..terminal import pluralize, terminal
+from ..wire.client import Credentials, connect, describe_error
 from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, serves_only_kubernetes
-from .history import Operation, WatchHistory
+from .history import Operation, WatchHistory, transaction_keys
 from .kubernetes_workload import KubernetesClient, kubernetes_watchers
 from .linearizability import find_violation
+from .races import MAX_ROUNDS, ROUNDS_PER_SECOND, Races, WrongRaceResult
 from .watch_checker import GUARANTEES, RevisionLog, check_watch, find_log_inconsistency
 from .workload import CALL_SECONDS, FailoverClient, TransactionClient, Watcher, WorkloadConfig, read_log
 
-PUTS = ('fill 0..9 KV.Put key: "stress/{i}"', 'KV.Put key: "stress-over"')
-"""The writes of the workload as steps, so that the cleanup of an external server knows which keys to delete."""
+ERROR_FREE, EXCLUSIVE = "error_free", "exclusive"
+CHECKS = ("linearizable", EXCLUSIVE, ERROR_FREE, *GUARANTEES)
 
 
 @dataclass
@@ -40,12 +44,14 @@ class Run:
     last: int = 0
     compacted: int = 0  # the revision of the latest compaction
     kubernetes: bool = False  # ignore key versions, which the Kubernetes API server does not read
+    errors: Counter[str] = field(default_factory=Counter)  # the failed requests, by description
+    races: int = 0  # the number of completed rounds of conflicting requests
 
 
 def stress(arguments: argparse.Namespace) -> int:
     """Run the stress test, and return the exit status: 0 if all guarantees held, or 1 after a violation.
 
-    Raises CannotTest if the server cannot be tested or no request succeeds. The command then exits with status 2.
+    Raises CannotTest if the server cannot be tested. The command then exits with status 2.
     """
     target, addresses = _target(arguments)
     load = WorkloadConfig(arguments.clients, arguments.keys, arguments.seed, arguments.pause)
@@ -53,24 +59,57 @@ def stress(arguments: argparse.Namespace) -> int:
         restore_external_servers(target),
         closing(target.session(Case(Path("stress"), "stress", "", {}, [], []))) as session,
     ):
-        for call in PUTS:
-            session.before_step(parse_step(call), "")
         with connect(session.address, session.credentials) as channel:
-            load = replace(load, kubernetes=arguments.kubernetes or serves_only_kubernetes(channel))
+            is_limited = not arguments.full and serves_only_kubernetes(channel)
+        load = replace(load, kubernetes=arguments.kubernetes or is_limited)
         if load.kubernetes and not arguments.kubernetes:
             terminal().print(ONLY_KUBERNETES)
-        where = addresses or [session.address]
-        run = run_workload(where, session.credentials, load, lambda: time.sleep(arguments.seconds))
-    if not any(operation.result for operation in run.history):
-        raise CannotTest("no request succeeded, so no guarantee could be checked. Check that the server is healthy")
-    violations = find_violations(run)
-    if not violations and (failed := _operations_that_never_succeeded(run)):
-        raise CannotTest(f"every {' and '.join(failed)} request failed. Run 'pyetcd conformance run' to see the errors")
+        run, violations = check_concurrency(session, addresses or [session.address], load, arguments.seconds)
     return 0 if print_results(terminal(), run, violations) else 1
 
 
-def _operations_that_never_succeeded(run: Run) -> list[str]:
-    return sorted({each.kind for each in run.history} - {each.kind for each in run.history if each.result})
+def check_concurrency(
+    session: Session, addresses: Sequence[str], load: WorkloadConfig, seconds: float
+) -> tuple[Run, dict[str, list[str]]]:
+    """Run the workload and the races, and return the violations. No fault is injected, so any error is a violation.
+
+    Raises CannotTest if there was no time for any request.
+    """
+    created = created_by(session)
+    created.keys.update(key for each in range(load.keys) for key in transaction_keys(load.prefix + b"%d" % each))
+    created.keys.add(load.marker_key)
+    run, violations = Run(0, kubernetes=load.kubernetes), {}
+    try:
+        run = run_workload(addresses, session.credentials, load, lambda: time.sleep(seconds))
+        violations = find_violations(run)
+        with closing(Races(addresses, session.credentials, load, created)) as races:
+            for _ in range(min(MAX_ROUNDS, ceil(seconds * ROUNDS_PER_SECOND)) if load.clients > 1 else 0):
+                races.run_round()
+                run.races += 1
+    except WrongRaceResult as wrong:
+        violations[EXCLUSIVE] = [str(wrong)]
+    except grpc.RpcError as error:
+        run.errors[f"a request failed with {describe_error(error)}"] += 1
+    if run.errors:
+        violations[ERROR_FREE] = [f"{text} ({pluralize(count, 'time')})" for text, count in run.errors.most_common()]
+    if not (violations or run.history):
+        raise CannotTest("no request was completed, so no guarantee could be checked. Increase --seconds")
+    return run, violations
+
+
+def exercised_guarantees(run: Run) -> set[str]:
+    """Return the guarantees that at least one operation of the run could have violated."""
+    events = [event for watch in run.watches for response in watch.responses for event in response.events]
+    exercised = dict.fromkeys(GUARANTEES, bool(events)) | {
+        "linearizable": any(operation.result for operation in run.history),
+        "log": bool(run.log),
+        ERROR_FREE: bool(run.history),
+        EXCLUSIVE: run.races > 0,
+        "atomic": any(len(run.log.get(event.revision, ())) > 1 for event in events),
+        "resumable": bool(events) and any(watch.resumed for watch in run.watches),
+        "prev_kv": any(event.prev_kv for event in events),
+    }
+    return {name for name, is_exercised in exercised.items() if is_exercised}
 
 
 def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
@@ -122,18 +161,28 @@ def run_workload(
         stop.set()
     for thread in calling:
         thread.join()
-    run.last = last[0] = current_revision(members(), load)
-    mark = write_marker(members(), load)
+    try:
+        run.last = last[0] = current_revision(members(), load)
+        mark = write_marker(members(), load)
+    except grpc.RpcError:
+        for watcher in watchers:
+            watcher.cancel()
+        raise
     run.log = read_log(members(), load, run.start + 1, mark)
     for watcher in watchers:
         watcher.expect(run.log)
     end.set()
+    deadline = time.monotonic() + 30
     for thread in watching:
-        thread.join(30)
+        thread.join(deadline - time.monotonic())
     if run.start + 1 in run.log:  # The whole history still exists, so no compaction excuses a gap.
         for watch in run.watches:
             watch.compacted_ranges.clear()
     run.history = sorted((one for caller in callers for one in caller.history), key=lambda one: one.start)
+    run.errors = sum((caller.errors for caller in callers), Counter[str]())
+    run.errors.update(error for watch in run.watches for error in watch.errors)
+    for watcher in watchers:
+        watcher.cancel()
     return run
 
 
@@ -168,6 +217,9 @@ def write_marker(connection: FailoverClient, load: WorkloadConfig, timeout: floa
         # in the future. For example, if the workload ends at revision 50 and a watcher reconnects at revision 51, the
         # watcher would wait forever. This put creates revision 51.
         put = rpc_pb2.PutRequest(key=load.marker_key)
+        if load.kubernetes:
+            create = compare_and_swap_txn(put.key, 0, rpc_pb2.RequestOp(request_put=put))
+            return int(connection.call("KV/Txn", create, rpc_pb2.TxnResponse, timeout).header.revision)
         return int(connection.call("KV/Put", put, rpc_pb2.PutResponse, timeout).header.revision)
 
 
@@ -206,12 +258,16 @@ def print_results(console: Console, run: Run, violations: dict[str, list[str]]) 
         f"{len(run.history)} operations ({unknown} with an unknown outcome), {len(run.log)} revisions, "
         f"{len(run.watches)} watchers, {resumed} watch reconnections"
     ]
-    for name in ("linearizable", *GUARANTEES, "log"):
+    exercised = exercised_guarantees(run)
+    for name in (*CHECKS, "log"):
+        state = "yes" if name in exercised else "not checked"
         messages = violations.get(name, [])
         if name != "log" or messages:
-            lines.append(f"{name}: {'NO: ' + '; '.join(messages[:5]) if messages else 'yes'}")
-    verdict = f"FAIL: Violated guarantees: {', '.join(violations)}" if violations else "PASS: All guarantees held"
+            lines.append(f"{name}: {'NO: ' + '; '.join(messages[:5]) if messages else state}")
+    verdict = (
+        f"FAIL: Violated guarantees: {', '.join(violations)}" if violations else "PASS: All checked guarantees held"
+    )
     profile = "requests that Kubernetes does not use, " if run.kubernetes else ""
-    lines.append(f"{verdict}. Not tested: {profile}leases, compaction, authentication, fault injection.")
+    lines.append(f"{verdict}. Not tested: {profile}lease expiry, compaction, authentication, fault injection.")
     console.print("\n".join(lines))
     return not violations

@@ -110,6 +110,7 @@ class WatchHistory:
     progress_notify: bool = False  # also requests periodic progress notifications
     responses: list[ObservedResponse] = field(default_factory=list)
     compacted_ranges: list[range] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)  # why the server ended the watch
     resumed: int = 0  # how often the watch was canceled and resumed at the next revision
     complete: bool = False  # a progress response confirmed all events up to the last revision
     misrouted: int = 0  # the number of events that arrived with another watch ID

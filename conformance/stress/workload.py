@@ -5,6 +5,7 @@ from __future__ import annotations
 import queue
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from random import Random
@@ -13,7 +14,7 @@ from typing import Any, ClassVar
 import grpc
 from pyetcd.pb import kv_pb2, rpc_pb2
 
-from ..wire.client import Credentials, close_channel, connect
+from ..wire.client import Credentials, close_channel, connect, describe_error
 from .history import NEVER, ObservedEvent, ObservedResponse, Operation, Pair, WatchHistory, transaction_keys
 
 PREFIX = b"stress/"
@@ -100,6 +101,7 @@ class Client:
     def __init__(self, number: int, connection: FailoverClient, load: WorkloadConfig) -> None:
         self.number = number
         self.history: list[Operation] = []
+        self.errors: Counter[str] = Counter()
         self._random = Random(load.seed * 1000 + number)
         self._load = load
         self._keys = [load.prefix + b"%d" % key for key in range(load.keys)]
@@ -133,7 +135,8 @@ class Client:
         try:
             result = getattr(self, "_" + kind)(key, value, expected)
             end = time.monotonic()
-        except grpc.RpcError:
+        except grpc.RpcError as error:
+            self.errors[f"{kind} failed with {describe_error(error)}"] += 1
             result, end = None, NEVER
             self._connection.next_endpoint()
         if result or (result is None and kind not in ("get", "list")):
@@ -275,6 +278,7 @@ class Watcher:
             for body in call:
                 response = rpc_pb2.WatchResponse.FromString(body)
                 if response.canceled:
+                    self.watch.errors.append(f"watch was canceled: {response.cancel_reason or 'no reason given'}")
                     self._skip_compacted(response.compact_revision)
                     return False
                 if time.monotonic() > next_sleep and not stop.is_set():
@@ -296,8 +300,9 @@ class Watcher:
                     return True
                 if time.monotonic() > reconnect_at or self._stopped:
                     return False
-        except grpc.RpcError:
-            return False
+            self.watch.errors.append("watch stream was closed by the server")
+        except grpc.RpcError as error:
+            self.watch.errors.append(f"watch failed with {describe_error(error)}")
         finally:
             finished.set()
             requests.put(None)

@@ -6,13 +6,13 @@ The cleanup disables authentication, and deletes leftover keys, leases, alarms, 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ..case_format.requests import compare_and_swap_txn
-from ..wire.probe_endpoint import UNIMPLEMENTED, call_rpc, is_unimplemented
+from ..wire.probe_endpoint import UNIMPLEMENTED, call_rpc, is_auth_enabled, is_unimplemented
 
 ROOT_PASSWORD = re.compile(r'"?name"?: *"root",? *"?password"?: *"([^"]*)"')
 SEPARATOR = b"\xfe\xfd"
@@ -33,17 +33,16 @@ def root_token(channel: grpc.Channel, passwords: list[str]) -> str:
 
     Raises grpc.RpcError.
     """
-    status = call_rpc(
-        channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, empty_if=UNIMPLEMENTED
-    )
     problem: grpc.RpcError | None = None
-    for password in reversed(passwords) if status.enabled else ():
+    for password in dict.fromkeys(reversed(passwords)):
         login = rpc.AuthenticateRequest(name="root", password=password)
         try:
             return call_rpc(channel, "Auth/Authenticate", login, rpc.AuthenticateResponse).token
         except grpc.RpcError as error:
+            if "not enabled" in (error.details() or ""):
+                return ""
             problem = error
-    if problem is not None:
+    if problem is not None and is_auth_enabled(channel):
         raise problem
     return ""
 
@@ -57,31 +56,55 @@ def disarm(channel: grpc.Channel) -> None:
         call_rpc(channel, "Maintenance/Alarm", off, rpc.AlarmResponse)
 
 
-def empty_store(channel: grpc.Channel, keep: Callable[[bytes], bool] = lambda key: False) -> list[bytes]:
-    """Delete all keys except those for which ``keep(key)`` is true, and return the kept keys.
-
-    The function also revokes every lease, unless a kept key is attached to the lease. Raises grpc.RpcError if a request
-    fails.
-    """
+def list_keys(channel: grpc.Channel) -> list[bytes]:
+    """Return all keys. Raises grpc.RpcError."""
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
-    keys = [pair.key for pair in call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).kvs]
-    kept_keys = [key for key in keys if keep(key)]
-    leases = call_rpc(
+    return [pair.key for pair in call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).kvs]
+
+
+def list_leases(channel: grpc.Channel) -> list[int]:
+    """Return the IDs of all leases. Raises grpc.RpcError."""
+    listed = call_rpc(
         channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, empty_if=UNIMPLEMENTED
     )
-    for lease in leases.leases:
-        _revoke(channel, lease.ID, kept_keys)
-    for key in set(keys) - set(kept_keys) if kept_keys else ():
-        _delete(channel, key)
-    if not kept_keys:
-        _delete(channel, b"\0", b"\0")
-    # Add two revisions, so that the revision at which a case starts does not affect a key that the case watches.
-    call_rpc(channel, "KV/Put", rpc.PutRequest(key=SEPARATOR), rpc.PutResponse)
+    return [lease.ID for lease in listed.leases]
+
+
+def granted_ttl(channel: grpc.Channel, lease: int) -> int:
+    """Return the TTL with which a lease was granted, or 0 if it is unknown. Raises grpc.RpcError."""
+    request, response = rpc.LeaseTimeToLiveRequest(ID=lease), rpc.LeaseTimeToLiveResponse
+    return call_rpc(channel, "Lease/LeaseTimeToLive", request, response, empty_if=UNIMPLEMENTED).grantedTTL
+
+
+def empty_store(channel: grpc.Channel) -> None:
+    """Delete all keys and leases, whoever created them. Raises grpc.RpcError."""
+    for lease in list_leases(channel):
+        revoke(channel, lease, [])
+    _delete(channel, b"\0", b"\0")
+    separate_cases(channel)
+
+
+def separate_cases(channel: grpc.Channel) -> list[bytes]:
+    """Add two revisions, so that the revision at which a case starts does not affect a key that the case watches.
+
+    Return the keys that the server listed while the key SEPARATOR existed. Raises grpc.RpcError.
+    """
+    put = rpc.PutRequest(key=SEPARATOR)
+    if not call_rpc(channel, "KV/Put", put, rpc.PutResponse, empty_if=UNIMPLEMENTED).HasField("header"):
+        create = compare_and_swap_txn(SEPARATOR, 0, rpc.RequestOp(request_put=put))
+        call_rpc(channel, "KV/Txn", create, rpc.TxnResponse)
+    listed = list_keys(channel)
     _delete(channel, SEPARATOR)
-    return kept_keys
+    return listed
 
 
-def _revoke(channel: grpc.Channel, lease: int, kept_keys: list[bytes]) -> None:
+def delete_keys(channel: grpc.Channel, keys: Iterable[bytes]) -> None:
+    """Delete each key by name, because a range could include another client's key. Raises grpc.RpcError."""
+    for key in keys:
+        _delete(channel, key)
+
+
+def revoke(channel: grpc.Channel, lease: int, kept_keys: list[bytes]) -> None:
     """Revoke a lease, unless doing so would delete a key in ``kept_keys``."""
     if kept_keys:
         request = rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)
@@ -103,6 +126,8 @@ def _delete(channel: grpc.Channel, key: bytes, end: bytes = b"") -> None:
 
 def _delete_as_kubernetes(channel: grpc.Channel, key: bytes, end: bytes) -> None:
     for pair in call_rpc(channel, "KV/Range", rpc.RangeRequest(key=key, range_end=end), rpc.RangeResponse).kvs:
+        if not end and pair.key != key:
+            continue
         delete = rpc.RequestOp(request_delete_range={"key": pair.key})
         call_rpc(channel, "KV/Txn", compare_and_swap_txn(pair.key, pair.mod_revision, delete), rpc.TxnResponse)
 

@@ -24,6 +24,7 @@ from ..case_format.id_mapping import IdMapping
 from ..terminal import terminal
 from ..wire.client import PLAIN, Credentials, connect
 from ..wire.probe_endpoint import CannotTest, Probe, probe
+from .external.created_resources import CreatedResources
 from .external.preflight import run_preflight
 from .external.safe_requests import skip_reason
 from .external.server import ExternalServer
@@ -132,13 +133,13 @@ class ManagedTarget:
 class RemoteSession:
     """A test session that runs one test case on an already running server.
 
-    The session deletes all keys and leases on the server before and after the case.
+    The session deletes what the case has created.
     """
 
     credentials: Credentials | None
 
     def __init__(self, external: ExternalServer) -> None:
-        self._external = external
+        self.external = external
         self.address, self.credentials = external.preflight.address, external.preflight.credentials
         self.mapping = external.begin()
 
@@ -150,10 +151,12 @@ class RemoteSession:
 
         Every subcommand sends its steps through this check, so no subcommand can send an unsafe step.
         """
-        if reason := skip_reason(self._external.preflight, step):
+        if reason := skip_reason(self.external.preflight, step):
             raise CannotTest(f"{step.method} was not sent because {reason}")
-        if advice := self._external.track_step(step):
+        if advice := self.external.track_step(step):
             terminal().print(advice)
+        if self.external.created.deletes_range:
+            self.external.check_no_other_keys()
 
     def restart(self) -> None:
         raise CannotTest(
@@ -169,7 +172,12 @@ class RemoteSession:
 
     def close(self) -> None:
         """Delete the keys, leases, users and roles that the case has left behind. Raises CannotTest if that fails."""
-        self._external.clean_up()
+        self.external.clean_up()
+
+
+def created_by(session: Session) -> CreatedResources:
+    """Return the record of what the cleanup of ``session`` may delete. Only a running server keeps the record."""
+    return session.external.created if isinstance(session, RemoteSession) else CreatedResources()
 
 
 @dataclass
@@ -203,7 +211,7 @@ class RemoteTarget:
                 f"the store at {self.address} is not empty ({found.baseline.contents}). Use an empty server, "
                 "or pass --allow-dirty to delete all its keys and leases"
             )
-        self.external = ExternalServer(found)
+        self.external = ExternalServer(found, allow_dirty)
         return found.probe
 
     def session(self, case: Case) -> Session:

@@ -86,6 +86,11 @@ def to_status(error: grpc.RpcError) -> Status:
     return Status(code, None if details in LOCAL_ERRORS or details.startswith(CONNECTION_ERRORS) else details)
 
 
+def describe_error(error: grpc.RpcError) -> str:
+    status = to_status(error)
+    return f"{status.code} {status.text or ''}".rstrip()
+
+
 class Call:
     """A unary or streaming gRPC call.
 

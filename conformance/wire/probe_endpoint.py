@@ -18,6 +18,7 @@ FRESH_TERM, FRESH_INDEX = 2, 4
 """The values of raft_term and raftIndex on a new single node."""
 UNIMPLEMENTED = (grpc.StatusCode.UNIMPLEMENTED,)
 """The status code for a service that the server does not implement."""
+AUTH_ERRORS = ("user name is empty", "user name not found", "permission denied", "authentication failed")
 ONLY_KUBERNETES = (
     "the server does not implement DeleteRange, which is typical of servers that are built only for Kubernetes, "
     "such as kine. Only the requests and fields that Kubernetes uses are tested (as with --kubernetes)"
@@ -114,6 +115,22 @@ def call_rpc(
         if (grpc.StatusCode.UNIMPLEMENTED if is_unimplemented(error) else error.code()) in empty_if:
             return response_type()
         raise
+
+
+def is_auth_enabled(channel: grpc.Channel) -> bool:
+    """Return whether authentication is enabled, with or without credentials. Raises grpc.RpcError."""
+    try:
+        return call_rpc(channel, "Auth/AuthStatus", rpc_pb2.AuthStatusRequest(), rpc_pb2.AuthStatusResponse).enabled
+    except grpc.RpcError as error:
+        if any(text in (error.details() or "") for text in AUTH_ERRORS):  # etcd 3.5 and 3.6 answer only root.
+            return True
+        if not is_unimplemented(error):
+            raise
+    try:  # etcd 3.4 has no AuthStatus.
+        call_rpc(channel, "Auth/Authenticate", rpc_pb2.AuthenticateRequest(), rpc_pb2.AuthenticateResponse)
+    except grpc.RpcError as error:
+        return any(text in (error.details() or "") for text in AUTH_ERRORS)
+    return False
 
 
 def serves_only_kubernetes(channel: grpc.Channel) -> bool:

@@ -39,7 +39,7 @@ class TamperingHandler(grpc.GenericRpcHandler):  # type: ignore[misc]
     def __init__(
         self, address: str, changes: dict[str, Change], texts: dict[str, str], bugs: Sequence[Bug] = ()
     ) -> None:
-        self._channel = grpc.insecure_channel(address)
+        self._channel = grpc.insecure_channel(address, [("grpc.max_receive_message_length", -1)])
         self._changes = changes
         self._texts = texts
         self._bugs = bugs

@@ -96,9 +96,7 @@ def test_an_interrupted_run_leaves_the_server_as_it_was(
         assert running.returncode == 2 and output.endswith("interrupted before the test finished\n"), output
 
 
-@pytest.mark.parametrize(
-    "emptying", [0, 1, 2], ids=["before the first case", "after the first case", "before the second case"]
-)
+@pytest.mark.parametrize("emptying", [0, 1], ids=["before the first case", "before the second case"])
 def test_conformance_run_reverts_its_changes_even_if_ctrl_c_interrupts_the_cleanup(
     emptying: int, server: EtcdProcess, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

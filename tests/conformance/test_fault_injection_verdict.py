@@ -14,7 +14,11 @@ from xml.etree import ElementTree
 import pytest
 from pyetcd.conformance.fault_injection.fault_round import Round
 from pyetcd.conformance.fault_injection.faults.registry import FAULTS
-from pyetcd.conformance.fault_injection.guarantees import DESCRIPTIONS, BrokenGuarantee
+from pyetcd.conformance.fault_injection.guarantees import (
+    DESCRIPTIONS,
+    LEASE_DESCRIPTIONS,
+    BrokenGuarantee,
+)
 from pyetcd.conformance.fault_injection.known_violations import KnownViolations
 from pyetcd.conformance.fault_injection.plan import Plan
 from pyetcd.conformance.fault_injection.reports import as_html, as_json, as_json_summary, as_junit
@@ -47,6 +51,7 @@ class ScriptedExecutor(RoundExecutor):
             raise KeyboardInterrupt
         test_round = Round(plan, Cluster([], []), self._rounds)
         test_round.injections = [InjectedFault(fault, False, False, 0.0) for fault in plan.faults]
+        test_round.checked = set(DESCRIPTIONS) - set(() if plan.leases else LEASE_DESCRIPTIONS)
         test_round.broken = [BrokenGuarantee("durable", "revision 7 is <gone>\0")] * self._breaks(plan)
         return test_round
 

@@ -34,25 +34,28 @@ class Fault(NamedTuple):
     inject: Callable[[FaultTarget], None]
     needs: tuple[Requirement, ...] = ()
     min_injections: int = 1
+    crashes: bool = False  # The fault kills a member, so it tests durability.
 
 
 FAULTS = {
     fault.inject.__name__: fault
     for fault in (
-        Fault(process_and_disk_faults.kill, min_injections=5),
-        Fault(process_and_disk_faults.power_cut, (Requirement.POWER,), min_injections=6),
+        Fault(process_and_disk_faults.kill, min_injections=5, crashes=True),
+        Fault(process_and_disk_faults.power_cut, (Requirement.POWER,), min_injections=6, crashes=True),
         Fault(process_and_disk_faults.restart),
         Fault(process_and_disk_faults.pause),
         Fault(process_and_disk_faults.fill_disk, (Requirement.DISK,)),
         Fault(disk_stalls.stall_disk, (Requirement.STALLS,), min_injections=2),
         Fault(process_and_disk_faults.defragment, (Requirement.DEFRAGMENT,)),
-        Fault(process_and_disk_faults.kill_in_defragmentation, (Requirement.DEFRAGMENT,), min_injections=4),
+        Fault(
+            process_and_disk_faults.kill_in_defragmentation, (Requirement.DEFRAGMENT,), min_injections=4, crashes=True
+        ),
         Fault(compactions.compact),
-        Fault(compactions.kill_in_compaction),
+        Fault(compactions.kill_in_compaction, crashes=True),
         Fault(compactions.compact_at_a_delete),
-        Fault(compactions.kill_behind_a_compacted_delete, min_injections=3),
+        Fault(compactions.kill_behind_a_compacted_delete, min_injections=3, crashes=True),
         Fault(slow_readers.slow_readers),
-        Fault(process_and_disk_faults.kill_all, (Requirement.MEMBERS,)),
+        Fault(process_and_disk_faults.kill_all, (Requirement.MEMBERS,), crashes=True),
         Fault(compactions.compacted_read_in_transaction, (Requirement.MEMBERS, Requirement.ALL_CALLS)),
         Fault(admin_operations.move_leader, (Requirement.MEMBERS, Requirement.ALL_CALLS)),
         Fault(admin_operations.replace, (Requirement.MEMBERS, Requirement.ETCD_FLAGS)),

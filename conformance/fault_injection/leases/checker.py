@@ -60,6 +60,19 @@ def violations(history: LeaseHistory) -> list[BrokenGuarantee]:
     return [BrokenGuarantee(guarantee, text) for guarantee, texts in checks.items() if (text := next(texts, ""))]
 
 
+def exercised_lease_guarantees(history: LeaseHistory) -> set[str]:
+    """Return the lease and lock guarantees for which the server has answered a relevant request."""
+    answered = {(call.action, call.exists) for call in history.calls}
+    evidence = {
+        LEASE_TTL: (Action.RENEW, True),
+        LEASE_FOUND: (Action.RENEW, True),
+        LEASE_REVOKED: (Action.RENEW, False),
+        LEASE_EXPIRES: (Action.POLL, False),
+        MUTUAL_EXCLUSION: (Action.LOCK, True),
+    }
+    return {guarantee for guarantee, needed in evidence.items() if needed in answered}
+
+
 def describe_overdue(calls: Sequence[LeaseCall]) -> str:
     """Return a violation message if a lease outlived its TTL, or an empty string otherwise.
 

@@ -14,7 +14,8 @@ from google.protobuf.text_format import MessageToString
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ...terminal import pluralize
-from ...wire.probe_endpoint import UNIMPLEMENTED, call_rpc, list_members
+from ...wire.probe_endpoint import UNIMPLEMENTED, call_rpc, is_auth_enabled, list_members
+from ..cleanup import list_keys, list_leases
 
 Descriptions = Mapping[str, str]
 """Maps the name of each item to its description, which must not change."""
@@ -71,13 +72,12 @@ def read_baseline(channel: grpc.Channel) -> ServerBaseline:
     This requires root permissions if authentication is enabled. Raises grpc.RpcError.
     """
     alarms = call_rpc(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, empty_if=UNIMPLEMENTED)
-    auth = call_rpc(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, empty_if=UNIMPLEMENTED)
     status = call_rpc(channel, "Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
     down = status.downgradeInfo
     return replace(
         read_store(channel),
         members={f"{member.ID:x}": _text(member) for member in list_members(channel)},
-        authentication={"authentication": "on"} if auth.enabled else {},
+        authentication={"authentication": "on"} if is_auth_enabled(channel) else {},
         users=_users(channel),
         roles=_roles(channel),
         alarms={_text(alarm): "" for alarm in alarms.alarms},
@@ -91,11 +91,9 @@ def read_store(channel: grpc.Channel) -> ServerBaseline:
     The other fields of the returned ServerBaseline keep their default values.
     """
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
-    leases = call_rpc(
-        channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, empty_if=UNIMPLEMENTED
-    )
-    keys = call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).count
-    return ServerBaseline(leases={f"{lease.ID:x}": "" for lease in leases.leases}, keys=keys)
+    # Either the count or the list can be wrong on a server under test.
+    keys = call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).count or len(list_keys(channel))
+    return ServerBaseline(leases={f"{lease:x}": "" for lease in list_leases(channel)}, keys=keys)
 
 
 def _users(channel: grpc.Channel) -> dict[str, str]:

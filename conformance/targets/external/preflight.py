@@ -15,7 +15,14 @@ from pyetcd.pb import rpc_pb2 as rpc
 from ...terminal import pluralize
 from ...wire.auth import Login
 from ...wire.client import Credentials, connect, to_status
-from ...wire.probe_endpoint import UNIMPLEMENTED, CannotTest, Probe, call_rpc, describe_probe_failure, probe
+from ...wire.probe_endpoint import (
+    CannotTest,
+    Probe,
+    call_rpc,
+    describe_probe_failure,
+    is_auth_enabled,
+    probe,
+)
 from .initial_state import ServerBaseline, read_baseline
 
 ROOT_ADVICE = "Pass --user NAME[:PASSWORD] or a client certificate for a user with the root role"
@@ -101,12 +108,9 @@ def run_preflight(
 
 def _is_auth_enabled(channel: grpc.Channel) -> bool:
     try:
-        status = call_rpc(
-            channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, empty_if=UNIMPLEMENTED
-        )
+        return is_auth_enabled(channel)
     except grpc.RpcError as error:
         raise CannotTest(describe_probe_failure(error)) from None
-    return status.enabled
 
 
 def _as_root(address: str, credentials: Credentials, login: Callable[[], UserCredentials]) -> tuple[Credentials, str]:

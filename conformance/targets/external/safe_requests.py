@@ -19,6 +19,7 @@ from pyetcd.pb import rpc_pb2
 
 from ... import skip_reasons
 from ...case_format.case import Step, StepKind
+from ...case_format.id_mapping import scalar_fields
 from ...case_format.requests import decode_request
 from ...case_format.schema import Rpc
 from .preflight import Preflight
@@ -55,7 +56,9 @@ def _downgrade(preflight: Preflight, request: rpc_pb2.DowngradeRequest | None) -
 def _alarm(preflight: Preflight, request: rpc_pb2.AlarmRequest | None) -> str:
     if request is not None and request.action == rpc_pb2.AlarmRequest.GET:
         return ""
-    return "" if preflight.unused and request is not None and request.alarm != rpc_pb2.CORRUPT else skip_reasons.ALARM
+    # An alarm of an unknown type crashes etcd 3.5.
+    is_harmless = request is not None and request.alarm in (rpc_pb2.NONE, rpc_pb2.NOSPACE)
+    return "" if preflight.unused and is_harmless else skip_reasons.ALARM
 
 
 def _defragment(preflight: Preflight, request: Message | None) -> str:
@@ -78,9 +81,17 @@ def _toggle_auth(preflight: Preflight, request: Message | None) -> str:
     return "" if preflight.unused and not preflight.credentials.certificate else skip_reasons.LOCKED_OUT
 
 
+def _sorting(preflight: Preflight, request: Message | None) -> str:
+    if request is None or not preflight.probe.version.startswith(("3.4.", "3.5.")):
+        return ""
+    targets = {value for _, field, value in scalar_fields(request) if field.name == "sort_target"}
+    return "" if targets <= set(rpc_pb2.RangeRequest.SortTarget.values()) else skip_reasons.CRASHES
+
+
 SAFETY_CHECKS: Mapping[str, SafetyCheck] = {
     **dict.fromkeys(("KV", "Lease", "Watch", "Lock", "Election", "Health"), _always_allowed),
     **dict.fromkeys(("Cluster", "Maintenance"), unclassified),
+    **dict.fromkeys(("KV.Range", "KV.Txn"), _sorting),
     "Cluster.MemberList": _single_node_only,
     "Cluster.MemberAdd": _membership,
     "Cluster.MemberRemove": _membership,
@@ -111,6 +122,8 @@ def skip_reason(preflight: Preflight, step: Step) -> str:
     if preflight.user and "token" in step.options:
         return skip_reasons.OWN_TOKEN
     rpc, request = decode_request(step)
+    if request is None and step.request.startswith("raw") and step.method in ("Auth.UserAdd", "Auth.RoleAdd"):
+        return skip_reasons.UNKNOWN  # etcd 3.5 accepts a name that is not UTF-8, which the cleanup cannot delete.
     return _safety_check_for(rpc)(preflight, request) if rpc is not None else ""
 
 

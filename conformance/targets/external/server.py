@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import shlex
 import time
+from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from typing import TypeVar
 
@@ -14,9 +16,24 @@ from pyetcd.pb.rpc_pb2 import AlarmRequest
 from ...case_format.case import Step
 from ...case_format.id_mapping import IdMapping
 from ...case_format.requests import decode_request
-from ...wire.client import connect, to_status
+from ...wire.client import connect, describe_error
 from ...wire.probe_endpoint import CannotTest, ServerInUse, probe
-from ..cleanup import ROOT_PASSWORD, delete_users, disable_auth, disarm, empty_store, list_roles, list_users
+from ..cleanup import (
+    ROOT_PASSWORD,
+    SEPARATOR,
+    delete_keys,
+    delete_users,
+    disable_auth,
+    disarm,
+    empty_store,
+    granted_ttl,
+    list_keys,
+    list_leases,
+    list_roles,
+    list_users,
+    revoke,
+    separate_cases,
+)
 from .created_resources import CreatedResources
 from .initial_state import describe_changes, read_baseline, read_store
 from .preflight import Preflight
@@ -37,11 +54,12 @@ class ExternalServer:
     state before the test.
     """
 
-    def __init__(self, preflight: Preflight) -> None:
+    def __init__(self, preflight: Preflight, allow_dirty: bool = False) -> None:
+        self._allow_dirty = allow_dirty
         self.preflight = preflight
         self._baseline = replace(preflight.baseline, keys=0, leases={})
         self._passwords: list[str] = []  # the passwords that cases have set for root
-        self._created = CreatedResources()
+        self.created = CreatedResources()
         self._last_undo_commands: dict[str, str] = {}  # by RPC
         self._needs_cleanup = False  # the store may contain data from a case
         self._begun = self._unreachable = False
@@ -65,12 +83,19 @@ class ExternalServer:
         """
         # If the store had data before the test run, the user has agreed to delete that data. In that situation, skip
         # the check before the first test case.
-        if self._begun or not self.preflight.baseline.contents:
+        may_delete_all = not self._begun and self.preflight.baseline.contents
+        if not may_delete_all:
             if self._needs_cleanup:  # the cleanup after the last case failed
                 self._clean_up(channel)
             self._check_no_other_writers(channel)
         self._needs_cleanup = True  # set first, because emptying the store also writes and can be interrupted
-        empty_store(channel)
+        if may_delete_all:
+            empty_store(channel)
+        elif (listed := separate_cases(channel)) != [SEPARATOR] and not (self._begun or self._allow_dirty):
+            raise ServerInUse(
+                f"cannot confirm that the store at {self.preflight.address} is empty: after one put, the server listed "
+                f"{_format_keys(listed) or 'no keys'}. Use --server, or pass --allow-dirty if all keys may be deleted"
+            )
         self._begun = True
         return probe(channel).mapping
 
@@ -96,7 +121,7 @@ class ExternalServer:
         with the etcdctl command that unblocks the clients. Return "" if the request blocks nobody, or if the warning
         would repeat the last warning for this RPC.
         """
-        self._created.record(step)
+        self.created.record(step)
         if "authenticate" not in step.method.lower():
             self._passwords += ROOT_PASSWORD.findall(step.request)
         command = self._undo_command(step)
@@ -137,15 +162,38 @@ class ExternalServer:
             disable_auth(channel, self._passwords)
         if self.preflight.unused:  # cases raise alarms only on an unused server
             disarm(channel)
-        delete_users(channel, self._created.users & list_users(channel), self._created.roles & list_roles(channel))
-        other_keys = empty_store(channel, keep=lambda key: not self._created.has(key))
-        self._needs_cleanup = False
+        delete_users(channel, self.created.users & list_users(channel), self.created.roles & list_roles(channel))
+        keys = list_keys(channel)
+        other_keys = [key for key in keys if not self.created.has(key)]
+        delete_keys(channel, filter(self.created.has, keys))
+        if read_store(channel).keys > len(other_keys):  # The server's list was incomplete.
+            delete_keys(channel, self.created.keys - {b"", *keys})
+        for lease in self._created_leases(channel):
+            revoke(channel, lease, other_keys)
+        self._needs_cleanup, self.created = False, CreatedResources()
         if other_keys:
             self._baseline = replace(self._baseline, keys=len(other_keys), leases=read_store(channel).leases)
-            raise ServerInUse(
-                f"another client is writing to {self.preflight.address}. Its keys ({_format_keys(other_keys)}) were "
-                "kept. Stop that client, or test another server"
-            )
+            raise self._in_use(other_keys)
+
+    def _created_leases(self, channel: grpc.Channel) -> list[int]:
+        """Return the case's leases. An unknown ID is included only if the case explains every lease with its TTL."""
+        listed = set(list_leases(channel))
+        ttls = {lease: granted_ttl(channel, lease) for lease in listed - self.created.leases}
+        unexplained = Counter(ttls.values()) - self.created.unnamed_leases
+        return [lease for lease in listed if ttls.get(lease) not in unexplained]
+
+    def check_no_other_keys(self) -> None:
+        """Raise ServerInUse if the store has a key that the current case did not create."""
+        # The list is denied while the case has enabled authentication, and so are the writes of other clients.
+        with connect(self.preflight.address, self.preflight.credentials) as channel, suppress(grpc.RpcError):
+            if other_keys := [key for key in list_keys(channel) if not self.created.has(key)]:
+                raise self._in_use(other_keys)
+
+    def _in_use(self, other_keys: list[bytes]) -> ServerInUse:
+        return ServerInUse(
+            f"another client is writing to {self.preflight.address}. Its keys ({_format_keys(other_keys)}) were "
+            "kept. Stop that client, or test another server"
+        )
 
     def verify_restored(self) -> str:
         """Check that the server is in its original state, even after an interrupted case, and return a summary.
@@ -185,12 +233,11 @@ class ExternalServer:
             time.sleep(POLL_SECONDS)
 
     def _describe_cleanup_failure(self, error: grpc.RpcError) -> str:
-        problem = to_status(error)
-        reason = f"{problem.code} {problem.text or ''}".rstrip()
+        reason = describe_error(error)
         return (
             f"cannot clean up or check {self.preflight.address}, so test data may remain on the server: {reason}. "
             "Check the server for leftover keys, leases, users and roles"
-        )
+        ) + "".join(f". If clients are blocked, run: {command}" for command in self._last_undo_commands.values())
 
 
 def _format_keys(keys: list[bytes]) -> str:
