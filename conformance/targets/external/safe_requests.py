@@ -84,8 +84,11 @@ def _toggle_auth(preflight: Preflight, request: Message | None) -> str:
 def _sorting(preflight: Preflight, request: Message | None) -> str:
     if request is None or not preflight.probe.version.startswith(("3.4.", "3.5.")):
         return ""
-    targets = {value for _, field, value in scalar_fields(request) if field.name == "sort_target"}
-    return "" if targets <= set(rpc_pb2.RangeRequest.SortTarget.values()) else skip_reasons.CRASHES
+    is_invalid = any(
+        field.name.startswith("sort_") and field.enum_type and value not in field.enum_type.values_by_number
+        for _, field, value in scalar_fields(request)
+    )
+    return skip_reasons.CRASHES if is_invalid else ""
 
 
 SAFETY_CHECKS: Mapping[str, SafetyCheck] = {
