@@ -129,10 +129,15 @@ def metadata(target: Target) -> Iterable[tuple[str, str]]:
     """Return the gRPC metadata for a request.
 
     The ``hasleader`` header asks the member to reject the request immediately if the member has no leader. The client
-    can then try another member.
+    can then try another member. The ``pyetcd-background`` header tells a test server to save its one-time faults for
+    the program's own requests.
     """
-    leader = ("hasleader", "true")
-    return (leader, ("token", target.token)) if target.token else (leader,)
+    headers = [("hasleader", "true")]
+    if target.token:
+        headers.append(("token", target.token))
+    if target.background:
+        headers.append(("pyetcd-background", "true"))
+    return tuple(headers)
 
 
 def client_closed_error() -> ClientClosed:

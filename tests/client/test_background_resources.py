@@ -41,7 +41,7 @@ def test_history_differs_only_if_the_known_keys_are_not_those_of_the_revision(cl
     client.put("c", "1")
     assert not differs(revision, [newest, older])
     assert differs(revision, [newest])
-    assert differs(revision, [(revision, 0), older])
+    assert differs(revision, [newest._replace(value_hash=0), older])
     assert differs(revision + 10**9, [newest, older])
 
 

@@ -17,6 +17,7 @@ from pyetcd.client.core.service_registration import Instance, parse_instance
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transactions import Outcome, TxnBuilder
 from pyetcd.client.core.watching import ResumingWatch
+from pyetcd.client.lock_callers import running_task
 
 from .context_managers import (
     AsyncLease,
@@ -28,7 +29,6 @@ from .context_managers import (
     AsyncRegistration,
     AsyncWatch,
 )
-from .local_mutex import running_task
 from .transport import AsyncTransport
 
 L = TypeVar("L")

@@ -14,6 +14,7 @@ from functools import partial
 from types import TracebackType
 from typing import Protocol, Self, TypeVar
 
+from pyetcd.client.core.argument_validation import validate_seconds
 from pyetcd.client.core.callback_validation import require_sync_function
 from pyetcd.client.core.election_observer import LeaderWatch
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
@@ -21,20 +22,20 @@ from pyetcd.client.core.finalizers import close_when_dropped, has_user_callbacks
 from pyetcd.client.core.key_codec import Text
 from pyetcd.client.core.key_value_types import Change, Item
 from pyetcd.client.core.leases import ClientLease, require_granted
-from pyetcd.client.core.lock_ownership import Acquisition, Ownership
+from pyetcd.client.core.lock_ownership import Acquisition, Action, State
 from pyetcd.client.core.locks import ReusableLock, resolve_timeout
 from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
 from pyetcd.client.core.service_registration import Instance, RegisteredKey
-from pyetcd.client.core.session import Namespace
+from pyetcd.client.core.session import GRACE_SECONDS, Namespace
 from pyetcd.client.core.transactions import Comparison
+from pyetcd.client.core.transport import timeout_or_none
 from pyetcd.client.core.watching import ResumingWatch
+from pyetcd.client.lock_callers import TracksCallers, current_caller, requester
 
 from .cancel_on_lock_loss import Body
-from .local_mutex import TaskMutex, running_task
-from .requesting_task import RecordsRequester, requesting_task, waiting_tasks
+from .local_mutex import TaskMutex
 
 V = TypeVar("V")
-Owner = asyncio.Task[object] | None
 
 
 class AsyncResource:
@@ -145,7 +146,7 @@ class AsyncWatch(AsyncResource):
 
     async def _open(self) -> None:
         await self._watching.open()
-        close_when_dropped(self, partial(asyncio.get_running_loop().call_soon_threadsafe, self._watching.close))
+        close_when_dropped(self, self._watching.transport, self._watching.close)
 
     async def close(self) -> None:
         """Cancel the watch and end any iteration over it."""
@@ -165,8 +166,12 @@ class AsyncWatch(AsyncResource):
             Compacted: If undelivered changes were compacted.
             ClientClosed: If the watch or the client is closed.
         """
-        await self
-        change = await self._watching.next(timeout)
+        now, seconds = self._watching.transport.now, validate_seconds(timeout, "timeout")
+        deadline = now() + seconds
+        if not self._is_opened:
+            async with asyncio.timeout(timeout_or_none(max(seconds, GRACE_SECONDS))):
+                await self
+        change = await self._watching.next(None if timeout is None else deadline - now())
         if change is None:
             raise ClientClosed("the watch is closed")
         return change
@@ -292,29 +297,33 @@ class AsyncLease(AsyncReusable):
         return self
 
 
-def _is_running(task: Owner) -> bool:
-    return task is not None and not task.done()
-
-
-class AsyncLock(RecordsRequester):
+class AsyncLock(TracksCallers):
     """A distributed lock, returned by ``AsyncClient.lock``.
 
     Use the lock in an ``async with`` statement, or call ``acquire`` and ``release``. The lock can be acquired again
     after it is released, but it is not reentrant. Tasks that share this object hold the lock one at a time.
 
-    ``await lock`` also acquires the lock. The task that requested the acquisition can continue it in an ``async with``
-    block. A helper task can pass the acquisition on by returning the result of ``await lock``.
+    ``await lock`` also acquires the lock, directly or through ``wait_for``, ``gather`` or ``shield``. The task that
+    requested the acquisition can continue it in an ``async with`` block, and other tasks wait. A helper task can pass
+    the acquisition on by returning the result of ``await lock``. After the helper has ended, the task that was waiting
+    for it can also enter the lock object itself, with a ``RuntimeWarning``. If no running task was waiting, the task
+    that created the lock can do so.
+
+    A block can call ``release`` early. The end of the block then releases the lock only if the block acquired it again,
+    itself or in a finished helper task that it started after the release. A different task can exit the block, as in a
+    pytest-asyncio fixture.
 
     If the lock is lost, the ``async with`` block is cancelled and raises ``LeaseLost``.
     """
 
     def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
-        self._locking = ReusableLock(space, name, value, ttl, TaskMutex(), asyncio.Event, self._cancel)
+        self._locking: ReusableLock[asyncio.Event] = ReusableLock(
+            space, name, value, ttl, TaskMutex(), asyncio.Event, self._cancel
+        )
         self._wait = wait
-        self._ownership = Ownership(_is_running)
-        self._bodies: dict[Acquisition[Owner] | None, Body] = {}
-        self._handle_for: Acquisition[Owner] | None = None  # set in the copy that ``await lock`` returns
-        self._creating_task = running_task()
+        self._bodies: dict[Acquisition, Body] = {}
+        self._handle_for: Acquisition | None = None  # set in the copy that ``await lock`` returns
+        self._creator = current_caller()
 
     @property
     def lost(self) -> asyncio.Event:
@@ -339,12 +348,13 @@ class AsyncLock(RecordsRequester):
 
         Raises:
             ValueError: If ``timeout`` is set although ``blocking`` is false, or if ``timeout`` is negative and not -1.
+            Unavailable: If a request is still unanswered one second after the timeout, or after five seconds for a call
+                that does not wait. The client's own timeout also applies to each request.
         """
         try:
-            await self._locking.acquire(resolve_timeout(blocking, timeout, self._wait))
+            self._claim(await self._locking.acquire(resolve_timeout(blocking, timeout, self._wait)), Action.ACQUIRE)
         except NotAcquired:
             return False
-        self._ownership.current = Acquisition(running_task())
         return True
 
     async def release(self) -> None:
@@ -354,7 +364,6 @@ class AsyncLock(RecordsRequester):
             NotHeld: If the lock is not held.
             LeaseLost: If the lock was lost before this call.
         """
-        self._ownership.release_in_task(running_task())
         await self._locking.release()
 
     def locked(self) -> bool:
@@ -395,38 +404,39 @@ class AsyncLock(RecordsRequester):
         return hash(self._locking)
 
     async def _acquire_once(self) -> Self:
-        owner = requesting_task()
-        await self._acquire_unless_owned()
-        self._ownership.current = Acquisition(owner, can_be_entered=True, waiters=waiting_tasks(owner))
-        if owner is self._creating_task:
+        acquisition = self._claim(
+            self._awaited_by(requester()) or await self._locking.acquire(self._wait), Action.AWAIT
+        )
+        if acquisition.callers[0] is self._creator:
             return self
         handle = copy.copy(self)  # shares all other state with this object
-        handle._handle_for = self._ownership.current
+        handle._handle_for = acquisition
         return handle
 
-    async def _acquire_unless_owned(self) -> None:
-        """Acquire the lock, unless the caller owns an acquisition that ``await lock`` has made."""
-        current, task = self._ownership.current, running_task()
-        if current is not None and current.can_be_entered and self._locking.is_acquired:
-            has_owner = _is_running(current.owner)
-            if current.owner is task or (not has_owner and current is self._handle_for):
-                return
-            requester = next(filter(_is_running, current.waiters), task)
-            if not has_owner and task is requester is self._creating_task:  # waiting would be a deadlock
-                warnings.warn(
-                    "the task that awaited this lock has ended, so the task that created the lock takes it over. This "
-                    "is unsafe if another task relies on the lock. Return the result of `await lock` from the helper "
-                    "task and enter the result, or use `acquire` and `release`",
-                    RuntimeWarning,
-                    stacklevel=3,
-                )
-                return
-        await self._locking.acquire(self._wait)
+    def _awaited_by(self, task: object) -> Acquisition | None:
+        """Return the acquisition that ``await lock`` has made, if ``task`` may continue it."""
+        current = self._locking.ownership.current
+        if current is None or current.state is not State.AWAITED:
+            return None
+        first, owner = current.callers[0], current.owner
+        if first is task or (first.done() and current is self._handle_for):
+            return current
+        if first is self._creator:  # the result of ``await lock`` was the lock object itself
+            return current if owner in (None, task) else None
+        if task is not (owner or self._creator):
+            return None
+        warnings.warn(
+            "the task that awaited this lock has ended, so this task takes it over. This is unsafe if another task "
+            "relies on the lock. Return the result of `await lock` from the helper task and enter the result, or use "
+            "`acquire` and `release`",
+            RuntimeWarning,
+            stacklevel=3,
+        )
+        return current
 
     async def __aenter__(self) -> Self:
-        await self._acquire_unless_owned()
-        self._locking.in_with_block = True
-        self._bodies[self._ownership.enter_block(running_task())] = body = Body()
+        acquisition = self._awaited_by(current_caller()) or await self._locking.acquire(self._wait)
+        self._bodies[self._claim(acquisition, Action.ENTER)] = body = Body()
         await body.enter()
         if self.lost.is_set():  # the lock was lost before the block could be cancelled
             body.cancel()
@@ -435,17 +445,17 @@ class AsyncLock(RecordsRequester):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        block = self._ownership.leave_block(running_task())
+        block = self._locking.ownership.block_to_exit(current_caller())
         try:
             if block is not None:
                 await self._bodies.pop(block).leave(kind, error, trace)
         finally:
-            if self._ownership.is_released_by(block):
-                await self._locking.release_if_held()
+            await self._locking.exit_block(block)
 
     def _cancel(self) -> None:
+        current = self._locking.ownership.current
         for block, body in self._bodies.items():
-            if block is self._ownership.current or self._ownership.is_released_by(block):
+            if current is not None and current.belongs_to(block):
                 body.cancel()
 
 
@@ -475,10 +485,11 @@ class AsyncObservation(AsyncResource):
 
     def __init__(self, space: Namespace, name: Text) -> None:
         self._observing = LeaderWatch(space, name)
+        self._transport = space.session.transport
 
     async def _open(self) -> None:
         await self._observing.open()
-        close_when_dropped(self, partial(asyncio.get_running_loop().call_soon_threadsafe, self._observing.close))
+        close_when_dropped(self, self._transport, self._observing.close)
 
     async def close(self) -> None:
         """Stop watching the election and end any iteration over it."""
@@ -538,8 +549,7 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
         await cache.open()
         self._copy = cache
         if not self._has_user_callbacks:
-            stop = partial(asyncio.get_running_loop().call_soon_threadsafe, cache.stop_watching)
-            cache.cancel_finalizer = close_when_dropped(self, stop)
+            cache.cancel_finalizer = close_when_dropped(self, self._session.transport, cache.stop_watching)
         cache.start_watching()
 
     async def _end(self) -> None:

@@ -3,16 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import AbstractContextManager, nullcontext
 
 from pyetcd.client.core.transport import timeout_or_none
-
-
-def running_task() -> asyncio.Task[object] | None:
-    """Return the current asyncio task, or None if this thread runs no event loop."""
-    try:
-        return asyncio.current_task()
-    except RuntimeError:
-        return None
 
 
 class TaskMutex:
@@ -20,6 +13,7 @@ class TaskMutex:
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
+        self.guard: AbstractContextManager[object] = nullcontext()
 
     async def acquire(self, timeout: float | None) -> bool:
         try:

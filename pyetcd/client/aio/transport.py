@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Coroutine, Hashable
+from collections.abc import AsyncIterator, Callable, Coroutine, Hashable
 from contextvars import ContextVar
 from functools import partial
 from random import random
@@ -17,6 +17,7 @@ import grpc.aio
 from pyetcd.client.channels import Places, client_closed_error, metadata, to_call_failed
 from pyetcd.client.core.failures import ClientClosed
 from pyetcd.client.core.transport import CANCELLED, UNAVAILABLE, CallFailed, Target, timeout_or_none
+from pyetcd.client.core.watch_multiplexer import Subscription, WatchMultiplexer
 
 A = TypeVar("A")
 # The background task that runs the current code. Tasks that a callback starts, as with ``gather``, inherit the value.
@@ -39,24 +40,48 @@ def is_cancelled() -> bool:
     return task is not None and task.cancelling() > 0
 
 
-class AsyncStream:
-    """The responses to a streaming request. If a ``read`` is cancelled, grpcio cancels the entire stream."""
+class AsyncQueue:
+    """A queue of messages between tasks."""
 
-    def __init__(self, responses: _ResponseStream, target: Target) -> None:
-        self._responses, self._target = responses, target
-        self._ended = False
+    def __init__(self) -> None:
+        self._queue: asyncio.Queue[bytes | None] = asyncio.Queue()
+
+    def put(self, message: bytes | None) -> None:
+        self._queue.put_nowait(message)
+
+    async def get(self, seconds: float) -> bytes | None:
+        if not self._queue.empty():
+            await asyncio.sleep(0)  # a consumer with a backlog must let lease renewals run
+        async with asyncio.timeout(timeout_or_none(seconds)):
+            return await self._queue.get()
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        while (message := await self._queue.get()) is not None:
+            yield message
+
+
+class AsyncStream:
+    """A bidirectional stream. If a ``read`` is cancelled, grpcio cancels the entire stream."""
+
+    def __init__(self, method: Callable[..., _ResponseStream], target: Target) -> None:
+        self._target, self._requests = target, AsyncQueue()
+        self._responses = method(self._requests, timeout=timeout_or_none(target.timeout), metadata=metadata(target))
+
+    def send(self, request: bytes) -> None:
+        self._requests.put(request)
 
     async def read(self) -> bytes:
-        if self._ended:
-            raise CallFailed(CANCELLED, "the stream was canceled")
         try:
             response = await self._responses.read()
         except asyncio.CancelledError:
-            self._ended = True
             if is_cancelled():
                 raise
             raise CallFailed(CANCELLED, "the stream was canceled") from None
         except grpc.RpcError as error:
+            if error.code() is grpc.StatusCode.INTERNAL:  # grpcio's status for a write to a stream that has just ended
+                raise CallFailed(
+                    UNAVAILABLE, f"the stream to {self._target.endpoint} failed: {error.details()}"
+                ) from None
             raise to_call_failed(error, self._target) from None
         if not isinstance(response, bytes):
             raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream")
@@ -64,6 +89,7 @@ class AsyncStream:
 
     def cancel(self) -> None:
         self._responses.cancel()
+        self._requests.put(None)  # ends grpcio's sending task
 
 
 class AsyncTask:
@@ -86,6 +112,7 @@ class AsyncTransport:
         self._tasks: set[asyncio.Task[Any]] = set()
         self._shared: dict[Hashable, asyncio.Task[Any]] = {}
         self._closed = False
+        self._watches = WatchMultiplexer(self, contextlib.nullcontext())
 
     def _channel(self, endpoint: str) -> grpc.aio.Channel:
         if self._closed:
@@ -106,9 +133,17 @@ class AsyncTransport:
             raise
         return response
 
-    async def open(self, target: Target, path: str, request: bytes) -> AsyncStream:
-        method = self._channel(target.endpoint).unary_stream(path)
-        return AsyncStream(method(request, timeout=timeout_or_none(target.timeout), metadata=metadata(target)), target)
+    async def open(self, target: Target, path: str, request: bytes) -> Subscription:
+        return self._watches.subscribe(target, path, request)
+
+    def open_duplex(self, target: Target, path: str) -> AsyncStream:
+        return AsyncStream(self._channel(target.endpoint).stream_stream(path), target)
+
+    def new_queue(self) -> AsyncQueue:
+        return AsyncQueue()
+
+    def scheduler(self) -> Callable[[Callable[[], object]], object]:
+        return asyncio.get_running_loop().call_soon_threadsafe
 
     async def pause(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -153,6 +188,7 @@ class AsyncTransport:
     async def close(self) -> None:
         """Cancel all background tasks and close all channels."""
         self._closed = True
+        self._watches.close()
         await asyncio.sleep(0)  # let every task start, so that its cleanup runs when it is cancelled
         for task in self._other_tasks():
             task.cancel()

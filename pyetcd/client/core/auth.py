@@ -45,7 +45,7 @@ class AuthTokenCache:
     def has_user(self) -> bool:
         return self._login is not None
 
-    async def token(self, endpoint: str, seconds: float, rejected_token: str | None) -> str:
+    async def token(self, endpoint: str, seconds: float, rejected_token: str | None, background: bool) -> str:
         """Return the cached auth token. If there is no usable token, first authenticate at ``endpoint``.
 
         If the server has just rejected a token, pass it as ``rejected_token``, so that the cached copy is not reused.
@@ -58,7 +58,7 @@ class AuthTokenCache:
             return ""
         if token is not None and token != rejected_token:
             return token
-        work = partial(self._log_in, login, endpoint, rejected_token)
+        work = partial(self._log_in, login, Target(endpoint, "", self._timeout, background), rejected_token)
         try:
             return await self._transport.run_shared(("login", endpoint), work, seconds)
         except TimeoutError:
@@ -66,10 +66,10 @@ class AuthTokenCache:
                 DEADLINE_EXCEEDED, f"{endpoint} did not respond to the authentication request within {seconds:.3g} s"
             ) from None
 
-    async def _log_in(self, login: Login, endpoint: str, rejected_token: str | None) -> str:
+    async def _log_in(self, login: Login, target: Target, rejected_token: str | None) -> str:
         token = self._token
         if token is None or token == rejected_token:  # otherwise a concurrent attempt has just replaced the token
-            token = self._token = await self._authenticate(login, Target(endpoint, "", self._timeout))
+            token = self._token = await self._authenticate(login, target)
         return token
 
     async def _authenticate(self, login: Login, target: Target) -> str:

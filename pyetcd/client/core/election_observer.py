@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections import deque
+
 from pyetcd import errors
 
 from .key_codec import Text, to_bytes
-from .key_value_types import Item
+from .key_value_types import Change, Item
 from .pagination import RangePaginator
 from .restore_detection import fingerprint
 from .session import Namespace
@@ -22,6 +24,7 @@ class LeaderWatch:
         self._space, self._prefix = space, to_bytes(name) + b"/"
         self._candidates: dict[str, Item] = {}
         self._last_reported: Item | None = None
+        self._unapplied: deque[Change] = deque()
         self._is_first = True
         self._watching: ResumingWatch | None = None
         self._closed = False
@@ -64,26 +67,30 @@ class LeaderWatch:
                 return (leader,)
 
     async def _wait_for_change(self, watching: ResumingWatch) -> Item | None:
-        """Wait for the next watch event on the election's keys.
+        """Wait for the next revision that changes the election's keys, and apply all of its changes.
 
         Return the current leader's key and value as an Item, or None if there is no leader.
         """
         try:
-            change = await watching.next()
+            if not self._unapplied:
+                self._unapplied.extend(await watching.next_batch())
         except errors.Compacted:
             return await self._read()
-        if change is None:  # the watch or the entire client was closed
+        if not self._unapplied:  # the watch or the entire client was closed
             self._closed = True
             return None
-        self._candidates.pop(change.key, None)
-        if not change.deleted:
-            self._candidates[change.key] = change.item
+        revision = self._unapplied[0].revision
+        while self._unapplied and self._unapplied[0].revision == revision:
+            change = self._unapplied.popleft()
+            self._candidates.pop(change.key, None)
+            if not change.deleted:
+                self._candidates[change.key] = change.item
         return self._leader()
 
     async def _read(self) -> Item | None:
         pages = RangePaginator(self._space, self._prefix)
         self._candidates = {}
-        while page := await pages.next_page():
+        while page := await pages.next_page(background=self._watching is not None):
             self._candidates.update({item.key: item for item in page})
         self._watching = ResumingWatch(
             self._space,

@@ -7,19 +7,21 @@ from contextlib import suppress
 
 from .prefix_cache import ignore
 from .service_registration import parse_instance
+from .transport import Transport
 
 
-def close_when_dropped(owner: object, close: Callable[[], object]) -> Callable[[], object]:
+def close_when_dropped(owner: object, transport: Transport, close: Callable[[], object]) -> Callable[[], object]:
     """Call ``close`` when ``owner`` is garbage-collected, except in a forked child process.
 
-    Return a function that cancels this arrangement.
+    A collection can interrupt a thread that holds any lock, so the finalizer only schedules the call. Return a function
+    that cancels this arrangement.
     """
-    process = os.getpid()
+    process, schedule = os.getpid(), transport.scheduler()
 
     def finalize() -> None:
         if os.getpid() == process:
             with suppress(RuntimeError):  # the event loop is already closed
-                close()
+                schedule(close)
 
     finalizer = weakref.finalize(owner, finalize)
     finalizer.atexit = False

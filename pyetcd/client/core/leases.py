@@ -49,7 +49,7 @@ class ClientLease:
         self._expires_at = 0.0
         self._task: Task | None = None
 
-    async def open(self, ttl: int, *, wait_for_ready: bool = False) -> None:
+    async def open(self, ttl: int, *, timeout: float | None = None, wait_for_ready: bool = False) -> None:
         """Ask the server to grant the lease. The server may grant a longer TTL than requested.
 
         If ``wait_for_ready`` is true and all members are unavailable, retries pause until a member responds again.
@@ -59,7 +59,9 @@ class ClientLease:
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseGrantRequest(TTL=validate_int(ttl, "ttl"))
-        response = await self._session.call(GRANT, request, wait_for_ready=wait_for_ready)
+        response = await self._session.call(
+            GRANT, request, timeout=timeout, wait_for_ready=wait_for_ready, background=wait_for_ready
+        )
         self.id, self.ttl, self._expires_at = response.ID, response.TTL, sent_at + response.TTL
 
     @property
@@ -79,7 +81,10 @@ class ClientLease:
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseKeepAliveRequest(ID=self.id)
-        response = await self._session.call(KEEP_ALIVE, request, timeout=timeout, wait_for_ready=timeout is not None)
+        background = timeout is not None
+        response = await self._session.call(
+            KEEP_ALIVE, request, timeout=timeout, wait_for_ready=background, background=background
+        )
         if response.TTL <= 0:
             raise LeaseLost("etcdserver: requested lease not found")
         # Count the TTL from when the request was sent. The server starts counting later, when the request arrives, so

@@ -1,71 +1,93 @@
-"""Record who owns each acquisition of a shared lock object, so that a ``with`` block never releases another's lock."""
+"""The state machine of a lock object's acquisitions, and the rules for who may continue or end an acquisition."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from contextvars import ContextVar
-from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from collections.abc import Collection, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from enum import Enum
+from typing import Protocol
 
-T = TypeVar("T")
-_RELEASED_BLOCKS: ContextVar[tuple[Acquisition[Any], ...]] = ContextVar("pyetcd_released_blocks", default=())
-"""The open blocks in which this task has called ``release``. Helper tasks that it starts later inherit the value."""
+from .lock_queue import Candidate
+
+State = Enum("State", "NEW HELD AWAITED IN_BLOCK RELEASED_EARLY ENDED")
+Action = Enum("Action", "ACQUIRE AWAIT ENTER RELEASE CLOSE EXIT")
+
+# An action that is not listed leaves the state unchanged.
+TRANSITIONS: dict[State, dict[Action, State]] = {
+    State.NEW: {Action.ACQUIRE: State.HELD, Action.AWAIT: State.AWAITED, Action.ENTER: State.IN_BLOCK},
+    State.HELD: {Action.RELEASE: State.ENDED, Action.CLOSE: State.ENDED},
+    State.AWAITED: {Action.RELEASE: State.ENDED, Action.CLOSE: State.ENDED, Action.ENTER: State.IN_BLOCK},
+    State.IN_BLOCK: {Action.RELEASE: State.RELEASED_EARLY, Action.EXIT: State.ENDED},
+    State.RELEASED_EARLY: {Action.EXIT: State.ENDED},
+    State.ENDED: {},
+}
+HOLDING = {State.HELD, State.AWAITED, State.IN_BLOCK}
+BLOCK_IS_OPEN = {State.IN_BLOCK, State.RELEASED_EARLY}
+
+
+class Caller(Protocol):
+    """A thread or an asyncio task."""
+
+    def done(self) -> bool: ...
 
 
 @dataclass(eq=False)
-class Acquisition(Generic[T]):
-    """One acquisition of a lock. ``owner`` is the thread or task that requested it, or that entered its block."""
+class Acquisition:
+    """One acquisition of a lock.
 
-    owner: T
-    can_be_entered: bool = False  # true from ``await lock`` until an ``async with`` block takes over
-    waiters: Sequence[T] = ()  # the tasks that were waiting for the owner, with the nearest one first
-    released_early: bool = False  # whether the block's own task has called ``release``
-    has_ended: bool = False
-    follows: tuple[Acquisition[T], ...] = field(default_factory=_RELEASED_BLOCKS.get)
-
-
-class Ownership(Generic[T]):
-    """The current acquisition of a lock object, and the acquisitions of its open ``with`` blocks.
-
-    Several blocks are open only if the program calls ``release`` inside a block.
+    Attributes:
+        candidate: The entry in the lock's queue on the server.
+        callers: The caller that requested the acquisition or entered its block, and then those that waited for it.
+        follows: The blocks that started the first caller after they had released the lock.
     """
 
-    def __init__(self, is_running: Callable[[T], bool]) -> None:
-        self.current: Acquisition[T] | None = None
-        self._blocks: list[Acquisition[T]] = []
-        self._is_running = is_running
+    candidate: Candidate
+    callers: Sequence[Caller] = ()
+    follows: Collection[Acquisition] = ()
+    state: State = State.NEW
 
-    def enter_block(self, owner: T) -> Acquisition[T]:
-        self.current = block = Acquisition(owner, follows=())
-        self._blocks.append(block)
-        return block
+    @property
+    def owner(self) -> Caller | None:
+        """The first caller that is still running."""
+        return next((each for each in self.callers if not each.done()), None)
 
-    def release_in_task(self, task: T) -> None:
-        """End the current acquisition. If it is the task's block, mark the helper tasks that may reacquire for it."""
-        block, self.current = self.current, None
-        if block is not None and block in self._blocks and block.owner is task:
-            block.released_early = True
-            _RELEASED_BLOCKS.set((*(each for each in _RELEASED_BLOCKS.get() if not each.has_ended), block))
+    def belongs_to(self, block: Acquisition) -> bool:
+        """Return whether this is the acquisition of ``block``, or its replacement after an early release."""
+        if self.state in BLOCK_IS_OPEN:
+            return self is block
+        caller = block.callers[0]
+        return self.callers[0] == caller or (block in self.follows and self.owner in (None, caller))
 
-    def leave_block(self, caller: T) -> Acquisition[T] | None:
-        """Remove and return the caller's innermost block.
+
+class Ownership:
+    """The acquisition that holds a lock object, and the acquisitions whose ``with`` blocks are open."""
+
+    def __init__(self, guard: AbstractContextManager[object]) -> None:
+        self.current: Acquisition | None = None
+        self.blocks: tuple[Acquisition, ...] = ()
+        self._guard = guard
+
+    def apply(self, acquisition: Acquisition, action: Action) -> bool:
+        """Make a transition. Return whether the caller must now release the lock, which is true only once."""
+        with self._guard:
+            before = acquisition.state
+            after = acquisition.state = TRANSITIONS[before].get(action, before)
+            if after not in BLOCK_IS_OPEN:
+                self.blocks = tuple(each for each in self.blocks if each is not acquisition)
+            elif before not in BLOCK_IS_OPEN:
+                self.blocks += (acquisition,)
+            if before in HOLDING or after in HOLDING:
+                self.current = acquisition if after in HOLDING else None
+            return before in HOLDING and after not in HOLDING
+
+    def blocks_of(self, caller: Caller) -> list[Acquisition]:
+        return [each for each in self.blocks if each.callers[0] == caller]
+
+    def block_to_exit(self, caller: Caller) -> Acquisition | None:
+        """Return the caller's innermost block.
 
         A fixture or an exit stack can leave a block that another thread or task entered. Such a caller gets the oldest
         block. The result is None after ``ExitStack.push``, which exits without entering.
         """
-        blocks = self._blocks.copy()
-        if not blocks:
-            return None
-        block = next((each for each in reversed(blocks) if each.owner is caller), blocks[0])
-        self._blocks.remove(block)
-        block.has_ended = True
-        return block
-
-    def is_released_by(self, block: Acquisition[T] | None) -> bool:
-        """Return whether the end of ``block`` releases the lock, which the block may have released and reacquired."""
-        current = self.current
-        if current is None or current in self._blocks:
-            return False
-        if block is None or current.owner is block.owner:
-            return True
-        return not self._is_running(current.owner) and (block in current.follows or not block.released_early)
+        return next(iter(self.blocks_of(caller)[-1:] or self.blocks), None)

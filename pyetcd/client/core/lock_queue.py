@@ -9,6 +9,7 @@ locks are therefore compatible with ``etcdctl lock``, Go's ``concurrency`` packa
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
@@ -18,9 +19,12 @@ from .failures import LeaseLost, NotAcquired
 from .key_codec import Range, Text, to_bytes
 from .leases import ClientLease
 from .rpc_methods import READ_ONLY_TXN, TXN
-from .session import Namespace
+from .session import GRACE_SECONDS, Namespace
 from .transactions import Comparison, create_revision, get
+from .transport import timeout_or_none
 from .watching import ResumingWatch
+
+TRY_LOCK_SECONDS = 5.0  # time for the requests of an attempt that does not wait for the holder
 
 
 class Candidate:
@@ -38,6 +42,7 @@ class Candidate:
         self._grant = ClientLease(space.session)
         self._watching: ResumingWatch | None = None
         self._closed = False
+        self._request_deadline = inf
 
     @property
     def holds_lock(self) -> bool:
@@ -51,7 +56,9 @@ class Candidate:
 
         Raises NotAcquired if the wait times out or ``close`` is called, and another EtcdError if a request fails.
         """
-        deadline = None if wait is None else self._session.transport.now() + validate_seconds(wait, "wait")
+        seconds = max(0.0, validate_seconds(wait, "wait"))
+        deadline = self._session.transport.now() + seconds
+        self._request_deadline = deadline + (GRACE_SECONDS if seconds else TRY_LOCK_SECONDS)
         while not await self._try_acquire(ttl, deadline):
             pass
         self._grant.on_lost = self._on_lost
@@ -59,14 +66,14 @@ class Candidate:
         if self._grant.lost:  # the lease was lost before the callback was installed
             self._on_lost()
 
-    async def _try_acquire(self, ttl: int, deadline: float | None) -> bool:
+    async def _try_acquire(self, ttl: int, deadline: float) -> bool:
         """Join the lock's queue of waiters with a new lease, and wait to reach the front.
 
         Return True once the lock is acquired, or False if the lease is lost during the wait.
         """
         self._grant = ClientLease(self._session)
         try:
-            await self._grant.open(ttl)
+            await self._grant.open(ttl, timeout=self._request_timeout())
             self._grant.keep_alive()
             self._check_open()
             self.key = self._name + f"{self._grant.id:x}".encode()
@@ -78,15 +85,21 @@ class Candidate:
             await self._grant.close()
             self._check_open()
             return False
+        except errors.Unavailable:
+            self._session.transport.start(self._grant.close())  # the caller's time is up
+            raise
         except BaseException:
             await self._grant.close()
             raise
         return True
 
+    def _request_timeout(self) -> float:
+        return min(self._session.timeout, self._request_deadline - self._session.transport.now())
+
     async def _check_key(self, timeout: float) -> None:
         request = rpc.TxnRequest(compare=[self.held_condition()(self._names)], success=[get(self.key)(self._names)])
         # The read makes the transaction linearizable. Without it, a lagging member could report the key as missing.
-        if not (await self._session.call(READ_ONLY_TXN, request, timeout=timeout)).succeeded:
+        if not (await self._session.call(READ_ONLY_TXN, request, timeout=timeout, background=True)).succeeded:
             raise LeaseLost(f"the lock was lost because its key {self.key!r} was deleted")
 
     def _check_open(self) -> None:
@@ -127,7 +140,7 @@ class Candidate:
             success=[rpc.RequestOp(request_put=put)],
             failure=[rpc.RequestOp(request_range=rpc.RangeRequest(key=key))],
         )
-        response = await self._session.call(TXN, request, idempotent=True)
+        response = await self._session.call(TXN, request, idempotent=True, timeout=self._request_timeout())
         return (
             response.header.revision
             if response.succeeded
@@ -155,14 +168,14 @@ class Candidate:
         request = rpc.TxnRequest(
             compare=[self.held_condition()(self._names)], success=[rpc.RequestOp(request_range=older)]
         )
-        response = await self._session.call(READ_ONLY_TXN, request)
+        response = await self._session.call(READ_ONLY_TXN, request, timeout=self._request_timeout())
         if not response.succeeded:
             raise LeaseLost("etcdserver: requested lease not found")
         found = response.responses[0].response_range
         found.header.CopyFrom(response.header)
         return found if found.kvs else None
 
-    async def _wait_for_deletion(self, predecessor: rpc.RangeResponse, deadline: float | None) -> None:
+    async def _wait_for_deletion(self, predecessor: rpc.RangeResponse, deadline: float) -> None:
         """Wait until the key directly ahead of this candidate in the queue is deleted.
 
         The caller must then check the queue again. This method can also return without seeing a deletion, for example
@@ -170,28 +183,27 @@ class Candidate:
 
         Args:
             predecessor: The Range response that contains the key to wait for.
-            deadline: The time at which to give up (see ``Transport.now``), or None to wait indefinitely.
+            deadline: The time at which to give up (see ``Transport.now``).
 
         Raises:
             NotAcquired: If the deadline passes or ``close`` is called.
             EtcdError: If the watch on the key fails.
         """
         key, revision = Range(predecessor.kvs[0].key), predecessor.header.revision
-        self._watching = watching = ResumingWatch(
-            self._space, key, after=revision, deadline=deadline, detect_restore=True
-        )
+        self._watching = watching = ResumingWatch(self._space, key, after=revision, detect_restore=True)
         try:
             self._check_open()  # a concurrent ``close`` may have closed only the previous watch
-            while change := await watching.next():
-                if change.deleted:
+            while (left := deadline - self._session.transport.now()) > 0:
+                change = await watching.next(timeout_or_none(left))
+                self._check_open()
+                if change is None or change.deleted:
                     return
         except errors.Compacted:
             return
+        except TimeoutError:
+            pass
         finally:
             watching.close()
-        self._check_open()
-        if deadline is not None and self._session.transport.now() >= deadline:
-            raise NotAcquired(
-                "timed out waiting for the lock or leadership: "
-                f"{self._names.decode(predecessor.kvs[0].key)} is ahead in the queue"
-            )
+        raise NotAcquired(
+            f"timed out waiting for the lock or leadership: {self._names.decode(key.key)} is ahead in the queue"
+        )

@@ -7,11 +7,13 @@ other, through an in-process mutex.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from typing import Generic, Protocol, TypeVar
 
 from .argument_validation import validate_int, validate_seconds
 from .failures import LeaseLost, NotAcquired, NotHeld
 from .key_codec import Text
+from .lock_ownership import Acquisition, Action, Ownership
 from .lock_queue import Candidate
 from .session import Namespace
 
@@ -27,6 +29,8 @@ class LocalMutex(Protocol):
 
     Threads or tasks that share the lock object wait for this mutex before they join the lock's queue on the server.
     """
+
+    guard: AbstractContextManager[object]  # makes a state transition atomic
 
     async def acquire(self, timeout: float | None) -> bool:
         """Acquire the mutex. Return False if the mutex is not acquired within ``timeout`` seconds.
@@ -80,8 +84,7 @@ class ReusableLock(Generic[E]):
         self._mutex, self._new_event, self._on_lost = mutex, new_event, on_lost
         self._waiting_candidate: Candidate | None = None  # the candidate that is currently waiting
         self._latest: Candidate | None = None  # the last candidate that acquired the lock
-        self.is_acquired = False
-        self.in_with_block = False  # whether a ``with`` block holds the lock and will release it
+        self.ownership = Ownership(mutex.guard)
         self._close_count = 0
         self._unused = space.session.unused_locks.add(self)
 
@@ -111,14 +114,11 @@ class ReusableLock(Generic[E]):
     def is_held(self) -> bool:
         """Whether this object acquired the lock and has neither released nor lost it."""
         self._space.session.check_not_forked()
-        return self.is_acquired and self._latest is not None and self._latest.holds_lock
+        current = self.ownership.current
+        return current is not None and current.candidate.holds_lock
 
-    async def acquire(self, wait: float | None, *, in_with_block: bool = False) -> None:
-        """Acquire the lock, waiting at most ``wait`` seconds.
-
-        Pass ``in_with_block=True`` when acquiring the lock for a ``with`` block. If ``close`` is called during that
-        block, the lock on the server is released immediately. Other threads or tasks that share this object must still
-        wait until the block exits and releases the in-process mutex.
+    async def acquire(self, wait: float | None) -> Acquisition:
+        """Acquire the lock within ``wait`` seconds. The caller must apply the first action to the result at once.
 
         Raises NotAcquired if the wait times out or ``close`` is called, and another EtcdError if a request fails.
         """
@@ -129,13 +129,12 @@ class ReusableLock(Generic[E]):
         if not await self._mutex.acquire(wait):
             raise NotAcquired("timed out waiting for the lock: another thread or task is using this lock object")
         try:
-            await self._wait_in_queue(close_count, None if wait is None else deadline - now())
+            return Acquisition(await self._wait_in_queue(close_count, None if wait is None else deadline - now()))
         except BaseException:
             self._mutex.release()
             raise
-        self.in_with_block = in_with_block
 
-    async def _wait_in_queue(self, close_count: int, wait: float | None) -> None:
+    async def _wait_in_queue(self, close_count: int, wait: float | None) -> Candidate:
         lost = self._lost if self._latest is None else self._new_event()
 
         def lose() -> None:
@@ -147,27 +146,34 @@ class ReusableLock(Generic[E]):
             if self._close_count != close_count:
                 raise NotAcquired("the lock object was closed before the lock was acquired")
             await candidate.open(self._ttl, wait)
-            self._latest, self.is_acquired, self._lost = candidate, True, lost
+            self._latest, self._lost = candidate, lost
+            return candidate
         finally:
             self._waiting_candidate = None
 
-    async def release_if_held(self) -> None:
-        """Release the lock if it is held."""
-        if self._latest is None or not self.is_acquired:
-            return
-        self.is_acquired = self.in_with_block = False
+    async def _end(self, acquisition: Acquisition, action: Action) -> bool:
+        """Apply ``action``, and return whether it released the lock."""
+        if not self.ownership.apply(acquisition, action):
+            return False
         try:
-            await self._latest.close()
+            await acquisition.candidate.close()
         finally:
             self._mutex.release()
+        return True
+
+    async def exit_block(self, block: Acquisition | None) -> None:
+        """End a ``with`` block, and release the lock if it belongs to that block."""
+        if block is not None and await self._end(block, Action.EXIT):
+            return
+        current = self.ownership.current
+        if current is not None and (block is None or current.belongs_to(block)):
+            await self._end(current, Action.CLOSE)
 
     async def release(self) -> None:
         """Release the lock. Raises NotHeld if it is not held, or LeaseLost if it was already lost."""
-        leader = self.holder
-        if not self.is_acquired:
+        current, was_lost = self.ownership.current, not self.holder.holds_lock
+        if current is None or not await self._end(current, Action.RELEASE):
             raise NotHeld("cannot release a lock that is not held")
-        was_lost = not leader.holds_lock
-        await self.release_if_held()
         if was_lost:
             raise LeaseLost("the lock was lost before it was released")
 
@@ -177,7 +183,6 @@ class ReusableLock(Generic[E]):
         self._close_count += 1
         if self._waiting_candidate is not None:
             await self._waiting_candidate.close()
-        if not self.in_with_block:
-            await self.release_if_held()
-        elif self._latest is not None:
-            await self._latest.close()  # the ``with`` block releases the local mutex on exit
+        current = self.ownership.current
+        if current is not None and not await self._end(current, Action.CLOSE):
+            await current.candidate.close()  # other users of this object wait until the ``with`` block exits

@@ -91,7 +91,7 @@ class RangePaginator:
         self._size = inf if selection.field in UNPAGINATED_FIELDS else FIRST_PAGE
         self._more = True
 
-    async def next_page(self) -> list[Item]:
+    async def next_page(self, *, background: bool = False) -> list[Item]:
         """Return the next page of items, or an empty list after the last page.
 
         Raises Compacted if the server has compacted ``self.revision``, at which all pages are read. Raises another
@@ -102,7 +102,7 @@ class RangePaginator:
             limit = min(self._size, self._left)
             self._request.limit = 0 if limit == inf else int(limit)
             self._request.revision = self.revision
-            response = await self._session.call(RANGE, self._request)
+            response = await self._session.call(RANGE, self._request, background=background)
             self.revision = self.revision or response.header.revision
             pairs = self._consume_page(response)
         return [to_item(pair, self._names) for pair in pairs]

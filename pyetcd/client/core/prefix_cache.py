@@ -125,7 +125,7 @@ class PrefixCache(Generic[V]):
         """Read all items under the prefix. Return the items by key, together with the revision of the read."""
         pages = RangePaginator(self._space, self._prefix)
         found = {}
-        while page := await pages.next_page():
+        while page := await pages.next_page(background=self._watching is not None):
             found.update({self._relative_key(item): item for item in page})
         return found, pages.revision
 

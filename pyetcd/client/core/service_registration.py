@@ -97,17 +97,19 @@ class RegisteredKey:
             if self._closed:  # ``close`` may have run before this lease was granted
                 raise ClientClosed("cannot register the key, because the registration object was closed")
             request = rpc.PutRequest(key=self._key, value=self._value, lease=grant.id)
-            await self._session.call(PUT, request, idempotent=True)
+            await self._session.call(PUT, request, idempotent=True, background=wait_for_ready)
         except BaseException:
             self._grant = ClientLease(self._session)
             await grant.close()  # the put may have been applied despite the error
             raise
 
     async def _restore_key(self, timeout: float) -> None:
-        found = await self._session.call(RANGE, rpc.RangeRequest(key=self._key, count_only=True), timeout=timeout)
+        found = await self._session.call(
+            RANGE, rpc.RangeRequest(key=self._key, count_only=True), timeout=timeout, background=True
+        )
         if not found.count and not self._closed:
             request = rpc.PutRequest(key=self._key, value=self._value, lease=self._grant.id)
-            await self._session.call(PUT, request, idempotent=True, timeout=timeout)
+            await self._session.call(PUT, request, idempotent=True, timeout=timeout, background=True)
 
     async def _keep_registered(self) -> None:
         """Keep the key registered until ``close`` is called. Another thread may call ``close`` at any time."""

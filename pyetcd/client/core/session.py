@@ -12,12 +12,13 @@ from .auth import AuthTokenCache, Login
 from .backoff import Outage
 from .failures import NO_RESPONSE, ClientClosed, RetryAction, classify_failure, may_have_been_applied, to_client_error
 from .key_codec import KeyCodec
-from .rpc_methods import RANGE, Message, Method
-from .transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Transport
+from .rpc_methods import KEEP_ALIVE, RANGE, Message, Method
+from .transport import UNAVAILABLE, CallFailed, NotSent, Stream, Target, Transport
 from .unacquired_lock_warning import UnusedLocks
 
 A = TypeVar("A")
 PAUSE = 0.1  # minimum time for one attempt, in seconds
+GRACE_SECONDS = 1.0  # time for the requests of a call whose timeout is too short for a round trip
 PROBE_TIMEOUT = 5.0  # timeout in seconds for probing a member
 ANY_KEY = rpc.RangeRequest(key=b"\0", limit=1, keys_only=True).SerializeToString()
 
@@ -45,6 +46,7 @@ class Session:
         self.unused_locks = UnusedLocks(transport.now, caller)
         self._tokens = AuthTokenCache(transport, login, timeout)
         self._current = 0
+        self._proxies: set[str] = set()  # the endpoints that cancel a half-closed stream
         self._outage = Outage(transport, self._probe_members)
         self._process = os.getpid()
 
@@ -79,6 +81,7 @@ class Session:
         idempotent: bool = False,
         timeout: float | None = None,
         wait_for_ready: bool = False,
+        background: bool = False,
     ) -> A:
         """Send a unary request and return the response.
 
@@ -88,6 +91,7 @@ class Session:
             idempotent: If true, treat the request as safe to retry even if it is a write.
             timeout: A timeout in seconds that overrides the client's timeout.
             wait_for_ready: If true and all members are unavailable, pause the retries until a member responds again.
+            background: Whether the client sends the request on its own, and not for a call of the program.
 
         Raises:
             OutcomeUnknown: If a write was sent and no response arrived.
@@ -97,16 +101,39 @@ class Session:
         body = request.SerializeToString()
 
         async def attempt(target: Target) -> bytes:
+            if method.path == KEEP_ALIVE.path:
+                return await self._renew(target, body)
             return await self.transport.call(target, method.path, body)
 
         deadline = self.transport.now() + (self.timeout if timeout is None else timeout)
         writes = not method.idempotent
         return method.parse(
-            await self._send_with_retries(attempt, idempotent or not writes, deadline, writes, wait_for_ready)
+            await self._send_with_retries(
+                attempt, idempotent or not writes, deadline, writes, wait_for_ready, background
+            )
         )
 
+    async def _renew(self, target: Target, body: bytes) -> bytes:
+        """Send one message on a keepalive stream, and return the response.
+
+        A unary call is cheapest, but it closes the sending side, and ``etcd grpc-proxy`` then cancels the stream.
+        """
+        if target.endpoint not in self._proxies:
+            try:
+                return await self.transport.call(target, KEEP_ALIVE.path, body)
+            except CallFailed as failure:
+                if failure.text != "context canceled":
+                    raise
+                self._proxies.add(target.endpoint)
+        stream = self.transport.open_duplex(target, KEEP_ALIVE.path)
+        try:
+            stream.send(body)
+            return await stream.read()
+        finally:
+            stream.cancel()
+
     async def open(
-        self, method: Method[A], request: Message, accept: Callable[[A], None], *, deadline: float | None = None
+        self, method: Method[A], request: Message, accept: Callable[[A], None], *, background: bool = False
     ) -> Stream:
         """Open a streaming RPC and return the stream.
 
@@ -115,55 +142,25 @@ class Session:
             request: The first message to send.
             accept: A callback that checks the stream's first response. The callback rejects the response by raising
                 CallFailed. If that failure is retryable, this method opens a new stream.
-            deadline: The deadline for the entire stream, on the clock of ``Transport.now``, or None for no limit.
+            background: Whether the client sends the request on its own, and not for a call of the program.
 
         Raises:
-            Unavailable: If the client's timeout or the deadline passes before any member sends a first response.
+            Unavailable: If the client's timeout passes before any member sends a first response.
             EtcdError: If the server rejects the request.
         """
         body = request.SerializeToString()
-        default_deadline = self.transport.now() + self.timeout
 
         async def attempt(target: Target) -> Stream:
-            timeout = None if deadline is None else max(0.0, deadline - self.transport.now())
-            stream = await self.transport.open(Target(target.endpoint, target.token, timeout), method.path, body)
+            stream = await self.transport.open(target, method.path, body)
             try:
-                accept(method.parse(await self._first_response(stream, target)))
+                accept(method.parse(await stream.read()))
             except BaseException:
                 stream.cancel()
                 raise
             return stream
 
-        return await self._send_with_retries(
-            attempt,
-            True,
-            default_deadline if deadline is None else min(default_deadline, deadline),
-            wait_for_ready=True,
-        )
-
-    async def _first_response(self, stream: Stream, target: Target) -> bytes:
-        """Return the first response of a stream.
-
-        Raises CallFailed if the stream fails or ends, or if no response arrives within ``target.timeout`` seconds.
-        Without this timeout, a stream to an unresponsive member would wait forever.
-        """
-        late = False
-
-        async def end() -> None:
-            nonlocal late
-            await self.transport.pause(target.timeout or 0)
-            late = True
-            stream.cancel()
-
-        timer = self.transport.start(end())
-        try:
-            return await stream.read()
-        except CallFailed:
-            if late:
-                raise CallFailed(DEADLINE_EXCEEDED, f"{target.endpoint} did not respond before the timeout") from None
-            raise
-        finally:
-            timer.cancel()
+        deadline = self.transport.now() + self.timeout
+        return await self._send_with_retries(attempt, True, deadline, wait_for_ready=True, background=background)
 
     # -- attempts ---------------------------------------------------------------------------------------------------
 
@@ -174,6 +171,7 @@ class Session:
         deadline: float,
         writes: bool = False,
         wait_for_ready: bool = False,
+        background: bool = False,
     ) -> A:
         """Send one request with retries and failover, and return the first successful result.
 
@@ -183,6 +181,7 @@ class Session:
             deadline: The deadline for all attempts.
             writes: Whether the request modifies data.
             wait_for_ready: If true, wait during an outage until a member responds again, and only then retry.
+            background: Whether the client sends the request on its own, and not for a call of the program.
 
         Raises:
             OutcomeUnknown: If a write got no response and may have been applied.
@@ -198,8 +197,12 @@ class Session:
                 await self._wait_for_recovery(deadline)
             endpoint = self.endpoint
             try:
-                token = await self._tokens.token(endpoint, self._attempt_timeout(deadline, True), rejected_token)
-                response = await attempt(Target(endpoint, token, self._attempt_timeout(deadline, idempotent)))
+                token = await self._tokens.token(
+                    endpoint, self._attempt_timeout(deadline, True), rejected_token, background
+                )
+                response = await attempt(
+                    Target(endpoint, token, self._attempt_timeout(deadline, idempotent), background)
+                )
                 self._outage.is_active = False
                 return response
             except CallFailed as failure:
@@ -233,7 +236,9 @@ class Session:
         for _ in self.endpoints:
             endpoint = self.endpoint
             try:
-                await self.transport.call(Target(endpoint, "", min(PROBE_TIMEOUT, self.timeout)), RANGE.path, ANY_KEY)
+                await self.transport.call(
+                    Target(endpoint, "", min(PROBE_TIMEOUT, self.timeout), background=True), RANGE.path, ANY_KEY
+                )
             except CallFailed as failure:  # rejecting the unauthenticated probe also counts as a response
                 if classify_failure(failure, idempotent=True) is RetryAction.GO_ON:
                     self._fail_over(endpoint)

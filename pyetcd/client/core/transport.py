@@ -33,12 +33,13 @@ class NotSent(CallFailed):
 class Target:
     """The endpoint, auth token and timeout for one attempt to send a request.
 
-    The timeout is in seconds, or None for no limit.
+    The timeout is in seconds, or None for no limit. ``background`` marks a request that the program did not ask for.
     """
 
     endpoint: str
     token: str
     timeout: float | None
+    background: bool = False
 
 
 class Stream(Protocol):
@@ -49,6 +50,22 @@ class Stream(Protocol):
 
     def cancel(self) -> None:
         """Cancel the stream. If a call to ``read`` is waiting for a response, that call raises CallFailed."""
+
+
+class DuplexStream(Stream, Protocol):
+    """The interface of a bidirectional stream, whose sending side stays open until the stream is canceled."""
+
+    def send(self, request: bytes) -> None:
+        """Queue a request without waiting."""
+
+
+class MessageQueue(Protocol):
+    """The interface of an unbounded queue of messages. None marks the end."""
+
+    def put(self, message: bytes | None) -> None: ...
+
+    async def get(self, seconds: float) -> bytes | None:
+        """Return the next message. Raises TimeoutError after ``seconds``."""
 
 
 class Task(Protocol):
@@ -67,7 +84,15 @@ class Transport(Protocol):
         Raises CallFailed if the server returns an error, is unreachable, or does not respond within ``target.timeout``.
         """
 
-    async def open(self, target: Target, path: str, request: bytes) -> Stream: ...
+    async def open(self, target: Target, path: str, request: bytes) -> Stream:
+        """Create a watch on a shared stream. ``target.timeout`` applies only to the first response."""
+
+    def open_duplex(self, target: Target, path: str) -> DuplexStream: ...
+
+    def new_queue(self) -> MessageQueue: ...
+
+    def scheduler(self) -> Callable[[Callable[[], object]], object]:
+        """Return a function that schedules a call in the background. It takes no lock, so a finalizer can use it."""
 
     async def pause(self, seconds: float) -> None: ...
 

@@ -27,7 +27,6 @@ class ResumingWatch:
         keys: The key range to watch.
         after: The revision after which the watch starts, or None to start with the next change.
         previous: Whether each change includes the key's previous item.
-        deadline: The time at which the watch ends (see ``Transport.now``), or None for no limit.
         detect_restore: Whether to raise Compacted if the watch connects to a server that is behind it, as after a
             restore. The caller must then read the keys again and create a new watch.
         known: A function that returns the caller's copy of the keys. With it, ``detect_restore`` also finds a restored
@@ -41,12 +40,12 @@ class ResumingWatch:
         *,
         after: int | None = None,
         previous: bool = False,
-        deadline: float | None = None,
         detect_restore: bool = False,
         known: Callable[[], Collection[Fingerprint]] | None = None,
     ) -> None:
         self._session, self._names = space
-        self._keys, self._previous, self._deadline = keys, bool(previous), deadline
+        self.transport = space.session.transport
+        self._keys, self._previous = keys, bool(previous)
         # The first revision that has not been delivered yet. 0 means the store's next revision.
         self._next = 0 if after is None else validate_int(validate_int(after, "after") + 1, "after")
         self._stream: Stream | None = None
@@ -58,7 +57,7 @@ class ResumingWatch:
         self._token_may_be_expired = False  # before 3.5.5, etcd reports an expired token as "permission denied"
         self._in_background = False  # whether a background task reads, because a caller has set a timeout
 
-    async def open(self) -> None:
+    async def open(self, *, background: bool = False) -> None:
         """Create the watch on the server, so that no later change is missed.
 
         Raises:
@@ -67,24 +66,25 @@ class ResumingWatch:
             EtcdError: If the server rejects the watch for another reason, such as a missing permission.
         """
         self._token_may_be_expired = self._session.has_credentials
-        self._stream = await self._session.open(WATCH, self._request(), self._accept, deadline=self._deadline)
+        self._stream = await self._session.open(WATCH, self._request(), self._accept, background=background)
         if self._closed:
             self._stream.cancel()
 
     def close(self) -> None:
         """Cancel the watch, and interrupt any call to ``next()`` that is waiting for events."""
         self._closed = True
-        if self._stream is not None:
-            self._stream.cancel()
+        stream = self._stream
+        if stream is not None and not self._session.is_inherited:
+            stream.cancel()
 
     async def next(self, timeout: float | None = None) -> Change | None:
-        """Wait for the next change and return it. Return None if the watch was closed or has reached its deadline.
+        """Wait for the next change and return it. Return None if the watch was closed.
 
         Raises TimeoutError if no change arrives within ``timeout`` seconds. The watch then stays open, and no change is
         lost. Raises EtcdError if the watch fails, for example after a compaction.
         """
         self._in_background |= timeout is not None
-        deadline = self._session.transport.now() + validate_seconds(timeout, "timeout")
+        deadline = self.transport.now() + validate_seconds(timeout, "timeout")
         while True:
             with suppress(IndexError):
                 return self._unread.popleft()
@@ -99,9 +99,8 @@ class ResumingWatch:
         """
         if not self._in_background:
             return await self._fetch()
-        transport = self._session.transport
         try:
-            return await transport.run_shared(self, self._fetch, max(0.0, deadline - transport.now()))
+            return await self.transport.run_shared(self, self._fetch, max(0.0, deadline - self.transport.now()))
         except ClientClosed:
             return False
 
@@ -112,7 +111,7 @@ class ResumingWatch:
 
     async def next_batch(self) -> list[Change]:
         """Return the changes of one or more complete revisions, or an empty list if the watch has ended."""
-        while not self._is_finished():
+        while not self._closed:
             try:
                 if changes := await self._read():
                     return changes
@@ -122,9 +121,6 @@ class ResumingWatch:
                 break
         return []
 
-    def _is_finished(self) -> bool:
-        return self._closed or (self._deadline is not None and self._session.transport.now() >= self._deadline)
-
     async def _read(self) -> list[Change]:
         """Read one watch response and return its changes. Return an empty list if the connection is lost.
 
@@ -132,8 +128,9 @@ class ResumingWatch:
         server cancels the watch.
         """
         if self._stream is None:
-            await self.open()
+            await self.open(background=True)
         assert self._stream is not None
+        self._session.check_not_forked()
         if self._needs_restore_check and await self._was_restored():
             self._stream.cancel()
             raise errors.Compacted(f"the server no longer has revision {self._next - 1}. Read the keys again")
@@ -142,8 +139,8 @@ class ResumingWatch:
             return self._changes(WATCH.parse(await self._stream.read()))
         except CallFailed:
             self._stream = None
-            if not self._is_finished():
-                await self._session.transport.pause(PAUSE)
+            if not self._closed:
+                await self.transport.pause(PAUSE)
             return []
 
     async def _was_restored(self) -> bool:

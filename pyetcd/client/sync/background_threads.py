@@ -1,7 +1,8 @@
 """The background tasks of the synchronous client, each of which runs on its own thread.
 
 Each LiveMapping (a local copy of the keys under a prefix, which a watch keeps up to date) has one task. So does each
-lease that is being kept alive, including the lease of a lock.
+lease that is being kept alive, including the lease of a lock. One task reads the stream that all watches share, and one
+closes the objects that were garbage-collected.
 """
 
 from __future__ import annotations

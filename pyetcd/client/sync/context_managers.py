@@ -14,13 +14,14 @@ from pyetcd.client.core.finalizers import close_when_dropped, has_user_callbacks
 from pyetcd.client.core.key_codec import Text
 from pyetcd.client.core.key_value_types import Change, Item
 from pyetcd.client.core.leases import ClientLease, require_granted
-from pyetcd.client.core.lock_ownership import Acquisition, Ownership
+from pyetcd.client.core.lock_ownership import Action
 from pyetcd.client.core.locks import ReusableLock, resolve_timeout
 from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
 from pyetcd.client.core.service_registration import Instance, RegisteredKey
 from pyetcd.client.core.session import Namespace
 from pyetcd.client.core.transactions import Comparison
 from pyetcd.client.core.watching import ResumingWatch
+from pyetcd.client.lock_callers import TracksCallers, current_caller
 
 from .coroutine_runner import run
 from .local_mutex import ThreadMutex
@@ -115,7 +116,7 @@ class Watch(Resource):
     def __init__(self, watching: ResumingWatch) -> None:
         self._watching = watching
         run(watching.open())
-        close_when_dropped(self, watching.close)
+        close_when_dropped(self, watching.transport, watching.close)
 
     def __enter__(self) -> Self:
         return self
@@ -247,17 +248,22 @@ class Lease(Reusable):
         return self
 
 
-class Lock(Resource):
+class Lock(Resource, TracksCallers):
     """A distributed lock, returned by ``Client.lock``.
 
     Use the lock in a ``with`` statement, or call ``acquire`` and ``release``. The lock can be acquired again after it
     is released, but it is not reentrant. Threads that share this object hold the lock one at a time.
+
+    A ``with`` block can call ``release`` early. The end of the block then releases the lock only if the block acquired
+    it again: directly, with ``pool.submit(lock.acquire)`` or ``to_thread(lock.acquire)``, or in a thread that has
+    ended. If a function of your own calls ``acquire`` in a thread pool, you must call ``release``.
     """
 
     def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
-        self._locking = ReusableLock(space, name, value, ttl, ThreadMutex(), threading.Event)
+        self._locking: ReusableLock[threading.Event] = ReusableLock(
+            space, name, value, ttl, ThreadMutex(), threading.Event
+        )
         self._wait = wait
-        self._ownership = Ownership(threading.Thread.is_alive)
 
     @property
     def lost(self) -> threading.Event:
@@ -282,12 +288,13 @@ class Lock(Resource):
 
         Raises:
             ValueError: If ``timeout`` is set although ``blocking`` is false, or if ``timeout`` is negative and not -1.
+            Unavailable: If a request is still unanswered one second after the timeout, or after five seconds for a call
+                that does not wait. The client's own timeout also applies to each request.
         """
         try:
-            run(self._locking.acquire(resolve_timeout(blocking, timeout, self._wait)))
+            self._claim(run(self._locking.acquire(resolve_timeout(blocking, timeout, self._wait))), Action.ACQUIRE)
         except NotAcquired:
             return False
-        self._ownership.current = Acquisition(threading.current_thread())
         return True
 
     def release(self) -> None:
@@ -297,7 +304,6 @@ class Lock(Resource):
             NotHeld: If the lock is not held.
             LeaseLost: If the lock was lost before this call.
         """
-        self._ownership.current = None
         run(self._locking.release())
 
     def locked(self) -> bool:
@@ -329,13 +335,11 @@ class Lock(Resource):
         run(self._locking.close())
 
     def __enter__(self) -> Self:
-        run(self._locking.acquire(self._wait, in_with_block=True))
-        self._ownership.enter_block(threading.current_thread())
+        self._claim(run(self._locking.acquire(self._wait)), Action.ENTER)
         return self
 
     def __exit__(self, *_: object) -> None:
-        if self._ownership.is_released_by(self._ownership.leave_block(threading.current_thread())):
-            run(self._locking.release_if_held())
+        run(self._locking.exit_block(self._locking.ownership.block_to_exit(current_caller())))
 
 
 class Office(Lock):
@@ -366,7 +370,7 @@ class Observation(Resource):
     def __init__(self, space: Namespace, name: Text) -> None:
         self._observing = LeaderWatch(space, name)
         run(self._observing.open())
-        close_when_dropped(self, self._observing.close)
+        close_when_dropped(self, space.session.transport, self._observing.close)
 
     def close(self) -> None:
         """Stop watching the election and end any iteration over it."""
@@ -434,7 +438,7 @@ class LiveMapping(Readable[V], Reusable):
         run(copy.open())
         self._copy = copy
         if not self._has_user_callbacks:
-            copy.cancel_finalizer = close_when_dropped(self, copy.stop_watching)
+            copy.cancel_finalizer = close_when_dropped(self, self._session.transport, copy.stop_watching)
         copy.start_watching()
 
     def _end(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from contextlib import AbstractContextManager
 
 
 class ThreadMutex:
@@ -10,6 +11,7 @@ class ThreadMutex:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
+        self.guard: AbstractContextManager[object] = threading.RLock()
 
     async def acquire(self, timeout: float | None) -> bool:
         return self._lock.acquire(timeout=-1 if timeout is None else min(max(0.0, timeout), threading.TIMEOUT_MAX))

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import threading
 import time
+import weakref
 from collections.abc import Callable, Coroutine, Hashable
 from concurrent.futures import Future
 from functools import partial
+from queue import Empty, SimpleQueue
 from random import random
 from typing import Any, Protocol, TypeVar
 
@@ -14,6 +16,7 @@ import grpc
 
 from pyetcd.client.channels import Places, client_closed_error, metadata, to_call_failed
 from pyetcd.client.core.transport import MAX_TIMEOUT, UNAVAILABLE, CallFailed, Target, timeout_or_none
+from pyetcd.client.core.watch_multiplexer import Subscription, WatchMultiplexer
 
 from .background_threads import Cancelled, SyncTask, is_background_thread, pause
 
@@ -28,11 +31,34 @@ class _ResponseStream(Protocol):
     def cancel(self) -> bool: ...
 
 
-class SyncStream:
-    """The responses to a streaming request. Another thread may call ``cancel``."""
+class SyncQueue:
+    """A queue of messages between threads."""
 
-    def __init__(self, responses: _ResponseStream, target: Target) -> None:
-        self._responses, self._target = responses, target
+    def __init__(self) -> None:
+        self._queue: SimpleQueue[bytes | None] = SimpleQueue()
+
+    def put(self, message: bytes | None) -> None:
+        self._queue.put(message)
+
+    async def get(self, seconds: float) -> bytes | None:
+        try:
+            return self._queue.get(timeout=timeout_or_none(seconds))
+        except Empty:
+            raise TimeoutError from None
+
+
+class SyncStream:
+    """A bidirectional stream. Any thread may call ``send`` and ``cancel``."""
+
+    def __init__(self, method: Callable[..., _ResponseStream], target: Target) -> None:
+        self._target = target
+        self._requests: SimpleQueue[bytes | None] = SimpleQueue()
+        self._responses = method(
+            iter(self._requests.get, None), timeout=timeout_or_none(target.timeout), metadata=metadata(target)
+        )
+
+    def send(self, request: bytes) -> None:
+        self._requests.put(request)
 
     async def read(self) -> bytes:
         try:
@@ -41,9 +67,18 @@ class SyncStream:
             raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream") from None
         except grpc.RpcError as error:
             raise to_call_failed(error, self._target) from None
+        except ValueError:  # grpcio raises this for a closed channel
+            raise client_closed_error() from None
 
     def cancel(self) -> None:
         self._responses.cancel()
+        self._requests.put(None)  # ends grpcio's sending thread
+
+
+async def _run_scheduled(calls: SimpleQueue[Callable[[], object] | None]) -> None:
+    while call := calls.get():
+        call()
+        del call  # the reference would keep a dropped client alive
 
 
 class SyncTransport:
@@ -57,6 +92,9 @@ class SyncTransport:
         self._shared: dict[Hashable, Future[Any]] = {}
         self._closed = False
         self._lock = threading.RLock()  # guards the channels, the tasks and the shared work
+        self._watches = WatchMultiplexer(self, threading.RLock())
+        self._scheduled: SimpleQueue[Callable[[], object] | None] = SimpleQueue()
+        self._scheduler: SyncTask | None = None
 
     def _channel(self, endpoint: str) -> grpc.Channel:
         with self._lock:
@@ -79,14 +117,25 @@ class SyncTransport:
         except ValueError:  # grpcio raises this for a closed channel
             raise client_closed_error() from None
 
-    async def open(self, target: Target, path: str, request: bytes) -> SyncStream:
-        method = self._channel(target.endpoint).unary_stream(path)
+    async def open(self, target: Target, path: str, request: bytes) -> Subscription:
+        return self._watches.subscribe(target, path, request)
+
+    def open_duplex(self, target: Target, path: str) -> SyncStream:
+        channel = self._channel(target.endpoint)
         try:
-            return SyncStream(
-                method(request, timeout=timeout_or_none(target.timeout), metadata=metadata(target)), target
-            )
+            return SyncStream(channel.stream_stream(path), target)
         except ValueError:  # grpcio raises this for a closed channel
             raise client_closed_error() from None
+
+    def new_queue(self) -> SyncQueue:
+        return SyncQueue()
+
+    def scheduler(self) -> Callable[[Callable[[], object]], object]:
+        with self._lock:
+            if self._scheduler is None:
+                self._scheduler = self.start(_run_scheduled(self._scheduled))
+                weakref.finalize(self, self._scheduled.put, None)
+        return self._scheduled.put
 
     async def pause(self, seconds: float) -> None:
         pause(min(seconds, MAX_TIMEOUT))
@@ -137,6 +186,8 @@ class SyncTransport:
             tasks, channels = self._tasks, list(self._channels.values())
         for task in tasks:
             task.cancel()
+        self._scheduled.put(None)
+        self._watches.close()
         for channel in channels:
             channel.close()
         joined: set[SyncTask] = set()
