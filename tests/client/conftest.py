@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Hashable, Iterator
+from contextlib import nullcontext
 from inspect import CORO_CREATED, getcoroutinestate
 from pathlib import Path
 from typing import TypeVar
@@ -17,6 +18,7 @@ from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.backup.programs import source_program
 from tests.clusters.cluster import eventually
+from tests.migrate.source_clusters import GrpcProxy
 from tests.servers import command_under_test
 
 A = TypeVar("A")
@@ -32,11 +34,15 @@ def command_of(kind: str) -> tuple[str, ...]:
     return command_under_test() if kind == "pyetcd" else (str(source_program(kind)),)
 
 
-@pytest.fixture(scope="package", params=KINDS)
+@pytest.fixture(scope="package", params=[*KINDS, "grpc-proxy"])
 def etcd(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdProcess]:
-    """Yield a running server of each kind. All tests share the server."""
-    with EtcdProcess(command_of(request.param), tmp_path_factory.mktemp("etcd")) as server:
-        yield server
+    """Yield a running server of each kind, and ``etcd grpc-proxy`` in front of etcd. All tests share the server."""
+    has_proxy = request.param == "grpc-proxy"
+    with (
+        EtcdProcess(command_of("etcd" if has_proxy else request.param), tmp_path_factory.mktemp("etcd")) as server,
+        GrpcProxy(server.endpoint, tmp_path_factory.mktemp("proxy")) if has_proxy else nullcontext(server) as front,
+    ):
+        yield front
 
 
 @pytest.fixture

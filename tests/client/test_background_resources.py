@@ -5,11 +5,15 @@ import gc
 import re
 import shutil
 import weakref
+from itertools import islice
+from queue import SimpleQueue
+from threading import current_thread
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from pyetcd.client import ClientClosed, put
+from pyetcd.client import ClientClosed, TooManyRequests, put
+from pyetcd.client.core.finalizers import close_when_dropped
 from pyetcd.client.core.restore_detection import fingerprint, history_differs
 from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.testing import Etcd
@@ -171,3 +175,46 @@ async def test_closed_async_client_frees_its_channel(server):
         [channel] = map(weakref.ref, client._space.session.transport._channels.values())
     gc.collect()
     assert channel() is None
+
+
+def test_restore_check_of_a_large_prefix_reads_only_one_value(client, monkeypatch):
+    revision = [client.put(key, "x" * 20_000) for key in "abc"][-1]
+    *older, newest = map(fingerprint, client.items())
+    space, call = client._space, client._space.session.call
+
+    def call_without_scan(method, request, **options):
+        assert request.count_only or not request.range_end
+        return call(method, request, **options)
+
+    monkeypatch.setattr(space.session, "call", call_without_scan)
+    for last, differs in ((newest, False), (newest._replace(value_hash=0), True)):
+        assert run(history_differs(space, space.names.prefix_range(""), revision, [*older, last])) == differs
+
+
+def test_dropped_object_is_closed_outside_the_thread_that_collects_it(server):
+    client, threads = server.client(), SimpleQueue()
+    close_when_dropped(set(), client._transport, lambda: threads.put(current_thread()))
+    assert threads.get(timeout=TIMEOUT) is not current_thread()
+
+
+@pytest.mark.parametrize("method", ["", "Txn", "Range", "Put"])
+def test_renewals_and_key_checks_leave_a_one_time_fault_for_the_program(server, method):
+    client = server.client()
+    with client.lock("job", ttl=600) as lock, client.register("web", "a:80", ttl=600) as registration:
+        client.delete("web/a:80")
+        server.faults.refuse(TooManyRequests(), method)
+        for lease in (lock._locking.holder._grant, registration._registered._grant):
+            run(lease.renew(TIMEOUT))
+            run(lease.check_key(TIMEOUT))
+        with pytest.raises(TooManyRequests):
+            client.change("a", lambda _: "1")
+            client.put("a", "2")
+
+
+def test_observer_skips_candidates_that_one_revision_deletes_together(client):
+    for name in "abc":
+        client.put(f"job/{name}", name)
+    with client.observe("job") as leaders:
+        client.delete_prefix("job/")
+        client.put("job/d", "d")
+        assert [each and each.text for each in islice(leaders, 3)] == ["a", None, "d"]

@@ -197,3 +197,22 @@ def test_lock_whose_key_is_deleted_is_lost(server):
         client.delete_prefix("job/")
         assert lock.lost.wait(TIMEOUT)
         assert not lock.locked()
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("wrap", WAYS)
+async def test_block_that_released_through_a_helper_leaves_another_tasks_acquisition(new_lock, wrap):
+    lock, steps = new_lock(TIMEOUT), asyncio.Barrier(2)
+
+    async def work():
+        await wrap(lock.acquire())
+        await steps.wait()
+        await steps.wait()
+        await lock.release()
+
+    async with lock:
+        await wrap(lock.release())
+        worker = asyncio.create_task(work())
+        await steps.wait()
+    assert lock.locked()
+    await asyncio.gather(steps.wait(), worker)

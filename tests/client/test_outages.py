@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 
 import pytest
 
-from pyetcd.client import AsyncClient
+from pyetcd.client import AsyncClient, Unavailable
 from pyetcd.client.aio.transport import AsyncTransport
 from pyetcd.client.core.transport import Target
 from pyetcd.launch.etcd_process import EtcdProcess
@@ -36,3 +37,12 @@ def test_client_with_many_leases_does_not_retry_each_renewal_separately_during_a
 
     asyncio.run(story())
     assert 0 < len(attempts) < 3 * MANY  # without sharing, each lease would retry ten times per second
+
+
+@pytest.mark.asyncio
+async def test_timeout_of_a_call_ends_it_although_the_client_has_no_timeout():
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        async with AsyncClient(f"127.0.0.1:{silent.getsockname()[1]}", timeout=None) as client:
+            calls = client.lock("job").acquire(timeout=0.1), client.watch("a").next(timeout=0.1)
+            errors = await asyncio.wait_for(asyncio.gather(*calls, return_exceptions=True), TIMEOUT)
+    assert list(map(type, errors)) == [Unavailable, TimeoutError]

@@ -43,6 +43,10 @@ class Faults:
 
     Each fault starts when its method is called. Clients get the same errors as from upstream etcd in that situation.
     Every method raises ``RuntimeError`` if the server is not running.
+
+    ``lose_answer`` and ``refuse`` skip the requests that ``pyetcd.client`` sends in the background, such as key checks,
+    unless the fault names "LeaseKeepAlive", "LeaseGrant", "Watch" or "Authenticate". A watch that joins an open stream
+    gets only a fault that names "Watch".
     """
 
     def __init__(self, run: Run) -> None:

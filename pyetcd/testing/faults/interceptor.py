@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
+from google.protobuf.message import DecodeError
+
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import EtcdError
+from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.call_interface import Call, CallEndHook
-from pyetcd.transport.http2.grpc_method import Method, Start
+from pyetcd.transport.http2.grpc_method import Inbound, Method, Start
 
 RequestFault = Callable[[Start, Call, tuple[bytes, ...]], Any]
+BACKGROUND_RPCS = ("LeaseKeepAlive", "LeaseGrant", "Watch", "Authenticate")
+"""A background request of ``pyetcd.client`` gets a one-time fault only if the fault names one of these RPCs."""
 
 
 class ScheduledFault(NamedTuple):
@@ -41,17 +47,46 @@ class FaultInterceptor:
         return partial(self._start, method.path.rpartition(b"/")[2].decode(), start)
 
     def _start(self, name: str, start: Start, call: Call, *message: bytes) -> Any:
-        act = self._next_for(name) if self.scheduled or self.random_fault else None
+        act = self._next_for(name, call) if self.scheduled or self.random_fault else None
         if act is None and name == "Txn":
             act = self.on_txn
-        return start(call, *message) if act is None else act(start, call, message)
+        started = start(call, *message) if act is None else act(start, call, message)
+        return _WatchStream(self, call, started) if name == "Watch" and started is not None else started
 
-    def _next_for(self, name: str) -> RequestFault | None:
+    def _next_for(self, name: str, call: Call) -> RequestFault | None:
+        if call.metadata.get(b"pyetcd-background") is None:
+            fault = self.take("", name)
+        else:
+            fault = self.take(name) if name in BACKGROUND_RPCS else None
+        return fault or (self.random_fault(name) if self.random_fault else None)
+
+    def take(self, *methods: str) -> RequestFault | None:
+        """Remove and return the first fault that is scheduled for one of ``methods``."""
         for at, planned in enumerate(self.scheduled):
-            if planned.method in ("", name):
-                del self.scheduled[at]
-                return planned.fault
-        return self.random_fault(name) if self.random_fault else None
+            if planned.method in methods:
+                return self.scheduled.pop(at).fault
+        return None
+
+
+class _WatchStream:
+    """Applies a "Watch" fault to a watch that a client adds to an open stream."""
+
+    def __init__(self, interceptor: FaultInterceptor, call: Call, session: Inbound) -> None:
+        self._interceptor, self._call, self._session = interceptor, call, session
+        self.half_close = session.half_close
+
+    def message(self, body: bytes) -> None:
+        act = None
+        with suppress(DecodeError):  # the session reports the malformed message
+            if self._interceptor.scheduled and rpc.WatchRequest.FromString(body).HasField("create_request"):
+                act = self._interceptor.take("Watch")
+        if act is None:
+            self._session.message(body)
+            return
+        cancel_watchers = self._call.on_cancel
+        act(lambda _: self._session.message(body), self._call, ())
+        if cancel_watchers is not None and not self._call.open:
+            cancel_watchers()
 
 
 def reject_request(error: EtcdError) -> RequestFault:

@@ -1,0 +1,72 @@
+"""The watches of a client share one stream without affecting each other or lease renewals."""
+
+import asyncio
+from itertools import islice
+
+import pytest
+
+from pyetcd.client import AsyncClient, TooManyRequests
+from pyetcd.client.core import watch_multiplexer
+from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.testing import Etcd
+from tests.client.conftest import command_of
+from tests.client.test_background_resources import watchers
+from tests.clusters.cluster import eventually
+
+TIMEOUT = 60
+
+
+@pytest.mark.asyncio
+async def test_lease_is_renewed_beside_a_thousand_watches_with_a_limit_of_two_streams(tmp_path):
+    with EtcdProcess(command_of("pyetcd"), tmp_path, ["--max-concurrent-streams=2"]) as server:
+        async with AsyncClient(server.endpoint, timeout=TIMEOUT) as client:
+            watches = await asyncio.gather(*(client.watch("a") for _ in range(1000)))
+            await (await client.lease(600)).renew()
+            revision = await client.put("a", "1")
+            assert {(await anext(each)).revision for each in watches} == {revision}
+
+
+@pytest.mark.asyncio
+async def test_concurrent_watches_get_their_own_events_although_some_are_canceled_while_opening(etcd):
+    async with AsyncClient(etcd.endpoint, prefix="concurrent/", timeout=TIMEOUT) as client:
+        opening = [asyncio.ensure_future(client.watch(f"{number}/")) for number in range(20)]
+        await asyncio.sleep(0)
+        for each in opening[::2]:
+            each.cancel()
+        for number in range(1, 20, 2):
+            watch = await opening[number]
+            await client.put(f"{number}/", "")
+            assert (await watch.next(TIMEOUT)).key == f"{number}/"
+
+
+def test_unread_watch_has_a_bounded_backlog_and_misses_nothing(client, monkeypatch):
+    monkeypatch.setattr(watch_multiplexer, "MAX_UNREAD_BYTES", 1000)
+    with client.watch("a") as slow, client.watch("a") as fast:
+        revisions = []
+        for _ in range(30):
+            revisions.append(client.put("a", "x" * 500))
+            assert next(fast).revision == revisions[-1]
+        assert slow._watching._stream.unread_bytes < 5000
+        assert [change.revision for change in islice(slow, 30)] == revisions
+
+
+def test_refused_watch_on_an_open_stream_fails_and_the_other_watch_resumes():
+    with Etcd() as server:
+        client = server.client(timeout=TIMEOUT)
+        changes = client.watch("a")
+        server.faults.refuse(TooManyRequests(), "Watch")
+        with pytest.raises(TooManyRequests):
+            client.watch("b")
+        revision = client.put("a", "1")
+        assert next(changes).revision == revision
+        eventually(lambda: watchers(server) == 1)
+
+
+@pytest.mark.asyncio
+async def test_refused_async_watch_raises_the_error_of_the_server():
+    with Etcd() as server:
+        async with server.async_client(timeout=TIMEOUT) as client:
+            for _ in range(30):
+                server.faults.refuse(TooManyRequests(), "Watch")
+                with pytest.raises(TooManyRequests):
+                    await client.watch("a")
