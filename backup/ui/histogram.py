@@ -41,6 +41,11 @@ def count_revisions(view: ArchiveView, since: int, until: int) -> list[int]:
                 index = view.index(file)
                 arrived = (bisect_right(index.timestamps, edge) for edge in own_edges)
                 before = [index.revisions[count - 1] if count else first - 1 for count in arrived]
+        # A change can arrive at the very start of a file's period, or after its end.
+        if file.since >= since:
+            before[0] = first - 1
+        if file.until <= until:
+            before[-1] = last
         for bar, (low, high) in enumerate(pairwise(before), start):
             counts[bar] += high - low
     return counts

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import tempfile
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given, settings
+from pyetcd.backup.file_names import ChangeFile
 from pyetcd.backup.recording.merge_change_files import merge_small_files
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.backup.ui.api import ArchiveAPI
 from pyetcd.backup.ui.archive_queries import ArchivePosition, ArchiveView
+from pyetcd.backup.ui.histogram import count_revisions
 from pyetcd.backup.ui.key_history import ChangeFinder
 from pyetcd.backup.ui.key_listing import PAGE_SIZE, keys_at, keys_changed
 
@@ -51,6 +54,17 @@ def test_ui_has_the_correct_keys_and_values_at_every_revision(steps_made: list[t
             assert ui.values_at(step) == values(source.states[step.revision])
             for key in {b"a", b"b", b"c"} - source.states[step.revision].keys():
                 assert all(each.is_deleted for each in list(ui.finder.versions(key, step))[:1])
+
+
+@pytest.mark.parametrize("delay", [0, 500, 1500])
+def test_timeline_counts_a_change_that_arrives_at_the_start_or_after_the_end_of_its_file(delay):
+    file = ChangeFile(1, 2, 2, NOON, NOON + 1000)
+    view = SimpleNamespace(
+        segments=[(file, 2, 2)],
+        archive=SimpleNamespace(sizes={file.name: 1}),
+        index=lambda _: SimpleNamespace(timestamps=[NOON + delay], revisions=[2]),
+    )
+    assert sum(count_revisions(view, NOON, NOON + 2000)) == 1
 
 
 @pytest.mark.all

@@ -4,7 +4,7 @@ The rules are the same as in etcd:
 
 - Keys are case-insensitive, and unknown keys are ignored. pyetcd also logs a warning for each unknown key.
 - The value ``null`` keeps the default.
-- Durations are integers in nanoseconds.
+- Durations are integers in nanoseconds. pyetcd's own sizes and durations also accept the text of their flags.
 - The TLS, discovery and socket settings are in sections (file_keys.py).
 - Keys are read in sorted order. The first value of the wrong type fails with the message of Go's JSON decoder.
 """
@@ -49,6 +49,7 @@ _OUTER = frozenset(
         "feature-gates",
     )
 )
+_OWN_DURATIONS = ("record-duration",)
 _UNCHECKED = ("raft-read-timeout", "raft-write-timeout", "discovery-fallback")
 """Settings without an effect for which etcd has no key. etcd therefore accepts a file with any value for them."""
 
@@ -122,7 +123,8 @@ def _read_value(settings: Settings, name: str, path: KeyPath, value: Any) -> Non
         return
     settings.explicit.add(name)
     flag = FLAGS.get(name) or FLAGS[f"peer-{name.removeprefix('client-')}"]._replace(name=name)
-    if name in ("compat-release", "discovery-token") or (flag.kind is SIZE and isinstance(value, str)):
+    has_unit = flag.kind is SIZE or name in _OWN_DURATIONS
+    if name in ("compat-release", "discovery-token") or (has_unit and isinstance(value, str)):
         try:  # YAML reads an unquoted value such as 3.5 as a number.
             settings.set_from_text(flag, str(value) or str(flag.default))
         except ValueSyntaxError as error:

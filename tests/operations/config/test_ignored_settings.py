@@ -76,6 +76,11 @@ def test_flag_that_the_file_overrides_is_logged(file):
     assert [each["setting"] for each in warnings] == ["compat-release"]
 
 
+@pytest.mark.parametrize("value", ["1h", 3600 * 10**9])
+def test_record_duration_in_the_file_accepts_a_unit_or_nanoseconds(value, file):
+    assert read_config_file(file({"record-duration": value})).seconds("record-duration") == 3600
+
+
 @pytest.mark.parametrize("content", [{"compat-release": "3.4"}, {"socket-options": 1}, {"record-max-size": "big"}])
 def test_invalid_value_in_the_file_is_rejected_with_its_key(content, file):
     with pytest.raises(FatalExit) as caught:
