@@ -58,7 +58,7 @@ def build_parser() -> CommandParser:
     )
     run = parser.add_command(
         "run",
-        "Compare how third-party clients behave on etcd and on pyetcd",
+        "Libraries: compare how they behave on etcd and on pyetcd",
         """Run each client against upstream etcd and pyetcd, and print a table of the results by client and feature.
 
         The exit status is 0 if the results match, 1 if they differ, and 2 if nothing could be tested.""",
@@ -81,7 +81,7 @@ def build_parser() -> CommandParser:
     add("--html", metavar="FILE", help="Write a self-contained HTML report to FILE.")
     listing = parser.add_command(
         "list",
-        "List the third-party clients and the features tested with each",
+        "Libraries: list them and the features tested with each",
         "List the third-party clients that 'pyetcd compat run' can run, and the etcd features that are tested with "
         "each client.",
         "pyetcd compat list --fast",

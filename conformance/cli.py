@@ -130,7 +130,7 @@ def _add_record(group: CommandParser) -> None:
     parser = _add_command(
         group,
         "record",
-        "Run test cases against etcd 3.7.1 and save its responses",
+        "Save etcd 3.7.1's responses in test cases (for case authors)",
         """Run test cases against etcd 3.7.1, and save its responses in the test case files as the expected responses.
         If the responses to a test case vary between runs, the command does not update that test case and exits with
         status 1.""",

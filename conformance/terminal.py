@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import cache
 
+from pyetcd.command_line.console import ForegroundConsole
 from pyetcd.command_line.plurals import pluralize as pluralize
 from rich.console import Console
 
@@ -14,4 +15,4 @@ def terminal() -> Console:
 
     All output must use this console, because lines from another console would be mixed with the progress bar.
     """
-    return Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
+    return ForegroundConsole(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)

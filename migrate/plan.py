@@ -71,7 +71,7 @@ CHECK_APPLICATIONS = (
     "check your applications before you migrate:",
     "  record the applications' traffic with 'pyetcd compat record', and replay it on pyetcd with 'pyetcd compat "
     "replay'",
-    "  see docs/guides/migration/check-applications.md",
+    "  see 'pyetcd help compat'",
 )
 
 

@@ -111,6 +111,7 @@ function drawMoment() {
   const name = `${quoted(line.name)}${line.options}`;
   command('serve', `pyetcd backup serve ${name} ${place.words}`);
   command('restore', `pyetcd backup restore ${name} ${place.words} --output before.db`);
+  command('recover', `pyetcd backup recover ${name} ${place.words} --prefix PREFIX --to URL --dry-run`);
 }
 /* Show a command so that lines wrap between arguments and never after a hyphen. */
 function command(id, text) {

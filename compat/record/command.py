@@ -21,7 +21,7 @@ def add_command(parent: CommandParser) -> None:
     """Add the ``record`` subcommand to the parser of ``pyetcd compat``."""
     parser = parent.add_command(
         "record",
-        "Record the traffic of your clients through a proxy",
+        "Your traffic: record it through a proxy",
         """Take a snapshot of a cluster, and then run a proxy that forwards client traffic to the cluster and records
         the requests and responses. Point your clients at the proxy's listen addresses, which you set with --route.
 

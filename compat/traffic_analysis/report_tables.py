@@ -9,6 +9,7 @@ from html import escape
 from typing import NamedTuple
 
 from pyetcd.backup.value_format import format_key
+from pyetcd.command_line.console import ForegroundConsole
 from pyetcd.conformance.report.page import table
 from rich import box
 from rich.console import Console
@@ -41,7 +42,7 @@ def console_for(arguments: argparse.Namespace) -> Console:
     """
     file = sys.stderr if any(getattr(arguments, flag) == "-" for flag in (*FORMATS, "write_baseline")) else sys.stdout
     width = None if file.isatty() else UNLIMITED_WIDTH
-    return Console(file=file, width=width, highlight=False, markup=False, emoji=False)
+    return ForegroundConsole(file=file, width=width, highlight=False, markup=False, emoji=False)
 
 
 def print_sections(sections: Iterable[Section], console: Console) -> None:

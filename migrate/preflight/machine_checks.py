@@ -75,7 +75,7 @@ def check_memory(context: Context) -> Iterator[Finding]:
     needed = BASE_MEMORY + size + (size if keys is None else MEMORY_PER_KEY * keys)
     if context.method == "replace":  # A member holds two states while it installs a snapshot.
         needed *= 2
-    reason = "pyetcd keeps all current values in memory (see docs/guides/sizing.md)"
+    reason = "pyetcd keeps all current values in memory"
     limit, total = memory_limit(), context.local_members * needed
     if total and limit is not None:
         text = f"this machine or container has {format_size(limit)}, and about {format_size(total)} may be required"

@@ -25,10 +25,13 @@ def show_progress(poll: ProgressSource) -> Iterator[None]:
     if not sys.stderr.isatty():
         yield
         return
-    from rich.console import Console  # imported lazily, because the migrating member has no terminal
+    # These imports are lazy, because the migrating member has no terminal.
+    from pyetcd.command_line.console import ForegroundConsole
     from rich.progress import BarColumn, Progress, TextColumn
 
-    progress = Progress(BarColumn(), TextColumn("{task.description}"), console=Console(stderr=True), transient=True)
+    progress = Progress(
+        BarColumn(), TextColumn("{task.description}"), console=ForegroundConsole(stderr=True), transient=True
+    )
     finished = threading.Event()
     drawer = threading.Thread(target=_draw, args=(progress, poll, finished), name="progress bar", daemon=True)
     drawer.start()

@@ -12,7 +12,9 @@ import time
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from rich.console import Console, Group, RenderableType
+from pyetcd.command_line.console import ForegroundConsole
+from pyetcd.command_line.terminal import can_redraw
+from rich.console import Group, RenderableType
 from rich.live import Live
 from rich.table import Table
 from rich.text import Text
@@ -42,7 +44,7 @@ class StatusRenderer(Protocol):
 def watch(poll: StatusSource, renderer: StatusRenderer, as_json: bool) -> None:
     """Show the status continuously until Ctrl-C."""
     try:
-        if sys.stdout.isatty() and not as_json:
+        if can_redraw(sys.stdout) and not as_json:
             _redraw(poll, renderer)
         else:
             _print_changes(poll, renderer, as_json)
@@ -51,7 +53,7 @@ def watch(poll: StatusSource, renderer: StatusRenderer, as_json: bool) -> None:
 
 
 def _redraw(poll: StatusSource, renderer: StatusRenderer) -> None:
-    with Live(console=Console(), auto_refresh=False) as live:
+    with Live(console=ForegroundConsole(), auto_refresh=False) as live:
         while True:
             view = Group(
                 renderer.render(poll()),

@@ -8,6 +8,7 @@ import time
 from collections.abc import Sequence
 
 from pyetcd.command_line.parser import CommandParser
+from pyetcd.command_line.terminal import can_redraw
 from pyetcd.errors import sentence
 from pyetcd.installation import RocksDBMissing, require_rocksdb
 from pyetcd.server.datadir.check.directory import CannotCheck, check_directory
@@ -107,14 +108,14 @@ class _ProgressLine:
     """Shows a progress line if standard error is a terminal."""
 
     def __init__(self) -> None:
-        self._on = sys.stderr.isatty()
         self._shown = 0.0
 
     def __call__(self, what: str, count: int) -> None:
-        if self._on and time.monotonic() - self._shown >= _PROGRESS_SECONDS:
+        if time.monotonic() - self._shown >= _PROGRESS_SECONDS:
             self._shown = time.monotonic()
-            print(f"\r\x1b[K{count:,} {what}", end="", file=sys.stderr, flush=True)
+            if can_redraw(sys.stderr):
+                print(f"\r\x1b[K{count:,} {what}", end="", file=sys.stderr, flush=True)
 
     def clear(self) -> None:
-        if self._on:
+        if can_redraw(sys.stderr):
             print("\r\x1b[K", end="", file=sys.stderr, flush=True)

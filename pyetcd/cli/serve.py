@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 
 from pyetcd.cli.etcd_process_name import is_etcd_alias, show_as_etcd
-from pyetcd.cli.server_help import USAGE, help_text, overview_text, version_text
+from pyetcd.cli.server_help import HELP_FOOTER, USAGE, help_text, overview_text, version_text
 from pyetcd.cli.startup_error import (
     describe_unknown_command,
     describe_usage_error,
@@ -32,7 +32,7 @@ def run_server(program: str, arguments: Sequence[str]) -> int:
         settings = parse_command_line(list(map(translate_flag, arguments)) if is_etcd_alias(program) else arguments)
     except HelpRequested:  # As in etcd, the usage goes to standard error and the rest to standard output.
         sys.stderr.write(USAGE + "\n")
-        sys.stdout.write(overview_text() + help_text())
+        sys.stdout.write(overview_text() + help_text() + HELP_FOOTER)
         return 0
     except UsageError as error:
         sys.stderr.write(f"{error}\n{USAGE}\n")

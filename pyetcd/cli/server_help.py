@@ -30,6 +30,7 @@ Server flags:
   unit, as in 500ms, 10s or 1h30m. Lists are separated by commas. To turn off a
   Boolean flag, write --flag=false.
 """
+HELP_FOOTER = "\nRun 'pyetcd help' for a short list of the main uses and the commands.\n"
 OTHER_GROUP = "Other"
 """The heading for flags that have no group in etcd's help."""
 
@@ -45,7 +46,8 @@ def version_text(release: str) -> str:
 def overview_text() -> str:
     """Return the part of the help between the usage and the server flags: description, commands and examples."""
     commands = "".join(f"  {name:<13}{summary}\n" for name, summary in SUMMARIES.items())
-    details = "Run 'pyetcd help COMMAND' for details."
+    details = "Run 'pyetcd help COMMAND' for details. To start a test server or a Kubernetes\n"
+    details += "control plane, run 'python -m pyetcd.testing [--kubernetes]'."
     return f"{DESCRIPTION}\n\nCommands:\n{commands}\n{details}\n\nExamples:\n{EXAMPLES}\n\n"
 
 

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from pyetcd.command_line.parser import CommandParser
+from pyetcd.command_line.terminal import can_redraw
 from pyetcd.launch.tools import PACKAGES, tools_directory
 
 
@@ -25,7 +26,13 @@ def main(arguments: Sequence[str]) -> int:
 
     report = partial(print, file=sys.stderr, flush=True)
     try:
-        installed = install_tools(args.programs or list(PACKAGES), args.kubernetes_version or "", args.channel, report)
+        installed = install_tools(
+            args.programs or list(PACKAGES),
+            args.kubernetes_version or "",
+            args.channel,
+            report,
+            lambda: can_redraw(sys.stderr),
+        )
     except InstallError as error:
         report(f"pyetcd tools install: {error}")
         return 1

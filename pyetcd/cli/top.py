@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from pyetcd.command_line.option_types import Duration
 from pyetcd.command_line.parser import CommandParser
+from pyetcd.command_line.terminal import can_redraw
 from pyetcd.remote_cluster.connection_flags import access_from_args, add_connection_flags, split_endpoints
 
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ def _show(counter: WriteCounter, args: argparse.Namespace) -> None:
     counter.take_counts()
     while args.count != 0:
         time.sleep(args.every)
-        print(f"{CLEAR if sys.stdout.isatty() else ''}{table(*counter.take_counts(), args.lines)}", flush=True)
+        print(f"{CLEAR if can_redraw(sys.stdout) else ''}{table(*counter.take_counts(), args.lines)}", flush=True)
         if counter.problem:
             print(
                 f"Changes are not being counted while the watch reconnects: {counter.problem}",

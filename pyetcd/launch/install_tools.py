@@ -27,7 +27,9 @@ class InstallError(Exception):
     """The programs cannot be installed. The message says what to do."""
 
 
-def install_tools(names: Sequence[str], kubernetes: str, channel: str, report: Callable[[str], None]) -> dict[str, str]:
+def install_tools(
+    names: Sequence[str], kubernetes: str, channel: str, report: Callable[[str], None], can_redraw: Callable[[], bool]
+) -> dict[str, str]:
     """Install programs, and return the version of each. If ``kubernetes`` is empty, the newest version is used."""
     try:
         import rattler  # noqa: F401
@@ -45,7 +47,7 @@ def install_tools(names: Sequence[str], kubernetes: str, channel: str, report: C
             except BlockingIOError:
                 report("Waiting for another installation to finish")
                 fcntl.flock(lock, fcntl.LOCK_EX)
-            return asyncio.run(_install(names, kubernetes, channel, report))
+            return asyncio.run(_install(names, kubernetes, channel, report, can_redraw))
     except InstallError:
         raise
     except OSError as error:
@@ -60,7 +62,7 @@ def install_tools(names: Sequence[str], kubernetes: str, channel: str, report: C
 
 
 async def _install(
-    names: Sequence[str], kubernetes: str, channel: str, report: Callable[[str], None]
+    names: Sequence[str], kubernetes: str, channel: str, report: Callable[[str], None], can_redraw: Callable[[], bool]
 ) -> dict[str, str]:
     from rattler import Gateway, install
 
@@ -85,7 +87,7 @@ async def _install(
             report(f"Downloading {package} {version} ({sum(each.size or 0 for each in records) / 1e6:.0f} MB)")
             shutil.rmtree(prefix, ignore_errors=True)
             shutil.rmtree(cache, ignore_errors=True)  # Its files are hard links to the programs, which may be damaged.
-            await install(records, prefix, cache, execute_link_scripts=False, show_progress=sys.stderr.isatty())
+            await install(records, prefix, cache, execute_link_scripts=False, show_progress=can_redraw())
             marker.write_text(_sizes(prefix))
         for name in programs:
             if not (prefix / "bin" / name).exists():

@@ -90,7 +90,7 @@ def test_copy_grows_to_three_voting_members_that_have_the_data(tmp_path: Path) -
     script += "until etcdctl --endpoints=10.0.0.3:2379 get a; do sleep 0.1; done\n"
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
-    assert f"{COPY_PAGE}#grow-the-copy-to-three-members" in output and output.endswith("a\ncopied\n")
+    assert "etcdctl member add" in output and output.endswith("a\ncopied\n")
     assert sorted(re.findall(r", started, (\w+), .*, false", output)) == ["a", "b", "c"]
 
 

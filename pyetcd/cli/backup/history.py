@@ -52,7 +52,8 @@ def show_history(args: argparse.Namespace) -> int:
     if args.deleted and not args.json:
         print(
             f"To read a deleted key, run 'pyetcd backup serve {shlex.quote(args.archive)}' and add the options that "
-            "are shown after 'before:' for that key.",
+            "are shown after 'before:' for that key. To write the key back to a cluster, add the same options to "
+            f"'pyetcd backup recover {shlex.quote(args.archive)} --prefix KEY --to URL'.",
             file=sys.stderr,
         )
     return 0

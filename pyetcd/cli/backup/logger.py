@@ -6,6 +6,7 @@ import sys
 from typing import Any
 
 from pyetcd.backup.time_format import format_time, now
+from pyetcd.command_line.terminal import can_redraw
 from pyetcd.errors import sentence
 
 
@@ -17,7 +18,7 @@ class PlainLog:
 
     def info(self, text: str, /, **fields: Any) -> None:
         details = ", ".join(f"{name.replace('_', ' ')}: {_plain(value)}" for name, value in fields.items())
-        clear = "\r\033[K" if sys.stderr.isatty() else ""
+        clear = "\r\033[K" if can_redraw(sys.stderr) else ""
         print(f"{clear}{format_time(now())}  {text}{f' ({details})' if details else ''}", file=sys.stderr, flush=True)
 
     warn = error = info

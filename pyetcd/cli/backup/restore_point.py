@@ -18,6 +18,7 @@ from pyetcd.backup.restore_point import RestorePoint, open_with_fallback
 from pyetcd.backup.time_format import format_duration, format_time, format_utc_time, now
 from pyetcd.backup.time_parser import parse_time
 from pyetcd.backup.time_to_revision import ResolvedRevision, revision_at
+from pyetcd.command_line.terminal import can_redraw
 from pyetcd.server.datadir.state_at_revision import PastState, read_revision_range
 
 LATEST = "latest"
@@ -118,9 +119,10 @@ class ProgressLine:
         for each in changes:
             if self._is_shown and time.monotonic() >= self._next:
                 self._next = time.monotonic() + REFRESH_SECONDS
-                print(f"\rrestoring revision {each[0]} of {last}", end="\033[K", file=sys.stderr, flush=True)
+                if can_redraw(sys.stderr):
+                    print(f"\rrestoring revision {each[0]} of {last}", end="\033[K", file=sys.stderr, flush=True)
             yield each
-        if self._is_shown:
+        if can_redraw(sys.stderr):
             print("\r", end="\033[K", file=sys.stderr, flush=True)
 
 

@@ -14,10 +14,11 @@ from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.storage.spool import Spool
 from pyetcd.backup.time_format import format_time
 from pyetcd.cli.backup.logger import PlainLog
+from pyetcd.command_line.terminal import can_redraw
 from pyetcd.go_compat.sizes import human_bytes
 
 LOG_INTERVAL_SECONDS = 600.0
-"""The interval between status lines if standard error is not a terminal."""
+"""The interval between status lines if the status line cannot be redrawn."""
 UPLOAD_LAG_MILLISECONDS = 3000
 """The upload lag above which the status line shows the size of the spool."""
 
@@ -45,12 +46,12 @@ class BackupStatus(Collector):
         return self.spool.waiting_bytes if self.spool else 0
 
     def report(self) -> None:
-        """Update the status line if the output is a terminal.
+        """Update the status line if the backup runs in the foreground of a terminal.
 
         Otherwise, log the status periodically and whenever the backup enters a new phase.
         """
         phase = self.recorder.session.base is not None, bool(self.safe_until)
-        if sys.stderr.isatty():
+        if can_redraw(sys.stderr):
             line = self._line()[: shutil.get_terminal_size().columns - 1]
             print(f"\r\033[K{line}", end="", file=sys.stderr, flush=True)
         elif time.monotonic() >= self._due or phase != self._phase:

@@ -14,6 +14,7 @@ from typing import Any
 
 from pyetcd.cli.migrate.find_migration import command_for
 from pyetcd.command_line.redact_args import without_secrets
+from pyetcd.command_line.terminal import can_redraw
 from pyetcd.migrate.states import State
 from pyetcd.migrate.ui.reports import format_summary, paragraphs, table
 
@@ -99,7 +100,7 @@ def exit_on_interrupt(message: str) -> Iterator[None]:
 
     def leave(*_: object) -> None:
         with suppress(OSError):
-            os.write(2, (SHOW_CURSOR * os.isatty(2) + (message and f"{message}\n")).encode())
+            os.write(2, (SHOW_CURSOR * can_redraw(sys.stderr) + (message and f"{message}\n")).encode())
         # With KeyboardInterrupt, the process would wait for requests in other threads, and some libraries would print a
         # traceback. An immediate exit is safe, because the files on disk are always consistent.
         os._exit(INTERRUPTED)
@@ -150,6 +151,7 @@ def describe_copy(summary: dict[str, Any], start_command: str) -> str:
         if summary["has_quorum"]
         else "Warning: the source has no quorum. The data was copied from a surviving member and may lack the latest "
         "writes.",
-        "For high availability, follow docs/guides/migration/one-time-copy.md#grow-the-copy-to-three-members.",
+        "For high availability, add members to the running copy one at a time with 'etcdctl member add'. Do not "
+        "start the copy and empty members together as a new cluster.",
         f"Next, start a server on the copy:\n{indented(start_command)}",
     )
