@@ -23,7 +23,10 @@ plugins:
             inherited_members: true
             merge_init_into_class: true
             members_order: source
+            separate_signature: true
             show_if_no_docstring: true
+            show_root_full_path: false
+            show_root_heading: true
             show_root_toc_entry: false
             show_signature_annotations: true
             show_source: false
@@ -88,7 +91,12 @@ nav:
       - Test a server:
           - guides/conformance/conformance-testing.md
           - guides/conformance/fault-injection.md
-      - guides/python-client.md
+      - Python client:
+          - guides/python-client.md
+          - guides/client/watches.md
+          - guides/client/locks.md
+          - guides/client/errors.md
+          - guides/client/python-etcd3.md
       - guides/twisted.md
       - guides/troubleshooting.md
   - Reference:
@@ -100,6 +108,11 @@ nav:
       - reference/metrics.md
       - Python API:
           - reference/api/client.md
+          - reference/api/client-asyncio.md
+          - reference/api/client-transactions.md
+          - reference/api/client-watches.md
+          - reference/api/client-locks.md
+          - reference/api/client-leases.md
           - reference/api/testing.md
           - reference/api/errors.md
           - reference/api/service.md

@@ -1,4 +1,4 @@
-"""Every example in docs/guides/python-client.md runs and prints what its comments say."""
+"""Every example in the client guides runs and prints what its comments say."""
 
 from __future__ import annotations
 
@@ -15,11 +15,12 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from tests.client.conftest import KINDS, command_of
 from tests.doc_pages import DOCS, blocks
 
+PAGES = ("python-client", "client/watches", "client/locks", "client/errors")
 EXPECTED = re.compile(r"(?:print\(.*\)|if change\.deleted:)  # (.*)$", re.M)
 
 
 def test_guide_lists_every_server_error_class() -> None:
-    listed = (DOCS / "guides/python-client.md").read_text().split("- Rejected requests: ")[1].split("\n## ")[0]
+    listed = (DOCS / "guides/client/errors.md").read_text().split("- Rejected requests: ")[1].split("\n## ")[0]
     refusals, _, unavailable = listed.partition("- Subclasses of `Unavailable`: ")
     kinds = {kind.__name__: issubclass(kind, client.Unavailable) for kind in KNOWN.values()}
     assert set(re.findall(r"`(\w+)`", refusals)) == {name for name, is_away in kinds.items() if not is_away}
@@ -31,7 +32,7 @@ def test_guide_lists_every_server_error_class() -> None:
 def test_guide_names_every_exported_error() -> None:
     kinds = {name: getattr(client, name) for name in client.__all__}
     errors = {name for name, kind in kinds.items() if isinstance(kind, type) and issubclass(kind, client.EtcdError)}
-    section = (DOCS / "guides/python-client.md").read_text().split("\n## Errors\n")[1].split("\n## ")[0]
+    section = (DOCS / "guides/client/errors.md").read_text()
     assert errors <= set(re.findall(r"`(\w+)`", section))
 
 
@@ -39,7 +40,7 @@ def test_guide_names_every_exported_error() -> None:
 def test_guide_examples_print_their_documented_output(kind: str, tmp_path: Path) -> None:
     names: dict[str, object] = {}
     with EtcdProcess(command_of(kind), tmp_path) as server:
-        for block in blocks("guides/python-client.md", "python"):
+        for block in (block for page in PAGES for block in blocks(f"guides/{page}.md", "python")):
             printed = StringIO()
             with redirect_stdout(printed):
                 exec(block.replace("127.0.0.1:2379", server.endpoint), names)

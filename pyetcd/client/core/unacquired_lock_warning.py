@@ -19,7 +19,15 @@ GRACE_SECONDS = 1.0
 class LockNotAcquiredWarning(RuntimeWarning):
     """A lock or campaign was created, but the program never tried to acquire it.
 
-    Each lock object warns at most once. The warning points to the line that created the object.
+    Each lock object warns at most once. The warning points to the line that created the object. The first of
+    these events causes the warning:
+
+    - The thread or task that created the object writes a key through the same client.
+    - Another thread or task does so, and the object is at least one second old.
+    - The program reads ``lost`` or calls ``close``.
+    - The object is garbage-collected, or the program exits.
+
+    Ignore the warning if you acquire the lock later. If a filter turns it into an error, the write is not sent.
     """
 
 

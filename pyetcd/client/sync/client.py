@@ -67,10 +67,11 @@ class Client:
 
     Args:
         endpoints: ``host:port`` addresses or URLs, as a list or a comma-separated string. If an endpoint fails, the
-            client fails over to the next endpoint.
+            client fails over to the next endpoint. A URL has the scheme ``http``, ``https`` or ``unix``.
         user: User name, if authentication is enabled. The client renews expired auth tokens automatically.
         password: Password of ``user``.
-        tls: TLS settings. If set, all endpoints use TLS, including ``http://`` URLs.
+        tls: TLS settings. If set, all endpoints use TLS, including ``http://`` URLs. Otherwise, the default trusted
+            CAs verify ``https`` endpoints.
         prefix: Namespace that is prepended to every key. The client cannot read or modify keys outside it.
         timeout: Maximum number of seconds for each request, including retries, or None for no limit.
 
@@ -189,7 +190,8 @@ class Client:
             key: Key to write.
             value: Value to store.
             lease: Lease or lease ID to attach. The key is deleted when the lease expires or is revoked.
-            ttl: Seconds after which the key expires. The client grants a separate lease for the key.
+            ttl: Seconds after which the key expires. The client grants a separate lease for the key. The server
+                enforces a minimum TTL, which depends on its election timeout.
 
         Returns:
             The revision of the write.
@@ -418,7 +420,8 @@ class Client:
             service: Name of the service.
 
         Returns:
-            A mapping from address to ``Instance`` that a background thread keeps up to date.
+            A mapping from address to ``Instance`` that a background thread keeps up to date. Keys that are not
+                registrations are ignored.
         """
         return LiveMapping(self._space, to_bytes(service) + b"/", parse_instance, ignore)
 

@@ -110,7 +110,8 @@ class Watch(Resource):
     """An iterator over the changes of watched keys, returned by ``Client.watch``.
 
     Calling ``close`` from any thread ends the iteration. A closed watch cannot be reopened, not even by another
-    ``with`` statement.
+    ``with`` statement. A watch also closes when it is garbage-collected. If its member stops responding, the watch
+    fails over after about 15 seconds.
     """
 
     def __init__(self, watching: ResumingWatch) -> None:
@@ -271,7 +272,7 @@ class Lock(Resource, TracksCallers):
 
         The lock is lost if the client cannot reach any server before the lock's lease expires, if the lock's key is
         deleted, or if the client is closed. Reading this property before any attempt to acquire the lock issues
-        ``LockNotAcquiredWarning``.
+        ``LockNotAcquiredWarning``. The client notices a deleted key within about a third of the TTL.
         """
         return self._locking.lost
 
@@ -392,7 +393,11 @@ class Observation(Resource):
 
 
 class Registration(Reusable):
-    """A registered service instance, returned by ``Client.register``."""
+    """A registered service instance, returned by ``Client.register``.
+
+    The instance stays registered until its last ``with`` block exits. If its key is deleted, the client restores the
+    key at the next lease renewal, which requires permission to read the key.
+    """
 
     def __init__(self, space: Namespace, service: Text, instance: Instance, ttl: int) -> None:
         super().__init__(space)
@@ -417,6 +422,14 @@ class LiveMapping(Readable[V], Reusable):
 
     A background thread keeps the mapping up to date. A single read, such as ``items()``, sees either all changes of a
     revision or none of them.
+
+    The mapping stays open until its last ``with`` block exits. Without a ``load`` or ``on_change`` function, it also
+    closes when it is garbage-collected. ``on_change`` can close the mapping or the client.
+
+    After a reconnection, the mapping compares its number of keys and its newest write with the server's history. If
+    they differ because the cluster was restored, it reloads and calls ``on_change`` for each difference. ``observe``
+    also reloads. Above 32 KiB of data, the check reads only the mapping's newest key. To be sure of a reload, restore
+    with ``--bump-revision`` and ``--mark-compacted``.
     """
 
     def __init__(self, space: Namespace, prefix: Text, load: Callable[[bytes], V], on_change: OnChange[V]) -> None:
