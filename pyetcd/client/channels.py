@@ -16,7 +16,7 @@ from pyetcd.grpc_client.channel import KEEPALIVE, open_channel
 from pyetcd.grpc_client.credentials import channel_credentials
 from pyetcd.grpc_client.endpoints import parse_endpoints
 
-from .core.transport import DEADLINE_EXCEEDED, CallFailed, NotSent, Target
+from .core.transport import DEADLINE_EXCEEDED, UNAVAILABLE, UNKNOWN, CallFailed, NotSent, Target
 
 OPTIONS: list[tuple[str, int | str]] = [
     *KEEPALIVE.items(),
@@ -24,6 +24,7 @@ OPTIONS: list[tuple[str, int | str]] = [
 ]
 CONNECT_FAILURES = ("failed to connect to all addresses", "errors resolving ", "DNS resolution failed")
 LOST = ("Stream removed", "Socket closed", "Connection reset", "Broken pipe", "GOAWAY", "ping timeout", "keepalive")
+UNANSWERED = ("etcdserver: request timed out", "etcdserver: server stopped")
 REASON_PREFIX = re.compile(r"^.*(?:Failed to connect to remote host: |last error: \w+: \S+: )")
 
 
@@ -116,6 +117,8 @@ def to_call_failed(status: Status, target: Target) -> CallFailed:
     Otherwise, the exception carries the server's message.
     """
     code, text = status.code().value[0], status.details() or ""
+    if code == UNKNOWN and text.startswith(UNANSWERED):  # ``etcd grpc-proxy`` keeps the message, but not the code
+        code = UNAVAILABLE
     if text.startswith(CONNECT_FAILURES):
         return NotSent(code, f"{target.endpoint} cannot be reached: {REASON_PREFIX.sub('', text)}")
     if code == DEADLINE_EXCEEDED and "context" not in text:

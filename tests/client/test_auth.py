@@ -34,7 +34,7 @@ class Member(grpc.GenericRpcHandler):
         if name == "Authenticate":
             return grpc.unary_unary_rpc_method_handler(self.log_in)
         if name == "Watch":
-            return grpc.unary_stream_rpc_method_handler(watch if is_known else refuse_watch)
+            return grpc.stream_stream_rpc_method_handler(watch if is_known else refuse_watch)
         return grpc.unary_unary_rpc_method_handler(answer if is_known else refuse)
 
     def log_in(self, request: bytes, context: grpc.ServicerContext) -> bytes:
@@ -58,12 +58,14 @@ def refuse(request: bytes, context: grpc.ServicerContext) -> bytes:
     context.abort(grpc.StatusCode.UNAUTHENTICATED, "etcdserver: invalid auth token")
 
 
-def watch(request: bytes, context: grpc.ServicerContext) -> Iterator[bytes]:
-    yield rpc.WatchResponse(created=True).SerializeToString()
+def watch(requests: Iterator[bytes], context: grpc.ServicerContext) -> Iterator[bytes]:
+    for number, _ in enumerate(requests):
+        yield rpc.WatchResponse(created=True, watch_id=number).SerializeToString()
 
 
-def refuse_watch(request: bytes, context: grpc.ServicerContext) -> Iterator[bytes]:
-    yield rpc.WatchResponse(created=True, canceled=True, cancel_reason=DENIED).SerializeToString()
+def refuse_watch(requests: Iterator[bytes], context: grpc.ServicerContext) -> Iterator[bytes]:
+    for _ in requests:
+        yield rpc.WatchResponse(created=True, canceled=True, cancel_reason=DENIED).SerializeToString()
 
 
 @pytest.fixture
@@ -113,7 +115,7 @@ def test_client_logs_in_only_once_when_many_watches_start_with_an_expired_token(
         async with AsyncClient(**options(member)) as client:  # type: ignore[arg-type]
             await client.get("a")
             member.token = "another one"
-            watches = [client.watch("a") for _ in range(MANY // 2)]  # each watch uses a server thread
+            watches = [client.watch("a") for _ in range(MANY // 2)]
             await asyncio.gather(*(each._begin() for each in watches))
             assert member.logins == 2
 

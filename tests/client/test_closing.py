@@ -94,7 +94,7 @@ def test_watch_opened_during_close_raises_client_closed() -> None:
 
 
 def test_close_waits_for_a_thread_that_a_background_task_starts_during_close(monkeypatch) -> None:
-    """A mapping's task starts a timer task when it opens its watch, which can happen while the client closes."""
+    """A mapping's task starts the stream's reader when it opens its watch, which can happen while the client closes."""
     transport = SyncTransport(Places("127.0.0.1:1"))
     late, is_awaited = [], Event()
     join = SyncTask.join

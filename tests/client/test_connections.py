@@ -47,7 +47,7 @@ def test_client_connects_through_a_unix_socket(etcd: EtcdProcess, tmp_path: Path
         async with AsyncClient(url) as client:
             assert (await client.get("a")).text == "1"  # type: ignore[union-attr]
 
-    with relay(tmp_path / "etcd.sock", etcd.client_port) as url:
+    with relay(tmp_path / "etcd.sock", int(etcd.endpoint.rpartition(":")[2])) as url:
         with Client(url) as client:
             client.put("a", "1")
         asyncio.run(story(url))

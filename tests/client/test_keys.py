@@ -190,9 +190,10 @@ def test_server_errors_have_specific_class_and_original_message(client: Client, 
         client.put("a", "1", ttl=10**10)
     with pytest.raises(LeaseNotFound, match=r"^etcdserver: requested lease not found$"):
         client.put("a", "1", lease=7)
-    with pytest.raises(RequestTooLarge, match=r"^etcdserver: request is too large$"):
+    from_proxy = "|^trying to send message larger than max"
+    with pytest.raises(RequestTooLarge, match=r"^etcdserver: request is too large$" + from_proxy):
         client.put("a", bytes(1_600_000))
-    with pytest.raises(RequestTooLarge, match=r"^grpc: received message larger than max"):
+    with pytest.raises(RequestTooLarge, match=r"^grpc: received message larger than max" + from_proxy):
         client.put("a", bytes(3_000_000))
     assert issubclass(Compacted, EtcdError)
 

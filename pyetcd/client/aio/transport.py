@@ -14,7 +14,7 @@ from typing import Any, Protocol, TypeVar
 import grpc
 import grpc.aio
 
-from pyetcd.client.channels import Places, Status, client_closed_error, metadata, to_call_failed
+from pyetcd.client.channels import Places, client_closed_error, metadata, to_call_failed
 from pyetcd.client.core.failures import ClientClosed
 from pyetcd.client.core.transport import CANCELLED, UNAVAILABLE, CallFailed, Target, timeout_or_none
 from pyetcd.client.core.watch_multiplexer import Subscription, WatchMultiplexer
@@ -78,23 +78,13 @@ class AsyncStream:
                 raise
             raise CallFailed(CANCELLED, "the stream was canceled") from None
         except grpc.RpcError as error:
-            raise await self._failure(error) from None
+            # If a write meets the end of the stream, grpcio replaces the server's status with INTERNAL.
+            if error.code() is grpc.StatusCode.INTERNAL:
+                raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream: {error.details()}") from None
+            raise to_call_failed(error, self._target) from None
         if not isinstance(response, bytes):
             raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream")
         return response
-
-    async def _failure(self, error: Status) -> CallFailed:
-        # If a write meets the end of the stream, grpcio reports INTERNAL until it has processed the server's status.
-        for seconds in (0.001, 0.01, 0.1, 1.0):
-            if error.code() is not grpc.StatusCode.INTERNAL:
-                break
-            await asyncio.sleep(seconds)
-            try:
-                await self._responses.read()
-            except grpc.RpcError as later:
-                error = later
-        failure = to_call_failed(error, self._target)
-        return CallFailed(UNAVAILABLE, failure.text) if error.code() is grpc.StatusCode.INTERNAL else failure
 
     def cancel(self) -> None:
         self._responses.cancel()

@@ -79,6 +79,7 @@ KNOWN: dict[str, type[errors.EtcdError]] = {
 """Exception classes by server message. Any other message becomes a plain EtcdError."""
 ERRORS_BY_PREFIX: dict[str, type[errors.EtcdError]] = {
     "grpc: received message larger than max": errors.RequestTooLarge,  # gRPC rejects the request before etcd sees it
+    "trying to send message larger than max": errors.RequestTooLarge,  # from ``etcd grpc-proxy``
     "auth: authentication failed, password was given for no password user": errors.AuthFailed,
 }
 """Prefixes of messages from other components that mean the same to the user as a message in KNOWN."""

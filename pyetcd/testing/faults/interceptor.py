@@ -50,8 +50,10 @@ class FaultInterceptor:
         act = self._next_for(name, call) if self.scheduled or self.random_fault else None
         if act is None and name == "Txn":
             act = self.on_txn
-        started = start(call, *message) if act is None else act(start, call, message)
-        return _WatchStream(self, call, started) if name == "Watch" and started is not None else started
+        if name == "Watch":
+            session = start(call)
+            return session and _WatchStream(self, call, session, act)
+        return start(call, *message) if act is None else act(start, call, message)
 
     def _next_for(self, name: str, call: Call) -> RequestFault | None:
         if call.metadata.get(b"pyetcd-background") is None:
@@ -69,16 +71,22 @@ class FaultInterceptor:
 
 
 class _WatchStream:
-    """Applies a "Watch" fault to a watch that a client adds to an open stream."""
+    """Applies ``first_fault`` to a stream's first request, and "Watch" faults to the watches that are added later.
 
-    def __init__(self, interceptor: FaultInterceptor, call: Call, session: Inbound) -> None:
+    If the stream failed before its first request, grpcio's asyncio client could lose the error.
+    """
+
+    def __init__(
+        self, interceptor: FaultInterceptor, call: Call, session: Inbound, first_fault: RequestFault | None
+    ) -> None:
         self._interceptor, self._call, self._session = interceptor, call, session
+        self._first_fault = first_fault
         self.half_close = session.half_close
 
     def message(self, body: bytes) -> None:
-        act = None
+        act, self._first_fault = self._first_fault, None
         with suppress(DecodeError):  # the session reports the malformed message
-            if self._interceptor.scheduled and rpc.WatchRequest.FromString(body).HasField("create_request"):
+            if not act and self._interceptor.scheduled and rpc.WatchRequest.FromString(body).HasField("create_request"):
                 act = self._interceptor.take("Watch")
         if act is None:
             self._session.message(body)
