@@ -155,7 +155,8 @@ _group(
         UINT,
         10_000,
         S,
-        "Number of applied Raft entries between snapshots. If this flag is not set or is 0, pyetcd uses 50000.",
+        "Number of applied Raft entries between snapshots. 0 selects the default.",
+        "50000",
     ),
     (
         "snapshot-catchup-entries",
