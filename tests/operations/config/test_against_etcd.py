@@ -85,6 +85,7 @@ SHOWN_OTHERWISE = {
     "compaction-batch-limit",
     "grpc-keepalive-interval",  # 2h in etcd, 2h0m0s in pyetcd
     "max-concurrent-streams",  # math.MaxUint32
+    "snapshot-count",  # 10000 in etcd, but pyetcd uses 50000 unless the flag is set
     "watch-progress-notify-interval",  # 10m, which is what 0 means
 }
 
