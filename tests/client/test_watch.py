@@ -166,7 +166,7 @@ def test_async_watch_keeps_delivering_events_after_a_wait_times_out(etcd: EtcdPr
 
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="watched/") as client, client.watch("") as changes:
-            with pytest.raises(TimeoutError):  # the timeout cancels grpcio's stream, but the watch resumes
+            with pytest.raises(TimeoutError):
                 await asyncio.wait_for(anext(changes), 0.05)
             await client.txn().then(put("a", "1"), put("b", "2")).commit()
             assert [(await anext(changes)).key, (await anext(changes)).key] == ["a", "b"]

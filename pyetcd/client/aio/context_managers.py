@@ -156,7 +156,8 @@ class AsyncWatch(AsyncResource):
         """Wait for the next change.
 
         Args:
-            timeout: Maximum number of seconds to wait, or None to wait indefinitely.
+            timeout: Maximum number of seconds to wait, or None to wait indefinitely. A watch that has not started yet
+                gets at least 2 seconds to start.
 
         Returns:
             The next change.
@@ -348,7 +349,7 @@ class AsyncLock(TracksCallers):
 
         Raises:
             ValueError: If ``timeout`` is set although ``blocking`` is false, or if ``timeout`` is negative and not -1.
-            Unavailable: If a request is still unanswered one second after the timeout, or after five seconds for a call
+            Unavailable: If a request is still unanswered 2 seconds after the timeout, or after 5 seconds for a call
                 that does not wait. The client's own timeout also applies to each request.
         """
         try:

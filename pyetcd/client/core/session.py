@@ -18,7 +18,7 @@ from .unacquired_lock_warning import UnusedLocks
 
 A = TypeVar("A")
 PAUSE = 0.1  # minimum time for one attempt, in seconds
-GRACE_SECONDS = 1.0  # time for the requests of a call whose timeout is too short for a round trip
+GRACE_SECONDS = 2.0  # time for the requests of a call whose timeout is too short for a round trip
 PROBE_TIMEOUT = 5.0  # timeout in seconds for probing a member
 ANY_KEY = rpc.RangeRequest(key=b"\0", limit=1, keys_only=True).SerializeToString()
 

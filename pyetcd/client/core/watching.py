@@ -53,6 +53,7 @@ class ResumingWatch:
         self._closed = False
         self._detect_restore, self._known = detect_restore, known
         self._connections = 0
+        self._connected_at = 0.0
         self._server_is_behind = self._needs_restore_check = False
         self._token_may_be_expired = False  # before 3.5.5, etcd reports an expired token as "permission denied"
         self._in_background = False  # whether a background task reads, because a caller has set a timeout
@@ -139,7 +140,7 @@ class ResumingWatch:
             return self._changes(WATCH.parse(await self._stream.read()))
         except CallFailed:
             self._stream = None
-            if not self._closed:
+            if not self._closed and self.transport.now() < self._connected_at + PAUSE:  # avoids a busy loop
                 await self.transport.pause(PAUSE)
             return []
 
@@ -170,6 +171,7 @@ class ResumingWatch:
                 else self._rejection_error(response.cancel_reason)
             )
         self._connections += 1
+        self._connected_at = self.transport.now()
         self._server_is_behind = response.header.revision + 1 < self._next
         self._needs_restore_check = self._detect_restore and (self._server_is_behind or self._connections > 1)
         self._next = self._next or response.header.revision + 1

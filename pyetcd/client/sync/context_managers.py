@@ -289,7 +289,7 @@ class Lock(Resource, TracksCallers):
 
         Raises:
             ValueError: If ``timeout`` is set although ``blocking`` is false, or if ``timeout`` is negative and not -1.
-            Unavailable: If a request is still unanswered one second after the timeout, or after five seconds for a call
+            Unavailable: If a request is still unanswered 2 seconds after the timeout, or after 5 seconds for a call
                 that does not wait. The client's own timeout also applies to each request.
         """
         try:
