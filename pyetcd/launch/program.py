@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import shlex
+import signal
 import subprocess
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
+from pyetcd.launch import watchdog
 from pyetcd.launch.split_command_line import split_command
 from pyetcd.launch.temp_directory import TemporaryFolder
-from pyetcd.launch.temporary_process import inherited_environment, start_process
+from pyetcd.launch.temporary_process import WATCHDOG, inherited_environment, start_process
 from pyetcd.launch.tools import install_advice
 
 READY_SECONDS = 30.0
 STOP_SECONDS = 60.0
+FORWARD_SECONDS = 5.0  # how long a process may take to stop its descendants itself
 SHOWN_BYTES, SHOWN_LINES = 2000, 3  # how much of the log NotReady includes
 
 
@@ -68,6 +72,7 @@ class Program:
         self.log = self.folder / "log"
         self.log_start = 0  # the log offset at which the current process started writing
         self.process: subprocess.Popen[bytes] | None = None
+        self._descendants: set[watchdog.Process] = set()  # such as the server behind a wrapper script
 
     def arguments(self) -> list[str]:
         """Return the complete command line."""
@@ -118,7 +123,21 @@ class Program:
                 problem = f"was not ready within {timeout:g} s" if status is None else f"exited with {status}"
                 raise NotReady(f"{shlex.join(self.command)} {problem}", self.log_text(self.log_start))
             time.sleep(self.pause)
-        return time.perf_counter() - started
+        seconds = time.perf_counter() - started
+        self._find_descendants()
+        return seconds
+
+    def _find_descendants(self) -> None:
+        """Remember the descendants, which cannot be found once their parent has exited."""
+        if self.process is not None and self.process.poll() is None:
+            own = set(watchdog.running(self.pid))
+            for process in set(watchdog.with_descendants(own)) - own - self._descendants:
+                self._descendants.add(process)
+                WATCHDOG.watch(process[0], None)
+
+    def _signal_descendants(self, number: int) -> None:
+        if self._descendants:
+            self._descendants = watchdog.send(self._descendants, number)
 
     def launch(self) -> int:
         """Start the process without waiting for it.
@@ -163,7 +182,7 @@ class Program:
             return log.read().decode("utf-8", "replace")
 
     def stop(self, timeout: float = STOP_SECONDS) -> int:
-        """Send SIGTERM, and wait for the process to exit.
+        """Send SIGTERM to the process and then to its descendants, and wait for all of them to exit.
 
         Args:
             timeout: Seconds after which the process is killed.
@@ -174,26 +193,35 @@ class Program:
         """
         if self.process is None:
             return 0
+        deadline = time.monotonic() + timeout
+        self._find_descendants()
         self._terminate()
+        with suppress(subprocess.TimeoutExpired):  # A second SIGTERM would cut some servers' shutdown short.
+            self.process.wait(min(timeout / 2, FORWARD_SECONDS))
+        self._signal_descendants(signal.SIGTERM)
         try:
-            self.process.wait(timeout)
+            self.process.wait(deadline - time.monotonic())
         except subprocess.TimeoutExpired:
             return self.kill()
-        return self._ended()
+        self._descendants = watchdog.wait(self._descendants, deadline - time.monotonic())
+        return self.kill() if self._descendants else self._ended()
 
     def _terminate(self) -> None:
         assert self.process is not None
         self.process.terminate()
 
     def kill(self) -> int:
-        """Send SIGKILL to simulate a crash.
+        """Send SIGKILL to the process and its descendants, to simulate a crash.
 
         Returns:
             The exit status, or 0 if the server was not running.
         """
         if self.process is None:
             return 0
+        self._find_descendants()
         self.process.kill()
+        self._signal_descendants(signal.SIGKILL)
+        self._descendants = watchdog.wait(self._descendants, STOP_SECONDS)
         return self._ended()
 
     def _ended(self) -> int:

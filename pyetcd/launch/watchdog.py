@@ -36,7 +36,7 @@ def running(pid: int = 0) -> dict[Process, int]:
     for name in [str(pid)] if pid else [name for name in os.listdir("/proc") if name.isdecimal()]:
         with suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
             fields = file.read().rpartition(b")")[2].decode().split()
-            if fields[0] != "Z":
+            if fields[0] != "Z" or fields[17] != "1":  # Other threads keep the files of a zombie open.
                 found[int(name), fields[19]] = int(fields[1])
     return found
 
@@ -48,28 +48,46 @@ def running_according_to_ps(pid: int) -> dict[Process, int]:
     return {(int(own), started): int(parent) for own, parent, state, started in rows if not state.startswith("Z")}
 
 
-def with_descendants(processes: set[Process]) -> set[Process]:
-    """Return those of ``processes`` that are still running, and all of their descendants."""
+def with_descendants(processes: set[Process]) -> list[Process]:
+    """Return those of ``processes`` that are still running, and all of their descendants, with parents first."""
     parents = running()
-    found = added = processes & parents.keys()
-    while added:
+    found: dict[Process, None] = {}
+    added = processes & parents.keys()
+    for _ in parents:  # The list of processes is not an atomic snapshot, so it could contain a cycle.
+        if not added:
+            break
+        found = dict.fromkeys([*(each for each in found if each not in added), *added])
         ids = {pid for pid, _ in added}
-        added = {process for process, parent in parents.items() if parent in ids} - found
-        found = found | added
-    return found
+        added = {process for process, parent in parents.items() if parent in ids}
+    return list(found)
 
 
 def end(processes: set[Process]) -> None:
     """End the processes and their descendants. SIGTERM comes first, so that a wrapper can stop its container."""
     for number in (signal.SIGTERM, signal.SIGKILL):
-        processes = with_descendants(processes)
-        for pid, _ in processes:
-            with suppress(OSError):
-                os.kill(pid, number)
-        deadline = time.monotonic() + GRACE_SECONDS
-        while processes and time.monotonic() < deadline:
-            time.sleep(0.05)
-            processes = with_descendants(processes)
+        processes = wait(send(processes, number), GRACE_SECONDS)
+
+
+def send(processes: set[Process], number: int) -> set[Process]:
+    """Send a signal to the processes and their descendants, and return the processes that received the signal."""
+    received = set()
+    # A parent comes first, so that a wrapper cannot restart its server.
+    for process in with_descendants(processes):
+        with suppress(OSError):
+            os.kill(process[0], number)
+            received.add(process)
+    return received
+
+
+def wait(processes: set[Process], seconds: float) -> set[Process]:
+    """Wait for the processes to exit, and return those that are still running after ``seconds``."""
+    deadline = time.monotonic() + seconds
+    while any(each in running(each[0]) for each in processes):
+        if time.monotonic() >= deadline:
+            return processes
+        time.sleep(0.02)
+        processes = set(with_descendants(processes))
+    return set()
 
 
 def main() -> None:

@@ -183,7 +183,7 @@ def test_killing_the_proxy_ends_its_decoder_process_and_leaves_a_readable_record
         decoder = proxy.decoder
         Client(proxy.endpoint).put(b"k", b"v")
         assert until(lambda: proxy.calls("/Put"))
-        proxy.kill()
+        proxy.process.kill()
         with suppress(psutil.NoSuchProcess):
             assert until(lambda: decoder.status() == psutil.STATUS_ZOMBIE)
     assert list(Recording(proxy.directory).calls())[-1][1:] == (False, "the proxy was killed")
