@@ -303,3 +303,10 @@ def test_missing_wal_entries_are_not_an_error_if_a_snapshot_covers_them(tmp_path
     ]
     behind = Part("log")
     assert check_wal(wal, behind) is None and not behind.passed
+
+
+def test_unusable_temporary_directory_gives_no_verdict(data_dir, capsys, monkeypatch):
+    monkeypatch.setattr("tempfile.tempdir", str(data_dir / "missing"))
+    assert main([str(data_dir)]) == NOT_CHECKED
+    output = capsys.readouterr()
+    assert "could not check" in output.err and not output.out

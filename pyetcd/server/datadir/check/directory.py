@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import tempfile
@@ -30,9 +31,20 @@ from pyetcd.storage.replace_database import current_database
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents
 
+_ENVIRONMENT_ERRORS = (
+    errno.EACCES,
+    errno.EPERM,
+    errno.EMFILE,
+    errno.ENFILE,
+    errno.ENOMEM,
+    errno.ENOSPC,
+    errno.EDQUOT,
+    errno.EROFS,
+)
+
 
 class CannotCheck(Exception):
-    """The directory contains nothing to check, or is in use. The message gives the reason."""
+    """The directory contains nothing to check, is in use, or cannot be checked in this environment."""
 
 
 def check_directory(path: str, wal_dir: str = "", *, original: bool = False, progress: Progress) -> Report:
@@ -54,8 +66,21 @@ def check_directory(path: str, wal_dir: str = "", *, original: bool = False, pro
         return _check(path, wal_dir, original, progress)
     except (InUse, DirectoryInUse) as error:
         raise CannotCheck(str(error)) from None
+    except (DiskFailure, MemoryError) as error:  # Corruption is in the report instead.
+        raise CannotCheck(
+            f"could not check {path}: {str(error) or 'out of memory'}. Check the file permissions and resource limits, "
+            "and set TMPDIR to a writable directory with free space"
+        ) from None
     finally:
         os.close(lock)
+
+
+def _add_corruption(part: Part, error: DiskFailure) -> None:
+    """Add ``error`` to the report, or raise it if its cause is the environment instead of the data."""
+    # RocksDB reports the errors of system calls only as text.
+    if isinstance(error.__cause__, OSError) or any(os.strerror(each) in str(error) for each in _ENVIRONMENT_ERRORS):
+        raise error
+    part.add_problem(str(error))
 
 
 def _check(path: str, wal_dir: str, original: bool, progress: Progress) -> Report:
@@ -83,7 +108,7 @@ def _check_pyetcd(path: str, member: str, wal: str, progress: Progress) -> Repor
         try:
             backend = RocksBackend(state, read_only=True)
         except DiskFailure as error:
-            part.add_problem(str(error))
+            _add_corruption(part, error)
             check_wal(wal, wal_part, is_pyetcd=True)
             return report
         try:
@@ -179,7 +204,7 @@ def _check_state(
             applied, term = (_number(backend, name) for name in (CONSISTENT_INDEX, TERM))
             check_position(contents, applied, term, report.add_part("position"))
     except DiskFailure as error:
-        state.add_problem(str(error))
+        _add_corruption(state, error)
 
 
 def _check_store(backend: RocksBackend, part: Part) -> None:
