@@ -46,7 +46,7 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
             parts.status,
             version=config.release.version,
             interpreter=runtime_label(),
-            quota_bytes=config.quota_bytes,
+            quota_bytes=config.quota_backend_bytes or config.quota_bytes,  # negative if the quota is disabled
             gates=feature_gates.stages(dict(config.feature_gates)),
         ),
         server_collectors.RareEventCollector(parts.status),
