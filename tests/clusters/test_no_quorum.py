@@ -82,6 +82,7 @@ def test_member_without_quorum_fails_requests_with_etcd_errors(kinds: str, tmp_p
             **{method: expected for method, (_, expected) in ANSWERS.items()},
             "Lease/LeaseKeepAlive": NO_LEADER,
         }
+        eventually(lambda: "timed out waiting for read index" in cluster.members[last].log_text())
         seen = cluster.members[last].log.read_text()
         assert "waiting for ReadIndex response took too long, retrying" in seen
         assert "timed out waiting for read index response (local node might have slow network)" in seen

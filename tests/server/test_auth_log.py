@@ -41,7 +41,7 @@ def logged_events(server):
             headers = {} if path == "authenticate" else {"Authorization": token}
             connection.request("POST", f"/v3/auth/{path}", json.dumps(body), headers)
             token = json.load(connection.getresponse()).get("token", token)
-    server.kill()
+    server.stop()
     text = server.log_text(0)
     assert not [secret for secret in (PASSWORD, BAD_TOKEN, token) if secret in text]
     lines = [json.loads(line) for line in text.splitlines()]

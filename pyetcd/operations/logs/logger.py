@@ -13,15 +13,20 @@ from __future__ import annotations
 
 import json
 import os
+import select
 import sys
 import time
 import traceback
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from enum import IntEnum
+from functools import partial
+from itertools import islice
 from types import CodeType
 from typing import Any, Protocol
 
 from pyetcd.go_compat.flag_values import format_duration
+from pyetcd.operations.logs.queued_writer import QueuedWriter
 
 Fields = Mapping[str, Any]
 
@@ -38,6 +43,8 @@ class Level(IntEnum):
 
 _SAMPLED_FIRST = 100
 _SAMPLED_THEREAFTER = 100
+MAX_VALUE_LENGTH = 16 << 10
+_MAX_ITEMS = 256
 
 
 def parse_level(text: str) -> Level | None:
@@ -66,18 +73,24 @@ def timestamp(now: float) -> str:
     return f"{time.strftime('%Y-%m-%dT%H:%M:%S', local)}.{micros % 1_000_000:06d}{zone}"
 
 
+def _shortened(text: str) -> str:
+    """Cut the middle out of a long text. The end of an error message or a traceback matters as much as its start."""
+    excess, half = len(text) - MAX_VALUE_LENGTH, MAX_VALUE_LENGTH // 2
+    return text if excess <= 0 else f"{text[:half]}...({excess} characters omitted)...{text[-half:]}"
+
+
 def _to_json_value(value: Any) -> Any:
     if isinstance(value, Seconds):
         return format_duration(value)
-    if isinstance(value, (str, int, float)) or value is None:
+    if isinstance(value, (int, float)) or value is None:
         return value
-    if isinstance(value, bytes):
-        return value.decode("utf-8", "replace")
+    if isinstance(value, (str, bytes)):
+        return _shortened(value if isinstance(value, str) else value.decode("utf-8", "replace"))
     if isinstance(value, Mapping):
-        return {str(key): _to_json_value(item) for key, item in value.items()}
+        return {str(key): _to_json_value(item) for key, item in islice(value.items(), _MAX_ITEMS)}
     if isinstance(value, (Sequence, set, frozenset)):
-        return [_to_json_value(item) for item in value]
-    return str(value)
+        return [_to_json_value(item) for item in islice(value, _MAX_ITEMS)] + ["..."] * (len(value) > _MAX_ITEMS)
+    return _shortened(str(value))
 
 
 _compact = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
@@ -114,9 +127,33 @@ class LogOutput:
         self.descriptors = tuple(descriptors)
         self.sinks = tuple(sinks)
         self.format_line = console_line if console else json_line
+        self.queues: list[QueuedWriter] = []
+
+    def start_threads(self) -> None:
+        """Give each destination its own queue and thread, so that a blocked destination does not affect another."""
+        self.queues = [
+            *(QueuedWriter(partial(_write_all, each), self._notice, joins_lines=True) for each in self.descriptors),
+            *(QueuedWriter(sink.write, self._notice, joins_lines=False) for sink in self.sinks),
+        ]
+
+    def stop_threads(self) -> None:
+        """Write the queued lines, and return to direct writes unless a destination is blocked."""
+        closed = [queue.close() for queue in self.queues]
+        if all(closed):
+            self.queues = []
+
+    def _notice(self, count: int) -> bytes:
+        text = "dropped log lines, because the log's reader or disk is too slow"
+        return (
+            f"{self.format_line(Level.WARN, timestamp(time.time()), '', _caller(1), text, {'lines': count})}\n".encode()
+        )
 
     def write(self, line: str) -> None:
         data = (line + "\n").encode("utf-8", "replace")
+        if queues := self.queues:
+            for queue in queues:
+                queue.write(data)
+            return
         for descriptor in self.descriptors:
             _write_all(descriptor, data)
         for sink in self.sinks:
@@ -124,6 +161,9 @@ class LogOutput:
 
     def close(self) -> None:
         """Close the log files. Later lines go only to standard output, standard error and the systemd journal."""
+        self.stop_threads()
+        if self.queues:  # A blocked thread must not write to a descriptor that has been reused.
+            return
         descriptors, sinks = self.descriptors, self.sinks
         self.descriptors = tuple(each for each in descriptors if each <= 2)
         self.sinks = tuple(each for each in sinks if not hasattr(each, "close"))
@@ -139,7 +179,12 @@ def _write_all(descriptor: int, data: bytes) -> None:
     """Write all bytes and ignore errors, because a log that cannot be written must not stop the server."""
     try:
         while data:
-            data = data[os.write(descriptor, data) :]
+            try:
+                data = data[os.write(descriptor, data) :]
+            except BlockingIOError:  # The parent process has made the pipe non-blocking.
+                writable = select.poll()
+                writable.register(descriptor, select.POLLOUT)
+                writable.poll()
     except OSError:
         pass
 
@@ -200,6 +245,23 @@ class Logger:
         """Return a logger with the same output, whose lines include ``"logger":name``."""
         return Logger(self._output, self.level, name=name, clock=self._clock, sampler=self._sampler)
 
+    @contextmanager
+    def in_background(self) -> Iterator[None]:
+        """Make logging non-blocking for the duration of the ``with`` block. Only ``fatal`` and ``flush`` wait."""
+        self._output.start_threads()
+        try:
+            yield
+        finally:
+            self._output.stop_threads()
+
+    def flush(self) -> None:
+        """Wait a limited time for the queued lines to be written. Call this method before the process exits."""
+        for queue in self._output.queues:
+            queue.flush()
+
+    def dropped_lines(self) -> int:
+        return sum(queue.dropped for queue in self._output.queues)
+
     def close(self) -> None:
         """Close the log files.
 
@@ -226,6 +288,7 @@ class Logger:
     def fatal(self, text: str, fields: Fields | None = None, /, **extra: Any) -> None:
         """Write a fatal message. Unlike zap, this does not exit the process."""
         self.write(Level.FATAL, text, fields, extra, 3)
+        self.flush()
 
     def write(
         self,
@@ -243,7 +306,7 @@ class Logger:
             depth: The number of stack frames to go up to find the source location for the line.
             caller: A source location to log instead of the location from the stack.
         """
-        now = self._clock()
+        now, text = self._clock(), _shortened(text)
         if not self._sampler.should_log(level, text, now):
             return
         written = {key: _to_json_value(value) for key, value in (fields or {}).items()}
@@ -262,5 +325,5 @@ def _add_stack(written: dict[str, Any], fields: Fields | None, extra: Fields | N
     """
     for value in (*(fields or {}).values(), *(extra or {}).values()):
         if isinstance(value, BaseException) and value.__traceback__ is not None:
-            written["stacktrace"] = "".join(traceback.format_exception(value)).rstrip()
+            written["stacktrace"] = _shortened("".join(traceback.format_exception(value)).rstrip())
             return

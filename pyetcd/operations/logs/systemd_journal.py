@@ -9,6 +9,7 @@ import json
 import os
 import socket
 import sys
+from contextlib import suppress
 
 from pyetcd.errors import ConfigError
 
@@ -37,8 +38,8 @@ class SystemdJournal:
         try:
             self._channel.send(self._entry(data))
         except OSError:
-            sys.stderr.buffer.write(data)
-            sys.stderr.flush()
+            with suppress(OSError):
+                os.write(2, data)  # A thread that blocks inside sys.stderr would also block the exit.
 
     def _entry(self, data: bytes) -> bytes:
         try:

@@ -7,6 +7,8 @@ The logs of etcd 3.7.1 use two formats, which come from two generations of its p
   with its size.
 - The new format puts nested messages in braces, and looks like ``key:"a" range_end:"b"``. etcd uses this format for
   other requests.
+
+Unlike etcd, pyetcd shortens long keys and requests, because formatting runs on the event loop.
 """
 
 from __future__ import annotations
@@ -16,6 +18,10 @@ from typing import Any
 from google.protobuf.descriptor import FieldDescriptor
 
 from pyetcd.pb.field_descriptors import is_repeated
+
+MAX_KEY_BYTES = 512
+MAX_LENGTH = 4096
+"""No further field or operation is formatted once the text has this many characters."""
 
 _REDACTORS = {
     "lease_grant": lambda r: f"ttl:{r.TTL}-second id:{_hex(r.ID)}",
@@ -40,18 +46,21 @@ def entry_text(field: str, request: Any, request_id: int = 0) -> str:
     return f"header:{{{header}}}  {field}:{{{message_text(request)}}}"
 
 
-def message_text(message: Any) -> str:
+def message_text(message: Any, room: int = MAX_LENGTH) -> str:
     """Format a message as one line of protobuf text."""
-    parts = []
+    parts: list[str] = []
     for field, value in message.ListFields():
         for each in value if is_repeated(field) else (value,):
-            parts.append(f"{field.name}:{_value(field, each)}")
+            if room <= 0:
+                return "  ".join((*parts, "..."))
+            parts.append(f"{field.name}:{_value(field, each, room - len(field.name))}")
+            room -= len(parts[-1])
     return "  ".join(parts)
 
 
-def _value(field: FieldDescriptor, value: Any) -> str:
+def _value(field: FieldDescriptor, value: Any, room: int) -> str:
     if field.type == FieldDescriptor.TYPE_MESSAGE:
-        return f"{{{message_text(value)}}}"
+        return f"{{{message_text(value, room)}}}"
     if field.enum_type is not None:
         known = field.enum_type.values_by_number.get(value)
         return str(value) if known is None else str(known.name)
@@ -71,24 +80,31 @@ def put_text(r: Any) -> str:
     return _old_text(pairs)
 
 
-def txn_text(r: Any, levels: int = 128) -> str:
+def txn_text(r: Any, levels: int = 128, room: int = MAX_LENGTH) -> str:
     """Format a TxnRequest, or an object with the same fields.
 
     The values in puts and comparisons are replaced with their sizes. Transactions that are nested more than ``levels``
     deep are omitted.
     """
-    compare = " ".join(_compare(c) for c in r.compare)
-    success = " ".join(_operation(op, levels) for op in r.success)
-    failure = " ".join(_operation(op, levels) for op in r.failure)
-    return f"compare:<{compare}> success:<{success}> failure:<{failure}>"
+    lists = []
+    for name in ("compare", "success", "failure"):
+        parts = []
+        for each in getattr(r, name):
+            if room <= 0:
+                parts.append("...")
+                break
+            parts.append(_compare(each) if name == "compare" else _operation(each, levels, room))
+            room -= len(parts[-1]) + 1
+        lists.append(f"{name}:<{' '.join(parts)}>")
+    return " ".join(lists)
 
 
-def _operation(op: Any, levels: int) -> str:
+def _operation(op: Any, levels: int, room: int) -> str:
     kind = op.WhichOneof("request")
     if kind == "request_put":
         return f"request_put:<{put_text(op.request_put)}>"
     if kind == "request_txn":
-        return f"request_txn:<{txn_text(op.request_txn, levels - 1) if levels else '...'}>"
+        return f"request_txn:<{txn_text(op.request_txn, levels - 1, room) if levels else '...'}>"
     return message_text(op)
 
 
@@ -128,7 +144,7 @@ _SHORT = {0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t", 0x22: '\\"', 0x5C: "\\\\"}
 def quoted(value: bytes, escape: str) -> str:
     """Return ``value`` in quotes. ``escape`` is the format string that is used for unprintable bytes."""
     found = []
-    for character in value.decode("utf-8", "surrogateescape"):
+    for character in value[:MAX_KEY_BYTES].decode("utf-8", "surrogateescape"):
         code = ord(character)
         if code in _SHORT:
             found.append(_SHORT[code])
@@ -138,7 +154,7 @@ def quoted(value: bytes, escape: str) -> str:
             found += [escape.format(byte) for byte in character.encode()]
         else:
             found.append(character)
-    return f'"{"".join(found)}"'
+    return f'"{"".join(found)}"' + (f"...({len(value)} bytes)" if len(value) > MAX_KEY_BYTES else "")
 
 
 def _hex(number: int) -> str:

@@ -57,6 +57,14 @@ def lock_memory() -> None:
         )
 
 
+def check_can_lock_memory() -> None:
+    """Raise the error of ``lock_memory`` before an import changes the data directory. No memory stays locked."""
+    import ctypes
+
+    lock_memory()
+    ctypes.CDLL(None).munlockall()
+
+
 def notify_ready(log: Logger | None = None, environ: Mapping[str, str] = os.environ) -> bool:
     """Tell the service manager (systemd), if any, that the server is ready.
 

@@ -23,7 +23,7 @@ from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.bootstrap import StartError
 from pyetcd.server.memory_limit import warn_if_quota_exceeds_memory
 from pyetcd.server.ports.listeners import AutoTLSError, ListenError, ServingError
-from pyetcd.server.process.os_setup import lock_memory, notify_ready, raise_file_limit
+from pyetcd.server.process.os_setup import check_can_lock_memory, lock_memory, notify_ready, raise_file_limit
 from pyetcd.server.process.signals import exit_after, exit_on_stop_signals, go_name, on_stop_signals
 from pyetcd.server.server import Server, build
 from pyetcd.server.startup_log import closing_fields
@@ -87,6 +87,8 @@ class Process:
         """Build the server, serve until stop() is called or an error occurs, and then shut down."""
         server: ServerLike | None = None
         try:
+            if self.config.memory_mlock:
+                check_can_lock_memory()
             server = build(self)
             await self._serve(server)
         except Exception as error:
@@ -156,6 +158,7 @@ class Process:
             "next startup"
         )
         self._final_log()
+        self.log.flush()
 
 
 def serve(
@@ -180,7 +183,8 @@ def serve(
     redirect_twisted_log(log)
     process = Process(config, log, reactor, failed)
     reactor.callLater(0, process.begin, build)
-    reactor.run(installSignalHandlers=False)
+    with log.in_background():
+        reactor.run(installSignalHandlers=False)
     return process.exit_status
 
 
