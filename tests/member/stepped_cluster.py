@@ -18,7 +18,7 @@ from pyetcd.member.constructor_arguments import Limits, MemberCallbacks, State
 from pyetcd.member.member import Member
 from pyetcd.member.peer_interface import NoPeers, OnPeerResponse, Reply
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.peers.peer_requests import FINAL
+from pyetcd.server.peers.leader_requests import FINAL
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.watch.hub import WatchHub
 from tests.api.rpc.recorded_call import RecordedCall

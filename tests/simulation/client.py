@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -249,18 +250,29 @@ class Grant(Request):
 
 
 class Renewal(Call):
-    """A keep-alive stream with one request.  ``then`` receives the TTL of the response."""
+    """A keep-alive stream that ends when all its requests are answered.  ``then`` receives the TTL of each response."""
 
     def __init__(self, client: Client, lease: int, then: Callable[[int], object]) -> None:
         self.then = then
+        self.unanswered = deque([(lease, client.node.clock.time)])
         super().__init__(client, "keep_alive", rpc.LeaseKeepAliveRequest(ID=lease))
 
+    def renew(self, lease: int) -> None:
+        """Send another request on this stream."""
+        self.unanswered.append((lease, self.client.node.clock.time))
+        body = rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString()
+        self.client.node.loop.soon(lambda: self.open and self.session.message(body))
+
     def on_response(self, response: Any) -> None:
-        if response.TTL:
-            self.client.history.leases.renewed(response.ID, response.TTL, self.began)
+        history, (lease, began) = self.client.history, self.unanswered.popleft()
+        if lease != response.ID:
+            history.report(f"the renewal of lease {lease} got the response for lease {response.ID}")
+        elif response.TTL:
+            history.leases.renewed(lease, response.TTL, began)
         else:
-            self.client.history.leases.reported_missing(response.ID, self.began)
-        self.client.node.loop.soon(self.cancel)
+            history.leases.reported_missing(lease, began)
+        if not self.unanswered:
+            self.client.node.loop.soon(lambda: self.unanswered or self.cancel())
         self.then(response.TTL)
 
 
@@ -268,8 +280,13 @@ class TimeToLive(Call):
     """A request for the remaining time of a lease."""
 
     def on_response(self, response: Any) -> None:
-        if not response.grantedTTL:
-            self.client.history.leases.reported_missing(response.ID, self.began)
+        history = self.client.history
+        if self.message.ID != response.ID or (response.keys and not self.message.keys):
+            history.report(f"the query for lease {self.message.ID} got the response to another query")
+        elif response.grantedTTL:
+            history.leases.reported_existing(response.ID, response.grantedTTL, self.began)
+        else:
+            history.leases.reported_missing(response.ID, self.began)
 
 
 class Client:
@@ -309,15 +326,15 @@ class Client:
     def grant(self, lease: int, ttl: int, then: Callable[[], object] = lambda: None) -> None:
         Grant(self, lease, ttl, then)
 
-    def time_to_live(self, lease: int) -> None:
-        TimeToLive(self, "time_to_live", rpc.LeaseTimeToLiveRequest(ID=lease))
+    def time_to_live(self, lease: int, *, keys: bool = False) -> TimeToLive:
+        return TimeToLive(self, "time_to_live", rpc.LeaseTimeToLiveRequest(ID=lease, keys=keys))
 
     def revoke(self, lease: int) -> None:
         self.history.leases.release(lease)
         Request(self, "lease_revoke", rpc.LeaseRevokeRequest(ID=lease))
 
-    def keep(self, lease: int, then: Callable[[int], object] = lambda ttl: None) -> None:
-        Renewal(self, lease, then)
+    def keep(self, lease: int, then: Callable[[int], object] = lambda ttl: None) -> Renewal:
+        return Renewal(self, lease, then)
 
     def add_user(self, name: str) -> None:
         """Add a user without a password, and grant the user a new role of the same name."""

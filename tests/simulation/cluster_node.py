@@ -35,7 +35,7 @@ class ClusterNode(Node):
     """
 
     has_old_reads = False
-    """Whether this member, as a leader, treats read contexts as etcd 3.6 does."""
+    """Whether this member, as a leader, treats read contexts and batches of lease requests as etcd 3.6 does."""
 
     def __init__(
         self,
@@ -86,6 +86,8 @@ class ClusterNode(Node):
         self.raw_contexts = RawReadContexts() if self.has_old_reads else None
         peers = SimulatedPeers(self, self.others, self.network)
         self.exit_callbacks.append(peers.announce_exit)
+        self.close = peers.requests.close
+        self.exit_callbacks.append(self.close)
         return peers
 
     def follow_leader(self) -> None:

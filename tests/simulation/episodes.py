@@ -119,7 +119,7 @@ class Episodes:
                 steps = [pick(slow_apply, slow_apply, slow_loop), f"send 1 large on={pick('leader', 'target')}", writes]
                 name, seconds = pick(name, "draft", "watch-delivery"), 1
             case "watch-catch-up":
-                steps = [slow_loop, "send 1 slow-client on=target", writes, "send 3 watch on=target"]
+                steps = [slow_loop, "send 1 slow-client on=target", writes, "send 2 watch watch-group on=target"]
             case "shutdown":
                 steps = [f"send 3 {self._kinds} on=target", "shutdown on=target"]
             case "lease-expiry":

@@ -94,8 +94,10 @@ class Faults:
         return [f"{error} on=target", *writes, *writes, *self._random.choice(([], self.crash()))]
 
     def _read_error(self) -> list[str]:
-        reads = "send 6 txn txn large read compact watch"
-        return [f"break-reads {self._random.choice((0.1, 0.5, 1))} on=target", f"{reads} on=target", "wait 0.1"]
+        choice = self._random.choice
+        # Of all log entries, only a transaction that reads an old revision needs the database.
+        reads = choice(("send 6 txn large read compact watch-group on=target", "send 3 history-txn on=leader"))
+        return [f"break-reads {choice((0.1, 0.5, 1))} on=target", reads, "wait 0.1"]
 
     def _usually(self, *steps: str) -> list[str]:
         return list(steps) if self._random.random() < 0.75 else []

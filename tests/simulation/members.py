@@ -21,6 +21,7 @@ from tests.simulation.network import STEPS, Network
 from tests.simulation.node import Node
 from tests.simulation.recovery_probe import schedule_probe
 from tests.simulation.thresholds import DEFAULT_TUNING, Tuning
+from tests.simulation.timely_renewals import check_timely_renewals
 from tests.simulation.world import World
 
 CHECKPOINT_SECONDS = 1.1  # A lease gets no checkpoint within the first second after a renewal.
@@ -204,6 +205,7 @@ class Members(World):
             "resume-all": lambda step: self._resume_all(),
             "start-all": lambda step: self._start_all(),
             "heal-all": lambda step: self._heal_all(),
+            "slow-round-trips": self._slow_round_trips,
             "settle": lambda step: self._settle(),
         }
 
@@ -260,9 +262,18 @@ class Members(World):
 
     def _end_faults(self) -> None:
         self._traffic.stop()
+        self._repair()
+
+    def _repair(self) -> None:
         self.network.heal()
         self._resume_all()
         self._heal_all()
+
+    def _slow_round_trips(self, step: Command) -> None:
+        self._repair()
+        ids = [next(self._traffic.numbers) for _ in range(int(step.words[0]))]
+        check_timely_renewals(self, self.clients[step.options["on"]], ids, step.words[1])
+        self._repair()
 
     def _is_stranded(self) -> bool:
         """Return whether a member missed a removal, and waits for the votes of removed members, as in etcd."""

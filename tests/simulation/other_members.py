@@ -7,16 +7,12 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
-from pyetcd.api.http.peer_port import PeerHandlers
-from pyetcd.api.http.response_writer import Request, Response
-from pyetcd.errors import EtcdError, Timeout
 from pyetcd.member.applier import CONSISTENT_INDEX
-from pyetcd.member.peer_interface import OnPeerResponse, Reply
 from pyetcd.pb import raft_pb2 as raftpb
-from pyetcd.server.peers.peer_requests import FINAL
 from pyetcd.server.peers.raft_log_retention import RaftLogRetention
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
+from tests.simulation.lease_forwarding import leader_requests
 from tests.simulation.network import Network
 
 if TYPE_CHECKING:
@@ -35,7 +31,8 @@ class SimulatedPeers:
         self.member = node.member
         self.nodes = nodes
         self.network = network
-        self.leader_changed = node.follow_leader
+        self.requests = leader_requests(node, nodes, network)
+        self.post_to_leader = self.requests.post
         self.install = node.install
         self._retention = RaftLogRetention(node.tuning.kept_entries, 1, lambda id: nodes[id].is_up)
 
@@ -51,6 +48,10 @@ class SimulatedPeers:
         """Check the leader between event loop iterations. The first ``start`` can run in the middle of an iteration."""
         self.node.history.check_leadership(self.node)
         self.start()
+
+    def leader_changed(self) -> None:
+        self.node.follow_leader()
+        self.requests.leader_changed()
 
     def members_changed(self) -> None:
         self.node.members_changed(self.member.membership)
@@ -131,53 +132,3 @@ class SimulatedPeers:
     def _refused(self, other: Node) -> None:
         if other.is_up:
             other.loop.soon(other.member.peer_exited, self.node.id)
-
-    # -- leases -------------------------------------------------------------------------------------------------------
-
-    def post_to_leader(
-        self, path: str, body: bytes, answered: OnPeerResponse, headers: Mapping[str, str] | None = None
-    ) -> None:
-        """Send a request to the leader, and retry until a response arrives, as server/peers/peer_requests.py does."""
-        LeaseRequest(self, Request("POST", path, body=body), answered).ask()
-
-
-class LeaseRequest:
-    """A lease request to the leader's peer port. The server's own handlers serve the request."""
-
-    def __init__(self, peers: SimulatedPeers, request: Request, answered: OnPeerResponse) -> None:
-        self._node = peers.node
-        self._nodes = peers.nodes
-        self._network = peers.network
-        self._request = request
-        self._callback: OnPeerResponse | None = answered
-        self._loop = self._node.loop  # A restart replaces the loop, which abandons the request.
-        self._deadline = self._loop.now() + self._node.member.limits.request_timeout
-
-    def ask(self) -> None:
-        """Send the request repeatedly until a response arrives or the request times out."""
-        if self._callback is None:
-            return
-        if self._loop.now() >= self._deadline:
-            self._finish(Timeout())
-            return
-        leader = self._nodes.get(self._node.member.leader)
-        if leader is not None and leader.id not in self._network.refusing:
-            self._network.send(
-                self._node.id, leader.id, self._loop.now(), lambda: leader.loop.soon(self._serve, leader)
-            )
-        self._loop.later(RESPONSE_SECONDS, self.ask)
-
-    def _serve(self, leader: Node) -> None:
-        handlers = PeerHandlers(leader.member, "", strict=False)
-        handler = {"/leases": handlers.renew, "/leases/internal": handlers.time_to_live}[self._request.path]
-        handler(self._request, partial(self._respond, leader))
-
-    def _respond(self, leader: Node, response: Response) -> None:
-        if response.code in FINAL:
-            arrive = partial(self._loop.soon, self._finish, Reply(response.code, response.body))
-            self._network.send(leader.id, self._node.id, leader.loop.now(), arrive)
-
-    def _finish(self, answer: Reply | EtcdError) -> None:
-        answered, self._callback = self._callback, None
-        if answered is not None:
-            answered(answer)

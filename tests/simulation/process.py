@@ -22,6 +22,7 @@ class Process:
         self.loop = Loop(clock, self._on_exit)
         self.loop.alive = False
         self.exit_callbacks: list[Callable[[], object]] = []  # callbacks that close connections when the process exits
+        self.close: Callable[[], object] = bool  # ends the coroutines of the process
         self._crash_options = (False, 0)
         self.opened_at = 0.0
         self.has_corrupt_wal = False  # The WAL was corrupted, and the node must detect that at startup.

@@ -75,6 +75,8 @@ Control:
                                 2 seconds.  That member becomes the target.  With ``on=``, only one member counts.
     target leader               Choose the member that ``target`` names: ``leader``, ``follower``, ``learner``,
                                 ``any`` or an ``earlier`` one.
+    slow-round-trips 12 disk    End all faults, and slow down every ``disk`` or the ``network``.  Check that 12 leases
+                                survive that are renewed in time on one stream.
     settle                      End all faults, and check that writes succeed and leases expire.
 
 A step applies to the first node unless it has ``on=NAME``.  ``target`` or a role can stand in for a member's name.
@@ -107,6 +109,7 @@ def run_script(script: str, directory: Path) -> World:
             step = steps.pop(0)
             constants.enter_context(shrunk(step.words[0], _numbers(step)))
         world = _world(steps, directory, seed, tuning)
+        constants.callback(lambda: [node.close() for node in world.nodes.values()])
         for step in steps:
             run_step(world, step)
         world.finish()

@@ -13,13 +13,13 @@ from tests.simulation.episodes import Episodes
 from tests.simulation.thresholds import threshold_steps
 
 REQUESTS = {
-    "transactions": ("txn", "txn", "swap", "delete"),
+    "transactions": ("txn", "txn", "history-txn", "swap", "delete"),
     "large-requests": ("large", "fill"),
     "big-values": ("big-value",),
     "reads": ("read", "read", "read"),
     "compactions": ("compact", "hash"),
-    "leases": ("lease", "lease"),
-    "watches": ("watch", "progress"),
+    "leases": ("lease", "lease", "many-leases"),
+    "watches": ("watch", "watch-group", "progress"),
     "slow-clients": ("slow-client", "cancel"),
     "auth": ("auth", "auth", "access", "login"),
     "alarms": ("alarm",),
@@ -32,6 +32,7 @@ FEATURES = {
     **dict.fromkeys(MEMBER_OPTIONS, 0.4),
     **dict.fromkeys(("membership", "disk-errors", "read-errors", "shutdowns", "pauses", "failovers"), 0.5),
     **dict.fromkeys(("crashes", "partitions"), 0.8),
+    "slow-round-trips": 0.3,
     "thousand-keys": 0.02,  # These seeds are slow, but they reach the real thresholds of the mypyc build.
 }
 """The probability with which a seed enables each feature."""
@@ -56,6 +57,10 @@ def swarm_script(seed: int, shapes: Sequence[int] = SHAPES, required: Collection
     growth = random.choice((0, 1, 2)) if size == 1 else None
     for number in range(EPISODES):
         steps += episodes.grow() if number == growth else episodes.next()
+    if size and "slow-round-trips" in features:
+        steps += [
+            f"slow-round-trips 12 {random.choice(('disk', 'network'))} on={random.choice(('leader', 'follower'))}"
+        ]
     return [*steps, *["settle"] * (random.random() < 0.5)]
 
 

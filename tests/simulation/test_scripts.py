@@ -135,3 +135,12 @@ def test_renewal_at_a_new_leader_does_not_shorten_a_later_renewal_at_the_previou
     failover = "target leader; isolate target; depose target; wait 0.02"
     renewals = "keep 5 on=leader; wait 0.03; keep 5 on=target; wait 0.2"
     run_script(f"members 3; grant 5 2 on=leader; wait 0.15; {failover}; {renewals}", tmp_path / "world")
+
+
+@pytest.mark.parametrize("member", ["leader", "follower"])
+@pytest.mark.parametrize("slow_part", ["disk", "network"])
+def test_many_leases_on_one_stream_survive_slow_round_trips(slow_part, member, tmp_path):
+    require_raft_extension()
+    limits = "tune segment_bytes=80000 checkpoint_entries=1000; shrink api.rpc.lease SHARED_ON_LEADER=2"
+    world = run_script(f"{limits}; members 3 long-log; slow-round-trips 60 {slow_part} on={member}", tmp_path / "world")
+    assert len(world.history.model.leases) == 60 and world.history.model.revision > 20

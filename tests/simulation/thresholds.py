@@ -39,8 +39,13 @@ TUNINGS = {
 
 FEW = (1, 2, 5)
 CONSTANTS = {
+    "api.http.peer_port": {"_BATCH_KEYS": (0, 3)},
     "api.rpc.kv": {"LAZY_REPLY_BYTES": (1, 200)},
-    "api.rpc.lease": {"MAX_CACHED_REQUESTS": FEW},
+    "api.rpc.lease": {
+        **dict.fromkeys(("MAX_CACHED_REQUESTS", "SHARED_ON_LEADER", "_RENEWALS_PER_ITERATION"), FEW),
+        **dict.fromkeys(("FORWARDED_PER_STREAM", "SHARED_FORWARDED"), (12, 20)),
+    },
+    "consensus.rafthttp.lease_batch": {"MAX_REQUESTS": FEW},
     "api.rpc.range_stream": {"FIRST_CHUNK": FEW},
     "consensus.raft.in_flight_requests": {"READ_RETRY_TICKS": (2, 3), "MAX_FORWARDED_BYTES": (5000,)},
     "consensus.rafthttp.out_of_order_appends": {"MAX_HELD_BYTES": (300, 5000)},

@@ -23,16 +23,16 @@ class Traffic:
     def __init__(self, clock: Clock, random: Random, model: Model) -> None:
         self._clock = clock
         self._random = random
-        self._numbers = count(FIRST_LEASE)
+        self.numbers = count(FIRST_LEASE)
         self._stopped = False
-        self._workload = Workload(random, model, self._numbers)
+        self._workload = Workload(random, model, self.numbers)
 
     def take(self, client: Client, step: Command) -> None:
         """Start the client that a ``writer``, ``reader`` or ``holder`` step describes."""
         actions = {
-            "writer": lambda: client.ask(Put(b"w", b"%d" % next(self._numbers))),
+            "writer": lambda: client.ask(Put(b"w", b"%d" % next(self.numbers))),
             "reader": lambda: client.ask(Range(b"w")),
-            "holder": Holder(client, step, self._random, self._numbers.__next__).act,
+            "holder": Holder(client, step, self._random, self.numbers.__next__).act,
         }
         self._repeat(float(step.words[0]), actions[step.name])
 

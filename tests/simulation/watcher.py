@@ -54,12 +54,15 @@ class Watcher:
         self.call: WatchCall | None = None
         self.is_watching = False
         self._options = options
-        self._filters = [at for at, name in enumerate(("no-put", "no-delete")) if name in options]
         self._next = start  # the first revision that has not arrived
         self._fragments: list[Event] = []
         self._unchecked: deque[tuple[int, int, list[Event]]] = deque()  # the first and last revision of each response
         client.watchers.append(self)
         self.connect()
+
+    @property
+    def _filters(self) -> list[int]:
+        return [at for at, name in enumerate(("no-put", "no-delete")) if name in self._options]
 
     def connect(self) -> None:
         if self.call is not None or not self.client.node.methods:
@@ -78,12 +81,14 @@ class Watcher:
         self.call.user = ROOT
         self.call.watcher = self
 
-    def reconnect(self, start: int | None = None) -> None:
+    def reconnect(self, start: int | None = None, options: Collection[str] | None = None) -> None:
         """Open a new stream, which continues after the last event or begins at the revision ``start``."""
         if self.call is not None:
             self.call.cancel()
             self.call = None
             self._next = self._next if start is None else start
+            if options is not None and not self._unchecked:
+                self._options = options
             self.connect()
 
     def request_progress(self) -> None:

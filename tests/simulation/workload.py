@@ -46,6 +46,15 @@ class Workload:
     def txn(self, client: Client) -> None:
         self._as_any_user(client).ask(self._txn(self._random.sample(FEW_KEYS + MANY_KEYS, 12), 2))
 
+    def history_txn(self, client: Client) -> None:
+        """Overwrite a key, and then send a transaction that writes and reads the key's old value from the database."""
+        revision = self._model.revision
+        key = self._random.choice(sorted(self._model.states[revision]) or FEW_KEYS)
+        client.ask(Put(key, self._value()))
+        ops = [Put(b"h", self._value()), Range(*self._random.choice(((key, b""), INTERVALS[-1])), revision=revision)]
+        ops += [DeleteRange(b"k", b"l", prev_kv=True)] * self._chance(0.3)
+        client.ask(Txn((), tuple(self._random.sample(ops, len(ops)))))
+
     def fill(self, client: Client) -> None:
         keys, lease = self._random.sample(MANY_KEYS, self._random.randint(6, 14)), self._lease()
         keys = sorted(keys) if self._chance(0.5) else keys
@@ -93,6 +102,28 @@ class Workload:
             send = client.keep if kind < 0.7 else client.time_to_live if kind < 0.8 else client.revoke
             self._as_any_user(client)
             send(self._random.choice(leases))
+
+    def many_leases(self, client: Client) -> None:
+        """Renew several leases on one stream, or query them at once. One of the leases may be missing or revoked."""
+        first, *others = ids = self._random.choices([*sorted(self._model.leases), 999], k=self._random.choice((3, 14)))
+        if self._chance(0.2):
+            client.revoke(first)
+        if self._chance(0.6):
+            stream = self._as_any_user(client).keep(first)
+            for id in others:
+                stream.renew(id)
+        else:
+            for id in ids:
+                client.time_to_live(id, keys=self._chance(0.5))
+
+    def watch_group(self, client: Client) -> None:
+        """Move all watchers back at once, so that one history scan serves different options, keys and revisions."""
+        start = self._revision()
+        while len(client.watchers) <= WATCHERS_PER_CLIENT:
+            Watcher(client, DeleteRange(*self._interval(0.8)), start)
+        for watcher in client.watchers[1:]:
+            options = [name for name in WATCH_OPTIONS if self._chance(0.25 if name.startswith("no-") else 0.5)]
+            client.node.loop.soon(watcher.reconnect, start + self._random.choice((0, 0, 2)), options)
 
     def watch(self, client: Client) -> None:
         """Start a watcher at a random revision, or move an existing watcher to that revision."""

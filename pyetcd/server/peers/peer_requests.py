@@ -16,7 +16,6 @@ from pyetcd.member.member import Member
 from pyetcd.member.version_monitor import OnVersions
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.corruption.peer_hashes import PATH, PeerHash, PeerHashes, peer_hash, request_body
-from pyetcd.server.peers.leader_requests import FINAL as FINAL
 from pyetcd.server.peers.leader_requests import LeaderRequests
 
 
