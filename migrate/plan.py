@@ -154,6 +154,7 @@ def make_plan(
     once: bool = False,
     accept_v2_loss: bool = False,
     tls: TLSFlags | None = None,
+    certificates: Sequence[Finding] = (),
 ) -> Plan:
     """Check the source cluster and this machine, and return the migration plan. The function changes nothing.
 
@@ -168,6 +169,7 @@ def make_plan(
         once: Whether the migration is a one-time copy without a cutover (``--once``).
         accept_v2_loss: Whether use of the v2 API is only a warning instead of a blocker.
         tls: The new member's TLS settings, or None to skip their comparison with the source.
+        certificates: The problems of the new member's certificates.
     """
     fence = "" if once else fence
     source.retry_timeout = TIMEOUT_SECONDS
@@ -184,6 +186,7 @@ def make_plan(
         quota_bytes=quota_bytes,
         listen_urls=listen_urls,
         tls=tls,
+        certificates=certificates,
     )
     findings, usage = run_checks(context), facts.collected.get("usage")
     return Plan(findings, fence, copy, source.is_kine, usage if isinstance(usage, SourceUsage) else None)

@@ -13,12 +13,11 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from pyetcd.grpc_client.credentials import BadCertificate, check_files
 from pyetcd.remote_cluster.connection_settings import AccessSettings
 from pyetcd.traffic_recording.records import RecordingError
 from pyetcd.transport.net.tls_transport import TLSTransport
-from pyetcd.transport.tls.certificate_files import TLSError, certificates, read_file
+from pyetcd.transport.tls.certificate_files import TLSError, certificates, has_issued, read_file
 from pyetcd.transport.tls.client_certificate import read_certificate
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts
@@ -94,41 +93,34 @@ class Certificates:
         if der is None:
             return self.anonymous
         try:
-            client, *others = map(x509.load_der_x509_certificate, (der, *chain))
+            name = read_certificate(der).common_name
+            if self._crl_file:
+                check_revoked(self._crl_file, [der, *chain])
+            return self._identity_named(name, der, chain) if member_uses_tls else self.anonymous
         except ValueError:
             raise TLSError("the client's certificate is malformed") from None
-        if self._crl_file:
-            check_revoked(self._crl_file, [client, *others])
-        if not member_uses_tls:
-            return self.anonymous
-        name = read_certificate(client).common_name
-        authorities = [*others, *certificates(read_file(self._ca_file))]
+
+    def _identity_named(self, name: str, client: bytes, chain: Sequence[bytes]) -> Identity:
+        authorities = [*chain, *certificates(read_file(self._ca_file))]
         for identity in self._identities:
             if _can_substitute(certificates(read_file(identity.cert_file))[0], client, authorities):
                 return identity._replace(common_name=name)
+        issuer = x509.load_der_x509_certificate(client).issuer
         raise TLSError(
             f"the proxy has no certificate for the common name {name!r} from the issuer "
-            f"{client.issuer.rfc4514_string()!r} with the client's subject alternative names, so the proxy cannot "
+            f"{issuer.rfc4514_string()!r} with the client's subject alternative names, so the proxy cannot "
             "connect to etcd as this client. Pass a matching certificate with --client-identity CERT,KEY"
         )
 
 
-def _can_substitute(own: x509.Certificate, client: x509.Certificate, authorities: list[x509.Certificate]) -> bool:
+def _can_substitute(own: bytes, client: bytes, authorities: list[bytes]) -> bool:
     """Return whether every member that accepts the names and the CA of ``own`` also accepts those of ``client``."""
     ours, theirs = read_certificate(own), read_certificate(client)
     return own == client or (
         ours.common_name == theirs.common_name
         and {*ours.dns_names, *ours.ip_addresses} <= {*theirs.dns_names, *theirs.ip_addresses}
-        and any(_has_issued(each, own) and _has_issued(each, client) for each in authorities)  # CAs can share a name.
+        and any(has_issued(each, own) and has_issued(each, client) for each in authorities)  # CAs can share a name.
     )
-
-
-def _has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
-    try:
-        certificate.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
-        return False
-    return True
 
 
 def _split_pair(text: str) -> tuple[str, str]:

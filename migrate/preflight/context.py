@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Literal
 
 from .facts import ClusterFacts
+from .results import Finding
 from .tls_comparison import TLSFlags
 
 Method = Literal["mirror", "replace", "move"]
@@ -30,6 +31,7 @@ class Context:
     quota_bytes: int | None = 0  # --quota-backend-bytes, or None if they should inherit a quota that is unknown
     listen_urls: Sequence[str] = ()
     tls: TLSFlags | None = None
+    certificates: Sequence[Finding] = ()  # from the command line, because the checks need the server's TLS code
     runs_pyetcd: bool = True
     local_members: int = 1
     remote_members: int = 0

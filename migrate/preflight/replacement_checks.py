@@ -50,7 +50,7 @@ class ReplacementContext(Context):
     pairs: Sequence[MemberPair]
     settings: Mapping[str, Any]
     is_rollback: bool  # also true while a rollback resumes
-    validate: Callable[[MemberPair], None] | None  # raises MigrateError if the new member's command line cannot work
+    validate: Callable[[MemberPair], list[Finding]] | None  # raises MigrateError if the command line cannot work
 
     @property
     def to_start(self) -> list[MemberPair]:
@@ -213,7 +213,7 @@ def check_command_lines(context: ReplacementContext) -> Iterator[Finding]:
         return
     for pair in context.to_start:
         try:
-            context.validate(pair)
+            yield from context.validate(pair)
         except MayBeIncomplete as error:
             text = f"{pair.joins.name} cannot start unless its wrapper or environment has more settings: {error}"
             yield Finding("command line", WARNING, text)

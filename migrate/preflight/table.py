@@ -96,6 +96,7 @@ CHECKS = (
     Check("client URLs", replacement.check_client_urls, replace={"plan": WARNING, "start": WARNING}),
     Check("TLS", source.check_tls, mirror=WARNS_AT_START),
     Check("TLS", replacement.check_member_tls, replace=EVERY_STEP),
+    Check("certificates", lambda each: each.certificates, always, mirror=PLAN_ONLY),
     Check("disk", machine.check_disk, mirror=WARNS_AT_START, replace=BLOCKS_START),
     Check("quota", machine.check_quota, mirror=WARNS_AT_START, replace=BLOCKS_START),
     Check("memory", machine.check_memory, if_unknown=WARNING, mirror=WARNS_AT_START, replace=BLOCKS_START),

@@ -108,7 +108,7 @@ def make_replace_plan(
     *,
     step: Step,
     is_rollback: bool,
-    validate: Callable[[MemberPair], None] | None,
+    validate: Callable[[MemberPair], list[Finding]] | None,
 ) -> ReplacePlan:
     """Run the preflight checks of ``step``, and list what remains to be done."""
     are_local = [is_local_host(peer_host(each.joins)) for each in pairs if each.new_member(view) is None]

@@ -7,6 +7,7 @@ delivers them to the state machine after startup (docs/protocol/files.md#what-a-
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from pyetcd.consensus.raft.engine import Engine
@@ -101,10 +102,17 @@ def _open_directory(config: Config, log: Logger) -> DataDirectory:
         return DataDirectory(config.data_dir, config.wal_dir)
     from pyetcd.server.datadir.etcd_directory import InUse, UnusableDirectory
     from pyetcd.server.datadir.import_etcd import open_directory  # a lazy import saves 4 ms of CPU and 0.4 MB
+    from pyetcd.server.import_checks import check_can_start
     from pyetcd.storage.bbolt.reader import CorruptBboltFile
 
     try:
-        return open_directory(config.data_dir, config.wal_dir, log, force_new_cluster=config.force_new_cluster)
+        return open_directory(
+            config.data_dir,
+            config.wal_dir,
+            log,
+            force_new_cluster=config.force_new_cluster,
+            check=partial(check_can_start, config),
+        )
     except CorruptBboltFile as error:
         raise _corrupt_data(error) from None
     except (InUse, UnusableDirectory) as error:

@@ -49,6 +49,15 @@ def test_etcd_does_not_start_on_directory_that_pyetcd_has_used(tmp_path: Path) -
         replaced.command = command_under_test()
         replaced.start()
         assert eventually(cluster.in_step)
+        # A restored member directory must not be ignored.
+        for member in cluster.members.values():
+            member.kill()
+        (replaced.data_dir / "member").rename(tmp_path / "original")
+        (cluster.members["a"].data_dir / "member").rename(replaced.data_dir / "member")
+        record = replaced.data_dir / "pyetcd" / "imported.json"
+        record.write_text(json.dumps({**json.loads(record.read_text()), "transaction": 0}))  # IDs can match by chance.
+        with pytest.raises(NotReady, match="a restored member directory was moved there"):
+            replaced.start()
 
 
 @pytest.mark.parametrize("kinds", ["ppp", "ooo"])

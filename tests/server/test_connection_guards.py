@@ -363,7 +363,7 @@ def test_connections_are_created_only_in_the_modules_that_the_tables_cover():
         "peer_dialer": {"peers", "startup_requests"},
         "PeerClient": {"peer_requests", "startup_requests"},
         "PeerConnection": {"peer_client", "pipeline", "prober", "peer"},
-        "startup_requests": {"existing_cluster", "startup_check"},
+        "startup_requests": {"existing_cluster", "startup_check", "import_checks"},
         "ServerContexts": {"listeners"},
         "listen_on": {"accept_connections"},
     }

@@ -78,6 +78,7 @@ def _run(args: argparse.Namespace, server_flags: list[str]) -> int:
 
 
 def _plan(args: argparse.Namespace, server_flags: list[str]) -> int:
+    from pyetcd.cli.migrate.certificate_findings import certificate_findings
     from pyetcd.cli.migrate.choose_ports_and_data_dir import choose_settings
     from pyetcd.cli.migrate.config import data_dir_problem, listen_urls, quiet_member_config, tls_flags
     from pyetcd.cli.migrate.find_migration import remove_leftover_fence
@@ -91,14 +92,17 @@ def _plan(args: argparse.Namespace, server_flags: list[str]) -> int:
         config = quiet_member_config(choices.data_dir, choices.flags)
     except FatalExit as ending:
         return report_fatal_exit(ending)
+    access = access_from_args(args)
+    login = access.certificate, access.key
     plan = make_plan(
-        ClusterClient(split_endpoints(args.source), access_from_args(args)),
+        ClusterClient(split_endpoints(args.source), access),
         Path(choices.data_dir),
         config.quota_backend_bytes,
         args.fence,
         data_dir_problem(choices.data_dir),
         listen_urls=() if args.once else listen_urls(config),
         tls=tls_flags(config),
+        certificates=() if args.once else certificate_findings(config, login, has_peers=False),
         copy=args.copy,
         once=args.once,
         accept_v2_loss=args.accept_v2_loss,

@@ -13,6 +13,7 @@ from pyetcd.cli.migrate.replacement_flag_check import validate_command_line
 from pyetcd.installation import require_rocksdb
 from pyetcd.launch.python_subprocess import python_module
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.preflight.results import Finding
 from pyetcd.migrate.replace.finalize import mark_for_completion
 from pyetcd.migrate.replace.identify_program import identify
 from pyetcd.migrate.replace.launch import starts_here
@@ -61,13 +62,16 @@ def prepare(
         _keep_kind_of_server(settings, record)
     settings = with_tls_settings(settings, view, pairs, membership.access)
 
-    def validate(pair: MemberPair) -> None:
+    def validate(pair: MemberPair) -> list[Finding]:
         program = server_program(settings, pairs)
         argv = command_line(program, pair, view, args.data_dir)
         new = pair.new_member(view)
         if pair.completes and new and new.is_healthy and direction in record.settings:
             require_same_wal_dir(record.settings[direction].get("flags", []), settings["flags"])
-        validate_command_line(program, argv, starts_here(settings["run"], pair.joins), joins=not (new and new.name))
+        login = membership.access.certificate, membership.access.key
+        return validate_command_line(
+            program, argv, starts_here(settings["run"], pair.joins), joins=not (new and new.name), login=login
+        )
 
     uses_command_line = "{command}" in (settings["run"] or "{command}")
     plan = make_replace_plan(

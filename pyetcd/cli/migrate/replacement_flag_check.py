@@ -8,8 +8,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from copy import deepcopy
 
+from pyetcd.cli.migrate.certificate_findings import certificate_findings
 from pyetcd.errors import ConfigError
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.preflight.results import Finding
 from pyetcd.migrate.replace.identify_program import MayBeIncomplete, is_wrapper, run_with_version_flag
 from pyetcd.migrate.replace.new_member_command_line import ServerProgram
 from pyetcd.migrate.replace.server_flags import PYETCD_ONLY, group_flags
@@ -31,19 +33,24 @@ OLDER_FLAGS = ("experimental-", "enable-v2", "v2-deprecation", "proxy", "discove
 
 
 def validate_command_line(
-    program: ServerProgram, argv: Sequence[str], starts_here: bool, *, joins: bool = False
-) -> None:
-    """Raise MigrateError if a member cannot start with ``argv``.
+    program: ServerProgram,
+    argv: Sequence[str],
+    starts_here: bool,
+    *,
+    joins: bool = False,
+    login: tuple[str, str] = ("", ""),
+) -> list[Finding]:
+    """Raise MigrateError if a member cannot start with ``argv``, and return the problems of its certificates.
 
     The program, its files and its environment are checked only if this process starts the member directly.
-    ``joins`` means that the member has no data yet.
+    ``joins`` means that the member has no data yet. ``login`` has the certificate and the key of a client.
     """
     try:
         settings = parse_command_line(list(_known_flags(program, argv)))
         if settings.values.get("version"):
             raise MigrateError("--version would make the member exit")
         if settings.text("config-file") and not starts_here:
-            return
+            return []
         if not (starts_here and program.is_pyetcd):  # Only this installation needs its optional packages.
             settings.values["enable-distributed-tracing"] = False
         log = Logger(LogOutput(()))
@@ -64,6 +71,9 @@ def validate_command_line(
         raise MigrateError(str(error)) from None
     if starts_here:
         run_with_version_flag(argv)
+    if not (starts_here and joins and program.is_pyetcd):
+        return []
+    return certificate_findings(config, login, has_peers=True)
 
 
 def _known_flags(program: ServerProgram, argv: Sequence[str]) -> Iterator[str]:

@@ -24,7 +24,7 @@ import json
 import os
 import shutil
 import time
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
@@ -44,7 +44,7 @@ from pyetcd.server.datadir.etcd_directory import (
     etcd_database_path,
 )
 from pyetcd.server.datadir.force_new_cluster import membership_after, standalone_changes
-from pyetcd.server.datadir.hide_wal_from_etcd import hide_wal, require_raft_extension
+from pyetcd.server.datadir.hide_wal_from_etcd import HIDDEN_DIRECTORY, hide_wal, require_raft_extension
 from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.state.apply.v2_requests import translate_entry
 from pyetcd.state.cluster.membership import MemberInfo, prune_members
@@ -56,11 +56,14 @@ from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.recovery import TORN_TAIL_ADVICE
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
-from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
+from pyetcd.storage.wal_reader import SnapshotRecord, list_segments, read_wal
 
 RECORD = "imported.json"
 _BATCH_BYTES = 4 << 20
 _PROGRESS_SECONDS = 2.0
+
+ImportCheck = Callable[[int, Mapping[int, MemberInfo]], object]
+"""A function that receives the member's ID and all members before an import, and raises an error to prevent it."""
 
 
 def import_path(data_dir: str) -> str:
@@ -68,7 +71,9 @@ def import_path(data_dir: str) -> str:
     return os.path.join(data_dir, IMPORT_DIRECTORY)
 
 
-def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluster: bool = False) -> DataDirectory:
+def open_directory(
+    data_dir: str, wal_dir: str, log: Logger, *, force_new_cluster: bool = False, check: ImportCheck = lambda *_: None
+) -> DataDirectory:
     """Open the data directory, or the imported copy if the directory contains etcd's data.
 
     If etcd's data has not been imported yet, import the data first.
@@ -92,7 +97,7 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
     if os.path.exists(etcd_database_path(data_dir)):
         with EtcdDirectory(data_dir, wal_dir) as etcd_directory:
             if found.kind is DirKind.OFFICIAL:
-                _import(etcd_directory, data_dir, wal_dir, log, force_new_cluster)
+                _import(etcd_directory, data_dir, wal_dir, log, force_new_cluster, check)
             elif check_unchanged(etcd_directory, import_dir):
                 hide_wal(etcd_directory.wal, FileOps())  # in case the import was interrupted before this step
         log.warn(
@@ -106,11 +111,9 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
 def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
     """Check that etcd has not modified its database since pyetcd imported the database into ``import_dir``.
 
-    The check is skipped for a member of a multi-node cluster. The caller must then keep etcd from running as that
-    member, by moving etcd's WAL files aside (hide_wal_from_etcd.py).
-
     Returns:
-        True if the check was skipped, and False if the check passed.
+        True for a member of a multi-node cluster. The caller must then keep etcd from running as that member, by moving
+        etcd's WAL files aside (hide_wal_from_etcd.py).
 
     Raises:
         UnusableDirectory: If the database has changed, or imported.json cannot be read.
@@ -125,24 +128,28 @@ def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
             f"cannot read {RECORD} in {import_dir} ({error}). To import etcd's data again, remove {import_dir}. "
             "Removing that directory discards all writes that pyetcd accepted since the previous import"
         ) from None
-    # The import of a member with peers hides the WAL from etcd.
-    if record.get("has-others"):  # etcd cannot have applied more entries, but even a failed start changes the file
+    has_others, wal = bool(record.get("has-others")), etcd_directory.wal
+    # Without its WAL, etcd cannot have applied more entries, but even a failed start changes the file.
+    if has_others and (os.path.isdir(os.path.join(wal, HIDDEN_DIRECTORY)) or not list_segments(wal)):
         return True
     with BboltReader(database) as reader:
         txid = reader.meta.txid
     if txid != imported:
         raise UnusableDirectory(
             f"{database} has changed since it was imported into {import_dir}, because etcd was started on this data "
-            f"directory again. To keep etcd's data, remove {import_dir}. To keep pyetcd's data, move "
+            "directory again or a restored member directory was moved there. "
+            f"To keep etcd's data, remove {import_dir}. To keep pyetcd's data, move "
             f"{os.path.dirname(os.path.dirname(database))} out of the data directory"
         )
-    return False
+    return has_others
 
 
 # -- the import -----------------------------------------------------------------------------------------------------
 
 
-def _import(etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Logger, force_new_cluster: bool) -> None:
+def _import(
+    etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Logger, force_new_cluster: bool, check: ImportCheck
+) -> None:
     started = time.monotonic()
     root = DirectoryHandle(data_dir)  # an import can take hours, and the path may refer to another directory by then
     partial, import_dir = os.path.join(root.path, PARTIAL), import_path(root.path)
@@ -151,9 +158,11 @@ def _import(etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Log
     found = etcd_directory.read()
     entries, state = _tail(found, force_new_cluster, log)
     own_id = metadata.Metadata.FromString(found.contents.metadata).NodeID
-    has_others = membership_after(found.members, found.removed, entries).members.keys() != {own_id}
+    members = membership_after(found.members, found.removed, entries).members
+    has_others = members.keys() != {own_id}
     if has_others:
         require_raft_extension(data_dir)
+    check(own_id, members)
     _announce(found, log)
     target = DataDirectory(data_dir, import_wal, member=partial)
     files = FileOps()

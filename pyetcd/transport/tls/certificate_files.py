@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
+import ssl
+import warnings
 from collections.abc import Iterator
 
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 
 from pyetcd.errors import reason
+from pyetcd.transport.tls.certificate_fields import MALFORMED, read_fields
 
 _BLOCK = re.compile(rb"-----BEGIN ([^\n-]+)-----[ \t\r]*\n(.*?)-----END \1-----", re.DOTALL)
 _WIDTH = 64
@@ -51,8 +54,8 @@ def _listed(types: list[str]) -> str:
     return f"[{' '.join(types)}]"
 
 
-def certificates(pem: bytes) -> list[x509.Certificate]:
-    """Return the chain of a certificate file, leaf first.
+def certificates(pem: bytes) -> list[bytes]:
+    """Return the chain of a certificate file in DER, leaf first.
 
     Raises TLSError if the PEM data has no certificate, or has a malformed certificate.
     """
@@ -81,11 +84,25 @@ def _no_certificate(skipped: list[str]) -> str:
     )
 
 
-def _certificate(text: bytes) -> x509.Certificate:
+def _certificate(text: bytes) -> bytes:
     try:
-        return x509.load_pem_x509_certificate(text)
+        read_fields(der := ssl.PEM_cert_to_DER_cert(text.decode()))
     except ValueError:
-        raise TLSError("x509: malformed certificate") from None
+        raise TLSError(MALFORMED) from None
+    return der
+
+
+def has_issued(authority: bytes, certificate: bytes) -> bool:
+    """Return whether ``authority`` is known to have signed ``certificate``. This validates neither certificate."""
+    try:
+        if read_fields(authority).serial.content == b"\0":  # Replace the deprecated serial number, which is irrelevant.
+            authority = authority.replace(b"\2\1\0\x30", b"\2\1\1\x30", 1)
+        with warnings.catch_warnings(action="ignore"):
+            issuer, issued = map(x509.load_der_x509_certificate, (authority, certificate))
+        issued.verify_directly_issued_by(issuer)
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion):
+        return False
+    return True
 
 
 def _key_block(pem: bytes) -> bytes:
@@ -112,7 +129,10 @@ def check_pair(cert_pem: bytes, key_pem: bytes) -> None:
         key = serialization.load_pem_private_key(block, None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         raise TLSError("tls: failed to parse private key") from None
-    private, certified = key.public_key(), leaf.public_key()
+    try:
+        private, certified = key.public_key(), serialization.load_der_public_key(read_fields(leaf).public_key)
+    except (ValueError, UnsupportedAlgorithm):
+        raise TLSError(MALFORMED) from None
     if type(private) is not type(certified):
         raise TLSError("tls: private key type does not match public key type")
     if private.public_bytes(_ENCODING, _FORMAT) != certified.public_bytes(_ENCODING, _FORMAT):
@@ -132,6 +152,5 @@ def read_pair(cert_file: str, key_file: str) -> tuple[bytes, bytes]:
 def read_ca_certs(path: str) -> bytes:
     """Return all certificates in a file as concatenated DER. The result is empty if there are none."""
     return b"".join(
-        _certificate(text.replace(kind.encode("latin-1"), b"CERTIFICATE")).public_bytes(_ENCODING)
-        for kind, text in blocks(read_file(path))
+        _certificate(text.replace(kind.encode("latin-1"), b"CERTIFICATE")) for kind, text in blocks(read_file(path))
     )

@@ -11,13 +11,19 @@ import ssl
 from pyetcd.transport.tls.settings import TLSInfo
 
 
+class ServerRejected(ConnectionError):
+    """The server's certificate does not have the required names."""
+
+
 class ClientContexts:
     """Provides the TLS context for outgoing connections to other members.
 
     The server's certificate is verified unless ``verify`` is False or the members use self-signed certificates.
 
     If ``match_common_name`` is True, the common name of a certificate without DNS names counts as a host name, as it
-    does in gRPC's Python client. etcd does not accept such certificates from peers.
+    does in gRPC's Python client. etcd does not accept such certificates from peers. If the argument is False, the
+    caller must call ``verify_server``, which matches the host name by Go's rules. OpenSSL's rules would reject a short
+    wildcard such as ``*.etcd``.
     """
 
     def __init__(self, info: TLSInfo, *, verify: bool = True, match_common_name: bool = True) -> None:
@@ -48,22 +54,23 @@ class ClientContexts:
     def verify_server(self, tls: ssl.SSLObject) -> None:
         """Check the certificate of the member that this member has connected to.
 
-        Raises ConnectionError if the certificate does not match --peer-cert-allowed-cn or --peer-cert-allowed-hostname.
+        Raises ServerRejected if the certificate does not match the host name, --peer-cert-allowed-cn or
+        --peer-cert-allowed-hostname.
         """
         info = self._info
-        der = tls.getpeercert(binary_form=True)
-        if der and (info.allowed_cns or info.allowed_hostnames):
-            from cryptography import x509
-
+        host = tls.server_hostname if self._verify and not self._match_common_name else None
+        if host or info.allowed_cns or info.allowed_hostnames:
             from pyetcd.transport.tls.certificate_files import TLSError
             from pyetcd.transport.tls.client_certificate import read_certificate
-            from pyetcd.transport.tls.verify_client import check_allowed
+            from pyetcd.transport.tls.verify_client import check_allowed, check_host
 
-            certificate = read_certificate(x509.load_der_x509_certificate(der))
             try:
+                certificate = read_certificate(tls.getpeercert(binary_form=True) or b"")
+                if host:
+                    check_host(certificate, host)
                 check_allowed(certificate, info.allowed_cns, info.allowed_hostnames)
-            except TLSError as problem:
-                raise ConnectionError(str(problem)) from None
+            except (TLSError, ValueError) as problem:
+                raise ServerRejected(str(problem)) from None
 
     @property
     def _pair(self) -> tuple[str, str]:
@@ -83,7 +90,7 @@ class ClientContexts:
         if self._pair[0]:
             load_pair(context, *self._pair)
         if self._verify:
-            context.hostname_checks_common_name = self._match_common_name
+            context.check_hostname = context.hostname_checks_common_name = self._match_common_name
             require_trusted_cert(
                 context, read_ca_certs(info.trusted_ca_file) if info.trusted_ca_file else None, ssl.Purpose.SERVER_AUTH
             )

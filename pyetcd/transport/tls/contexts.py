@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from tempfile import NamedTemporaryFile
 
 from pyetcd.log_interface import LineLog
+from pyetcd.transport.tls.certificate_fields import MALFORMED
 from pyetcd.transport.tls.certificate_files import (
     FileMissing,
     TLSError,
@@ -76,6 +77,7 @@ class ServerContexts:
         context.options &= ~ssl.OP_CIPHER_SERVER_PREFERENCE
         context.num_tickets = 0
         if info.demands_certificate:
+            context.hostname_checks_common_name = False  # As in Go, a CA's name constraints ignore the common name.
             require_trusted_cert(context, self._ca_certs, ssl.Purpose.CLIENT_AUTH)
         return context
 
@@ -91,7 +93,10 @@ def require_trusted_cert(context: ssl.SSLContext, ca_certs: bytes | None, purpos
     if ca_certs is None:
         context.load_default_certs(purpose)
     elif ca_certs:
-        context.load_verify_locations(cadata=ca_certs)
+        try:
+            context.load_verify_locations(cadata=ca_certs)
+        except ssl.SSLError:
+            raise TLSError(MALFORMED) from None
 
 
 def _no_password() -> str:

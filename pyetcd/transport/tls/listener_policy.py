@@ -7,8 +7,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-from cryptography import x509
-
 from pyetcd.transport.tls.certificate_files import TLSError
 from pyetcd.transport.tls.client_certificate import Certificate, read_certificate
 from pyetcd.transport.tls.client_hello import ClientHello
@@ -112,8 +110,8 @@ class TLSPolicy:
             return None
         certificate = None
         try:
-            chain = [x509.load_der_x509_certificate(der) for der in presented_chain(tls, leaf)]
-            certificate = read_certificate(chain[0])
+            chain = presented_chain(tls, leaf)
+            certificate = read_certificate(leaf)
             check_allowed(certificate, self._info.allowed_cns, self._info.allowed_hostnames)
             names = check_address(certificate, address) if self._verify_address else ()
         except (TLSError, ValueError) as problem:
@@ -124,11 +122,11 @@ class TLSPolicy:
         done(self._unless_revoked(certificate, chain))
         return None
 
-    def _unless_revoked(self, certificate: Certificate, chain: list[x509.Certificate]) -> Certificate | ClientRejected:
+    def _unless_revoked(self, certificate: Certificate, chain: list[bytes]) -> Certificate | ClientRejected:
         if self._info.crl_file:
             try:
                 check_revoked(self._info.crl_file, chain)
-            except TLSError as problem:
+            except (TLSError, ValueError) as problem:
                 return ClientRejected(str(problem), None, certificate)
         return certificate
 
@@ -136,7 +134,7 @@ class TLSPolicy:
         self,
         names: tuple[str, ...],
         certificate: Certificate,
-        chain: list[x509.Certificate],
+        chain: list[bytes],
         address: str,
         done: Callable[[Certificate | ClientRejected | None], None],
     ) -> Callable[[], None] | None:

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 
 from cryptography import x509
 
+from pyetcd.transport.tls.certificate_fields import read_fields
 from pyetcd.transport.tls.certificate_files import TLSError, read_file
 from pyetcd.transport.tls.client_certificate import Certificate
 from pyetcd.transport.tls.reverse_dns import host_names
@@ -29,16 +30,23 @@ def check_allowed(certificate: Certificate, cns: tuple[str, ...], hostnames: tup
         raise TLSError("client certificate authentication failed")
 
 
-def check_revoked(path: str, chain: Iterable[x509.Certificate]) -> None:
+def check_host(certificate: Certificate, host: str) -> None:
+    """Raise TLSError unless the certificate is valid for a server at ``host``."""
+    if not certificate.covers(host):
+        names = ", ".join(map(str, (*certificate.dns_names, *certificate.ip_addresses)))
+        raise TLSError(f"x509: certificate is valid for {names or 'no names'}, not {host}")
+
+
+def check_revoked(path: str, chain: Iterable[bytes]) -> None:
     """Raise TLSError if a certificate of ``chain`` is on the revocation list at ``path``.
 
     The list is read at every handshake. It must be DER, because etcd does not accept a PEM revocation list.
     """
     revoked = _revoked(path, read_file(path))
     for certificate in chain:
-        serial = certificate.serial_number
+        serial = int.from_bytes(read_fields(certificate).serial.content, signed=True)
         if serial in revoked:
-            serial_hex = serial.to_bytes((serial.bit_length() + 7) // 8, "big").hex()
+            serial_hex = abs(serial).to_bytes((serial.bit_length() + 7) // 8, "big").hex()
             raise TLSError(f"transport: certificate serial {serial_hex} revoked")
 
 

@@ -85,7 +85,7 @@ def test_command_line_that_cannot_start_a_member_is_rejected(flags, starts_here,
 @pytest.mark.parametrize("flags", ["--peer-auto-tls", "--peer-cert-file=c --peer-key-file=k", "--config-file=remote"])
 def test_remote_member_needs_no_local_files(flags):
     program = ServerProgram(["sudo", "-u", "etcd", "pyetcd", *flags.split()])
-    assert validate_command_line(program, [*program.argv, HTTPS], False) is None
+    assert validate_command_line(program, [*program.argv, HTTPS], False) == []
 
 
 @pytest.mark.parametrize(

@@ -7,13 +7,12 @@ import ssl
 from pathlib import Path
 
 import pytest
-from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.launch.certificates import Authority
-from pyetcd.transport.tls.certificate_files import TLSError
+from pyetcd.transport.tls.certificate_files import TLSError, certificates
 from pyetcd.transport.tls.cipher_suites import DEFAULT_SUITES, OPENSSL_NAMES, forbidden_for_http2, openssl_names
 from pyetcd.transport.tls.client_certificate import Certificate, read_certificate
 from pyetcd.transport.tls.client_hello import ClientHello, hello_size, looks_like_tls, read_hello
@@ -107,7 +106,7 @@ def test_client_address_must_match_the_certificate_sans() -> None:
 def test_revocation_list_is_reread_on_every_check(tmp_path: Path) -> None:
     authority = Authority(tmp_path)
     pair = authority.issue("client", "client")
-    chain = [x509.load_pem_x509_certificate(Path(pair.cert).read_bytes())]
+    chain = certificates(Path(pair.cert).read_bytes())
     path = authority.revoke()
     check_revoked(path, chain)
     authority.revoke(pair.serial)
@@ -123,7 +122,7 @@ def test_revocation_list_is_reread_on_every_check(tmp_path: Path) -> None:
 
 def test_common_name_and_sans_are_read_from_a_certificate(tmp_path: Path) -> None:
     pair = Authority(tmp_path).issue("c", "alice", dns=["a.example"], ips=["::1"])
-    certificate = read_certificate(x509.load_pem_x509_certificate(Path(pair.cert).read_bytes()))
+    certificate = read_certificate(certificates(Path(pair.cert).read_bytes())[0])
     assert certificate == Certificate("alice", ("a.example",), (ipaddress.ip_address("::1"),))
 
 
