@@ -259,9 +259,6 @@ class Logger:
         for queue in self._output.queues:
             queue.flush()
 
-    def dropped_lines(self) -> int:
-        return sum(queue.dropped for queue in self._output.queues)
-
     def close(self) -> None:
         """Close the log files.
 

@@ -24,13 +24,12 @@ class QueuedWriter:
     """
 
     def __init__(self, write: Callable[[bytes], object], notice: Callable[[int], bytes], *, joins_lines: bool) -> None:
-        self.dropped = 0
         self._write = write
         self._notice = notice
         self._batch_bytes = _BATCH_BYTES if joins_lines else 0
         self._changed = threading.Condition()  # reentrant, because a finalizer can log at any time
         self._lines: deque[bytes] = deque()
-        self._size = self._reported = 0
+        self._size = self._dropped = 0
         self._is_writing = self._is_closing = False
         self._thread = threading.Thread(target=self._run, name="log", daemon=True)
         self._thread.start()
@@ -69,7 +68,7 @@ class QueuedWriter:
 
     def _drop_oldest(self) -> None:
         self._size -= len(self._lines.popleft())
-        self.dropped += 1
+        self._dropped += 1
 
     def _run(self) -> None:
         while data := self._take():
@@ -87,7 +86,7 @@ class QueuedWriter:
             while self._lines and len(data) + len(self._lines[0]) <= self._batch_bytes:
                 data += self._lines.popleft()
             self._size -= len(data)
-            dropped, self._reported = self.dropped - self._reported, self.dropped
+            dropped, self._dropped = self._dropped, 0
         if dropped:
             self._write(self._notice(dropped))
         return data

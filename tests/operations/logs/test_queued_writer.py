@@ -35,11 +35,10 @@ def test_full_queue_drops_and_counts_its_oldest_lines_and_keeps_a_fatal_error(mo
     with log.in_background():
         for number in range(100):
             log.info(f"line {number}")
-        assert log.dropped_lines() > 80
         unread.is_read.set()
         log.fatal("last")
         assert unread.lines[-1]["msg"] == "last"
-    assert sum(line.get("lines", 1) for line in unread.lines) == 101
+    assert len(unread.lines) < 20 and sum(line.get("lines", 1) for line in unread.lines) == 101
 
 
 def test_blocked_destination_does_not_keep_a_fatal_error_from_another_destination(monkeypatch):
