@@ -29,6 +29,7 @@ class Context:
     accept_v2_loss: bool = False
     # The remaining fields describe the new members.
     quota_bytes: int | None = 0  # --quota-backend-bytes, or None if they should inherit a quota that is unknown
+    value_cache_bytes: int = -1  # --value-cache-bytes, or a negative number for the default
     listen_urls: Sequence[str] = ()
     tls: TLSFlags | None = None
     certificates: Sequence[Finding] = ()  # from the command line, because the checks need the server's TLS code

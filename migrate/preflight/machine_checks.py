@@ -7,11 +7,11 @@ import os
 import shutil
 import socket
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from pyetcd.cgroups import cgroup_memory_limit
+from pyetcd.memory_sizing import estimate_memory, memory_limit, value_cache_limit
 
 from ..ui.formatting import format_size
 from .context import Context
@@ -20,7 +20,7 @@ from .results import BLOCKER, OK, WARNING, Finding
 COPIES = 3  # disk space as a multiple of the source's size: the snapshot, the database, and the WAL or an old copy
 DEFAULT_QUOTA = 2 << 30
 NEARLY_FULL = 0.8
-BASE_MEMORY, MEMORY_PER_KEY = 90 << 20, 170  # bytes, from the formula in docs/guides/sizing.md
+ASSUMED_VALUE_BYTES = 500  # for a source whose keys cannot be counted
 PORT_IN_USE = "the port is already in use; choose another port, or stop the process that uses it"
 
 
@@ -56,14 +56,6 @@ def check_free_space(data_dir: Path, needed: int) -> Finding:
     return Finding("disk", BLOCKER, f"{text}; free some space, or choose another --data-dir")
 
 
-def memory_limit() -> int | None:
-    """Return the memory of this machine or container in bytes, or None if it is unknown."""
-    limits = [cgroup_memory_limit()]
-    with suppress(OSError, ValueError):
-        limits.append(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"))
-    return min((each for each in limits if each is not None and each > 0), default=None)
-
-
 def check_memory(context: Context) -> Iterator[Finding]:
     """Estimate the memory of the new pyetcd members.
 
@@ -72,17 +64,20 @@ def check_memory(context: Context) -> Iterator[Finding]:
     if not context.runs_pyetcd:
         return
     size, keys = context.source.status.dbSizeInUse or context.size, context.source.key_count
-    needed = BASE_MEMORY + size + (size if keys is None else MEMORY_PER_KEY * keys)
-    if context.method == "replace":  # A member holds two states while it installs a snapshot.
-        needed *= 2
-    reason = "pyetcd keeps all current values in memory"
-    limit, total = memory_limit(), context.local_members * needed
+    keys = size // ASSUMED_VALUE_BYTES if keys is None else keys
+    if context.method == "replace":  # A member holds two key indexes while it installs a snapshot.
+        keys *= 2
+    limit = memory_limit()
+    cached = min(size, value_cache_limit(context.value_cache_bytes, limit))
+    needed = estimate_memory(keys, cached)
+    total = context.local_members * needed
+    reason = f"each member keeps all keys and {format_size(cached)} of values in memory"
     if total and limit is not None:
         text = f"this machine or container has {format_size(limit)}, and about {format_size(total)} may be required"
         if total <= limit:
             yield Finding("memory", OK, f"{text}; {reason}")
         else:
-            yield Finding("memory", WARNING, f"{text}; {reason}. Add memory, or compact the source and check again")
+            yield Finding("memory", WARNING, f"{text}; {reason}. Add memory, or lower --value-cache-bytes")
     if context.remote_members or (total and limit is None):
         yield Finding("memory", WARNING, f"check that each new member can use {format_size(needed)}; {reason}")
 

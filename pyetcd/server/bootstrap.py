@@ -14,6 +14,7 @@ from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.wal_records import HardState
 from pyetcd.errors import ConfigError, DiskFailure
 from pyetcd.member.applier import CONSISTENT_INDEX
+from pyetcd.memory_sizing import value_cache_limit
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import bootstrap_ids, format_id, parse_initial_cluster, verify_bootstrap
 from pyetcd.operations.logs import messages
@@ -34,6 +35,7 @@ from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.key_value_codec import lease_of
 from pyetcd.state.mvcc.store import Store
+from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.storage.data_directory import DataDirectory, DirectoryInUse
 from pyetcd.storage.directory_handle import resolve_fd_paths
 from pyetcd.storage.file_ops import FileOps
@@ -281,7 +283,7 @@ def load_state(
 ) -> LoadedState:
     """Load the key-value store, the leases, the alarms and the membership from the backend."""
     backend = storage.backend
-    store = Store(backend)
+    store = Store(backend, ValueCache(value_cache_limit(config.value_cache_bytes)))
     store.keys_only_shows_lease = config.release.keys_only_shows_lease
     store.load()
     lessor = Lessor(backend, minimum_ttl(config), CHECKPOINT_SECONDS if config.gate("LeaseCheckpoint") else None)

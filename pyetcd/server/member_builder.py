@@ -120,6 +120,7 @@ def _member(
         fields = {"quota-size-bytes": size, "quota-size": human_bytes(size)}
         log.warn("message exceeded backend quota; raising alarm", fields, error="etcdserver: no space")
 
+    state.store.values.now = loop.now
     hub = WatchHub(state.store, fragment_limit=largest_message(config))
     return Member(
         State(_state_machine(config, loop, state), storage.backend, hub, compactions),

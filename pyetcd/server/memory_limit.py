@@ -3,26 +3,28 @@
 from __future__ import annotations
 
 from pyetcd.go_compat.sizes import human_bytes
+from pyetcd.memory_sizing import BASE_BYTES, BYTES_PER_KEY, value_cache_limit
 from pyetcd.operations.logs.logger import Logger
 
-# These two values follow from the formula in docs/guides/sizing.md for values of 1 kB.
-_BASE_BYTES = 90 << 20
-_MEMORY_PER_BYTE = 1.2
+_VALUE_BYTES = 1000  # the assumed size of a value
 
 
-def warn_if_quota_exceeds_memory(log: Logger, quota: int, limit: int | None) -> None:
+def warn_if_quota_exceeds_memory(log: Logger, quota: int, limit: int | None, cache_bytes: int = -1) -> None:
     """Log a warning if a full database would not fit in ``limit`` bytes. A ``quota`` of 0 means no quota."""
     if limit is None:
         return
-    fitting = max(int((limit - _BASE_BYTES) / _MEMORY_PER_BYTE), 0)
+    cache, room = value_cache_limit(cache_bytes, limit), limit - BASE_BYTES
+    # The data fits if all of it fits, or if its keys fit next to a full cache.
+    fitting = max(room // (BYTES_PER_KEY + _VALUE_BYTES), (room - cache) // BYTES_PER_KEY, 0) * _VALUE_BYTES
     if not 0 < quota <= fitting:
         log.warn(
-            "the storage quota allows more data than the memory limit can hold. pyetcd keeps all current values in "
-            "memory, so the kernel may kill the server before the quota is reached. Raise the memory limit, or lower "
-            "--quota-backend-bytes. A member of a multi-node cluster needs room for two copies of the data",
+            "the storage quota allows more data than the memory limit can hold. pyetcd keeps all keys and the value "
+            "cache in memory, so the kernel may kill the server before the quota is reached. Raise the memory limit, "
+            "or lower --value-cache-bytes or --quota-backend-bytes",
             {
                 "quota-size": human_bytes(quota) if quota else "unlimited",
                 "memory-limit": human_bytes(limit),
+                "value-cache-size": human_bytes(cache),
                 "estimated-capacity-bytes": fitting,
             },
         )

@@ -35,6 +35,7 @@ from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.store import Store
+from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import WalContents
 
@@ -85,7 +86,7 @@ def save_snapshot(data_dir: str, wal_dir: str, target: Path, *, committed_only: 
 def _load(backend: RocksBackend, contents: WalContents) -> StateMachine:
     if backend.get(Bucket.META, CONSISTENT_INDEX) is None:
         init_auth_revision(backend)
-    store, lessor, alarms = Store(backend), Lessor(backend), Alarms(backend)
+    store, lessor, alarms = Store(backend, ValueCache(0)), Lessor(backend), Alarms(backend)
     membership = Membership(backend, identity(contents)[1], single_voter_only=False)
     auth = AuthStore(backend, SimpleTokens(0.0, time.monotonic, os.urandom))
     store.load()

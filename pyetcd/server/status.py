@@ -143,7 +143,7 @@ class MemberStatus:
         def read(error: EtcdError | None) -> None:
             start_time = self.member.now()
             if error is None:
-                self.member.store.get(b"health")
+                self.member.store.live.get(b"health")
                 self.member.machine.kv_applier.operations.ranges += 1
             self.member.durations.record_read("Range", HEALTH, error, self.member.now() - start_time)
             done(None if error is None else status(error)[1])

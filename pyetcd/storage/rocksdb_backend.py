@@ -207,6 +207,9 @@ class RocksBackend:
             return 0, scan_columns(self, bucket, size)
         return 1, self._tables.columns(_PREFIX[bucket], self._upper_bound(bucket), size)
 
+    def view(self) -> RocksView:
+        return RocksView(self._tables.snapshot_getter(), self._pending.copy(), self._in_use)
+
     def commit(self) -> None:
         pending = self._pending
         if not pending or self._is_frozen:
@@ -402,7 +405,7 @@ class RocksBackend:
 
         Args:
             on_unused: A callback that reports that the database files can be removed. It runs once no reader holds a
-                RocksSnapshot of this database, and may run on any thread.
+                RocksSnapshot or RocksView of this database, and may run on any thread.
         """
         self.abandon()
         finalizer: Any = weakref.finalize(self._in_use, on_unused)
@@ -437,6 +440,21 @@ def _open(path: str, read_only: bool) -> Rdict:
     os.makedirs(path, 0o700, exist_ok=True)
     access = AccessType.read_only(False) if read_only else AccessType.read_write()
     return Rdict(path, options(), column_families={"default": options()}, access_type=access)
+
+
+class RocksView:
+    """Reads the rows that existed when the view was created. The view keeps the RocksDB database open."""
+
+    def __init__(
+        self, get: Callable[[bytes], bytes | None], pending: dict[bytes, bytes | None], in_use: object
+    ) -> None:
+        self._get = get
+        self._pending = pending
+        self._in_use = in_use
+
+    def get_all(self, bucket: Bucket, keys: Sequence[bytes]) -> list[bytes | None]:
+        full = [_PREFIX[bucket] + key for key in keys]
+        return [self._pending[key] if key in self._pending else self._get(key) for key in full]
 
 
 class RocksSnapshot:

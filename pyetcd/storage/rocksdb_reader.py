@@ -14,6 +14,7 @@ message gives the file and the offset.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
@@ -108,9 +109,21 @@ class RocksReader:
         Drop all references to the function when you are done. Until then, RocksDB keeps the snapshot's files, and the
         database cannot be closed.
         """
-        # A raw iterator serves as the snapshot, because rocksdict's snapshot objects do not hide later writes.
+        # A raw iterator serves as the snapshot, because the iterators of rocksdict's snapshots do not hide later writes.
         iterator: Any = self._db.iter(_bounded_options(high))
         return lambda: self._walk(iterator, low, prefix_length)
+
+    def snapshot_getter(self) -> Callable[[bytes], bytes | None]:
+        """Return a function that reads the rows that exist now. Unlike an iterator, it keeps no memtable alive."""
+        snapshot: Any = self._db.snapshot()
+        return partial(self._get_from, snapshot)
+
+    def _get_from(self, snapshot: Any, key: bytes) -> bytes | None:
+        try:
+            found: bytes | None = snapshot[key]
+        except Exception as error:
+            raise self.report_failure(error) from error
+        return found
 
     def check_background(self) -> None:
         """Raise DamagedState if a background flush or compaction of RocksDB has failed, for example on a corrupt block.

@@ -42,21 +42,28 @@ def test_system_without_cgroups_has_no_memory_limit(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("quota", "limit", "warns"),
-    [(2 * GIB, GIB, True), (GIB, GIB, True), (0, 64 * GIB, True), (2 * GIB, 3 * GIB, False), (0, None, False)],
+    ("quota", "limit", "cache", "warns"),
+    [
+        (8 * GIB, GIB, -1, True),
+        (GIB, GIB, -1, False),
+        (GIB, GIB, GIB, True),
+        (GIB, 2 * GIB, 9 * GIB, False),
+        (0, 64 * GIB, -1, True),
+        (0, None, -1, False),
+    ],
 )
-def test_warning_appears_only_if_a_full_database_does_not_fit(quota, limit, warns):
+def test_warning_appears_only_if_a_full_database_does_not_fit(quota, limit, cache, warns):
     log = Mock()
-    warn_if_quota_exceeds_memory(log, quota, limit)
+    warn_if_quota_exceeds_memory(log, quota, limit, cache)
     assert log.warn.called == warns
 
 
 def test_server_with_a_low_memory_limit_warns_and_starts(tmp_path):
     code = (
-        f"from pyetcd import cgroups; cgroups.cgroup_memory_limit = lambda: {GIB}; "
+        f"from pyetcd import cgroups; cgroups.cgroup_memory_limit = lambda: {GIB // 2}; "
         "from pyetcd.cli.main import main; main()"
     )
     server = Server((sys.executable, "-c", code), tmp_path)
     server.start()
     server.stop()
-    assert '"memory-limit":"1.1 GB"' in server.log_text()
+    assert '"memory-limit":"537 MB","value-cache-size":"134 MB"' in server.log_text()

@@ -175,7 +175,7 @@ def test_peer_is_reachable_when_its_host_name_resolves_to_an_ipv6_address(on_sel
 
 
 def test_service_warns_if_its_quota_exceeds_the_memory_limit(tmp_path, monkeypatch):
-    monkeypatch.setattr("pyetcd.service.cgroup_memory_limit", lambda: 1 << 30)
+    monkeypatch.setattr("pyetcd.service.cgroup_memory_limit", lambda: 1 << 29)
 
     async def scene(reactor):
         service = EtcdService(flags(tmp_path), reactor)
@@ -184,4 +184,4 @@ def test_service_warns_if_its_quota_exceeds_the_memory_limit(tmp_path, monkeypat
         await service.stopService()
 
     run(scene)
-    assert '"memory-limit":"1.1 GB"' in (tmp_path / "log").read_text()
+    assert '"memory-limit":"537 MB"' in (tmp_path / "log").read_text()

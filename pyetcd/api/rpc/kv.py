@@ -15,7 +15,7 @@ from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.quota import fits_quota
 from pyetcd.api.rpc.range_stream import range_stream
 from pyetcd.api.rpc.request_validation import check_delete, check_put, check_range, check_txn
-from pyetcd.errors import Compacted, EtcdError, NoLeader
+from pyetcd.errors import Compacted, DamagedState, EtcdError, NoLeader
 from pyetcd.event_loop_interface import abort_on_error, run_in_slices
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.latency_metrics import SAMPLE_INTERVAL, TRACE_THRESHOLD
@@ -118,7 +118,11 @@ class KVService:
     def _one_key(self, call: Call, key: bytes) -> None:
         member = self.member
         store = member.store
-        kv = store.get(key)
+        try:
+            kv = store.get(key)
+        except DamagedState as error:
+            fail(call, error)
+            return
         header = member.header(store.revision)
         call.reply(header if kv is None else header + kv + _COUNT_ONE)
 
@@ -313,7 +317,10 @@ class KVService:
         elif isinstance(result, LargeApplyResult):
             response_prefix = self.member.header(result.revision) + result.body
             if result.size < LAZY_REPLY_BYTES and not call.backlogged:
-                call.reply(response_prefix + b"".join(result.pieces))
+                try:
+                    call.reply(response_prefix + b"".join(result.pieces))
+                except DamagedState as error:
+                    fail(call, error)
             else:
                 call.reply_lazily(len(response_prefix) + result.size, chain((response_prefix,), result.pieces))
         else:

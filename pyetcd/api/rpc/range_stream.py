@@ -5,6 +5,7 @@ All chunks are read at the same revision (docs/protocol/kv.md#rangestream).
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -97,8 +98,8 @@ def open_cursor(store: Store, q: Query) -> Cursor:
 class Cursor(Protocol):
     """The interface of a cursor that reads one key range at a fixed revision, one chunk at a time."""
 
-    def next(self, limit: int) -> tuple[list[bytes], bool]:
-        """Read the next chunk, and return the pair ``(entries, more)``.
+    def next_steps(self, limit: int) -> Iterator[tuple[list[bytes], bool] | None]:
+        """Read the next chunk. Yield None between the steps, and finally the pair ``(entries, more)``.
 
         ``entries`` has the encoded key-value entries, each with its protobuf tag and length. ``more`` is true if more
         entries follow. If ``limit`` is positive, the chunk has at most ``limit`` entries.
@@ -121,13 +122,13 @@ class SortedCursor:
         self.revision = q.revision if q.revision > 0 else store.revision
         self.key = q.key
 
-    def next(self, limit: int) -> tuple[list[bytes], bool]:
+    def next_steps(self, limit: int) -> Iterator[tuple[list[bytes], bool] | None]:
         q = self.q
         result = self.store.range(Query(self.key, q.end, limit, self.revision, target=q.target, keys_only=q.keys_only))
         kvs = result.kvs.entries()
         if result.more:
             self.key = key_of(kvs[-1]) + b"\0"
-        return kvs, result.more
+        yield kvs, result.more
 
     def remaining(self) -> int:
         return self.store.range(Query(self.key, self.q.end, revision=self.revision, count_only=True)).count
@@ -148,20 +149,34 @@ class RangeChunkSender:
         self.target = member.limits.max_request_bytes
         self.sent = 0
         self.cursor = open_cursor(member.store, to_query(r))
-        call.on_drain = self.resume
+        self.steps: Iterator[tuple[list[bytes], bool] | None] | None = None  # the read of the next chunk
+        call.on_drain = self.drained
+
+    def drained(self) -> None:
+        """Send the next chunk, now that the client has read the previous chunks."""
+        if self.steps is None:
+            self.resume()
 
     def resume(self) -> None:
-        """Send the next chunk, now that the client has read the previous chunks."""
         try:
             self.send()
         except EtcdError as error:
+            self.steps = None
             fail(self.call, error)
 
     def send(self) -> None:
         """Send one chunk and schedule the next. Raises Compacted if the stream's revision has been compacted."""
         if not self.call.open:
+            self.steps = None
             return
-        kvs, more = self.cursor.next(self.limit)
+        if self.steps is None:
+            self.steps = self.cursor.next_steps(self.limit)
+        read = next(self.steps)
+        if read is None:
+            self.member.soon(abort_on_error(self.call, self.resume))
+            return
+        self.steps = None
+        kvs, more = read
         self.operations.ranges += 1
         self.sent += len(kvs)
         chunk = b"".join(kvs)

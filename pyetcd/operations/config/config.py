@@ -72,6 +72,7 @@ class Config(NamedTuple):
     force_new_cluster: bool
     # limits
     quota_backend_bytes: int  # like the flag: 0 means 2 GiB, and a negative value disables the quota
+    value_cache_bytes: int  # negative if the flag is not set; see memory_sizing.value_cache_limit
     max_txn_ops: int
     max_request_bytes: int
     max_concurrent_streams: int

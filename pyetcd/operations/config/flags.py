@@ -545,6 +545,18 @@ _group(
     ),
 )
 _group(
+    "Value cache (specific to pyetcd)",
+    (
+        "value-cache-bytes",
+        SIZE,
+        -1,
+        S,
+        "Memory for values, in bytes or with a unit such as M or GiB. Other values are read from disk. 0 disables "
+        "the cache. By default, the cache can use a quarter of the cgroup's memory limit, or of the machine's memory.",
+        "",
+    ),
+)
+_group(
     "Access log and traffic recording (specific to pyetcd)",
     (
         "access-log",

@@ -15,6 +15,7 @@ from pyetcd.operations.metrics.samples import Buckets, family, histogram, scalar
 from pyetcd.state.apply.operation_counters import OperationCounters
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.store import Store
+from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.transport.http2.grpc_method import Kind, Method
 from pyetcd.transport.http2.send_buffer import Traffic
@@ -137,6 +138,19 @@ class StoreCollector(Collector):
         yield scalar("etcd_debugging_mvcc_keys_total", len(self._store.live))
         yield scalar("etcd_mvcc_db_total_size_in_bytes", self._size())
         yield scalar("etcd_mvcc_db_total_size_in_use_in_bytes", self._size_in_use())
+
+
+class ValueCacheCollector(Collector):
+    """Reports the size, the hits and the misses of the value cache."""
+
+    def __init__(self, cache: ValueCache) -> None:
+        self._cache = cache
+
+    def collect(self) -> Iterator[Metric]:
+        yield scalar("pyetcd_value_cache_size_bytes", self._cache.size)
+        yield scalar("pyetcd_value_cache_limit_bytes", self._cache.limit)
+        yield scalar("pyetcd_value_cache_hits_total", self._cache.hits)
+        yield scalar("pyetcd_value_cache_misses_total", self._cache.misses)
 
 
 class OperationCollector(Collector):

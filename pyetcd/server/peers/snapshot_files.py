@@ -20,6 +20,7 @@ from pyetcd.server.peers.snapshot_installer import (
 from pyetcd.server.peers.snapshot_logging import SnapshotReceiver
 from pyetcd.server.peers.snapshot_verification import PreloadedTables, verify_snapshot
 from pyetcd.state.mvcc.index import Index
+from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.storage.free_memory import release_free_memory
 from pyetcd.storage.received_snapshot import database_name
 from pyetcd.storage.replace_database import current_database, install_database, remove_replaced
@@ -73,7 +74,8 @@ class ReceivedSnapshotFiles:
 
     def _verify(self, index: int, preload: bool, path: str) -> None:
         self._preloaded.clear()
-        if tables := verify_snapshot(index, path, preload):
+        values = self._parts.member.store.values.for_snapshot() if preload else None
+        if tables := verify_snapshot(index, path, values):
             self._preloaded[index] = tables
 
     def install(self, snapshot: bytes, done: DoneCallback) -> None:
@@ -93,7 +95,7 @@ class ReceivedSnapshotFiles:
             storage.checkpoints,
             storage.background,
             parts.log,
-            partial(DiskSnapshotStorage, storage, self._preloaded),
+            partial(DiskSnapshotStorage, storage, self._preloaded, values=parts.member.store.values.for_snapshot()),
         ).install(snapshot, installed)
 
     def remove_unused(self) -> None:
@@ -124,7 +126,14 @@ class DiskSnapshotStorage:
 
     _backend: RocksBackend
 
-    def __init__(self, storage: DiskStorage, preloaded: dict[int, PreloadedTables], record: SnapshotRecord) -> None:
+    def __init__(
+        self,
+        storage: DiskStorage,
+        preloaded: dict[int, PreloadedTables],
+        record: SnapshotRecord,
+        values: ValueCache | None = None,
+    ) -> None:
+        self._values = values
         self._preloaded = preloaded
         self._storage = storage
         self._record = record
@@ -143,7 +152,7 @@ class DiskSnapshotStorage:
         if has_tables:
             move_tables(tables, path, storage.files)
         self._backend = RocksBackend(path, storage.log_corruption, check_in_place=storage.directory.check_in_place)
-        index = Index(self._backend)
+        index = Index(self._backend, self._values)
         if preloaded:
             index.replace_contents(preloaded.keys)
             return index, preloaded.unfinished

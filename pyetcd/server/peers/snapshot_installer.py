@@ -112,6 +112,7 @@ class SnapshotInstaller:
         self, record: SnapshotRecord, state: SnapshotStorage, loaded: LoadedSnapshot, done: DoneCallback
     ) -> None:
         self.log.info("applySnapshot: opened snapshot backend")
+        self.member.store.values.pin_rows(self.member.store.backend)
         state.activate()
         replace_state(self.member, self.compactor, self.compactions, *loaded)
         self.log.info("restored mvcc store", {"consistent-index": record.index})

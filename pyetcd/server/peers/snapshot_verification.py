@@ -28,6 +28,7 @@ from pyetcd.state.mvcc.key_value_codec import frame, lease_of
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.rebuild_index import BATCH, load
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key
+from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.directory_handle import resolve_fd_paths
@@ -42,10 +43,10 @@ class PreloadedTables(NamedTuple):
     unfinished: int | None  # revision of an unfinished compaction
 
 
-def verify_snapshot(index: int, path: str, preload: bool = False) -> PreloadedTables | None:
+def verify_snapshot(index: int, path: str, preload: ValueCache | None = None) -> PreloadedTables | None:
     """Check that the bbolt file or the directory of RocksDB tables at ``path`` can be installed. This call blocks.
 
-    With ``preload``, return the key index of RocksDB tables, which saves the installation a second scan.
+    With a cache as ``preload``, return the key index of RocksDB tables, which saves the installation a second scan.
 
     Raises:
         CorruptSnapshot: If the data is corrupt.
@@ -69,12 +70,12 @@ def _is_local(error: BaseException | None) -> bool:
     return isinstance(error, OSError | MemoryError)
 
 
-def _verify_tables(path: str, preload: bool) -> tuple[int, PreloadedTables | None]:
+def _verify_tables(path: str, preload: ValueCache | None) -> tuple[int, PreloadedTables | None]:
     backend = RocksBackend(path, read_only=True)
     try:
         applied = _verify_metadata(lambda bucket: backend.scan(bucket, b"", None))
         if preload:
-            index = Index(backend)
+            index = Index(backend, preload)
             return applied, PreloadedTables(os.stat(path), index, load_table_snapshot(index))
         prefix_size, batches = backend.columns(Bucket.KEY, BATCH)
         for keys, values in batches:  # RocksDB verifies the checksum of each block that it reads

@@ -32,6 +32,7 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
     return Metrics(
         collectors.GrpcCollector(services.router, services.traffic),
         collectors.StoreCollector(state.store, parts.space.size, parts.space.size_in_use),
+        collectors.ValueCacheCollector(state.store.values),
         collectors.OperationCollector(member.machine.kv_applier.operations, lambda: member.durations.quick_reads.count),
         collectors.WatchCollector(member.hub),
         collectors.LeaseCollector(state.lessor),

@@ -63,9 +63,10 @@ class CompareAndPut:
         If the compare succeeds but the put's lease does not exist, raise LeaseNotFound and change nothing.
         """
         store, key, lease = applier.store, self.key, self.lease
-        found = store.get(key)
+        found = store.live.get(key)
         if (0 if found is None else mod_of(found)) != self.expected:
             applier.operations.ranges += 2
+            found = None if applier.skips_ranges else store.get(key)
             return ApplyResult(store.revision, _encode_failure(varint(store.revision), found))
         if lease and lease not in applier.lessor:
             raise LeaseNotFound

@@ -12,7 +12,6 @@ from pyetcd.state.apply.requests import Put
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc import key_value_codec
-from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.range_types import Query, RangeResult
 from pyetcd.state.mvcc.store import Store
 
@@ -72,7 +71,10 @@ class KVApplier:
         self.lessor = lessor
         self.operations = OperationCounters()
         self.skips_ranges = False
-        """True if no client waits for the current entry. As in etcd, a transaction's reads are then only validated."""
+        """True if no client waits for the current entry. As in etcd, a transaction's reads are then only validated.
+
+        Previous values for the response are not read either.
+        """
 
     def put(self, r: Put) -> ApplyResult:
         """Put one key.
@@ -90,7 +92,8 @@ class KVApplier:
         operations.put_bytes += len(key) + len(value)
         self.attach(key, lease)
         prev = change.prev
-        return ApplyResult(self.store.revision, prev if prev is not None and r.prev_kv else b"", (change,))
+        body = self.store.with_value(prev) if prev is not None and r.prev_kv and not self.skips_ranges else b""
+        return ApplyResult(self.store.revision, body, (change,))
 
     def put_operands(self, r: Put) -> tuple[bytes, int]:
         """Return the value and the lease that a Put will store, taking ignore_value and ignore_lease into account."""
@@ -99,7 +102,7 @@ class KVApplier:
             raise LeaseNotFound
         if not (r.ignore_value or r.ignore_lease):
             return r.value, lease
-        return resolve_ignored(r, self.store.get(r.key))
+        return resolve_ignored(r, self.store.get(r.key) if r.ignore_value else self.store.live.get(r.key))
 
     def attach(self, key: bytes, lease: int) -> None:
         """Attach ``key`` to ``lease``, or detach it if ``lease`` is 0."""
@@ -115,7 +118,10 @@ class KVApplier:
         changes = self.store.delete_range(r.key, r.range_end)
         self.count_delete(r)
         self.detach(changes.keys)
-        return ApplyResult(self.store.revision, encode_delete_response(changes, r.prev_kv), changes)
+        body = b"\x10" + varint(len(changes)) if changes else b""
+        if r.prev_kv and not self.skips_ranges:
+            body += b"".join([b"\x1a" + self.store.with_value(prev)[1:] for prev in changes.prevs])
+        return ApplyResult(self.store.revision, body, changes)
 
     def detach(self, keys: Sequence[bytes]) -> None:
         """Detach deleted keys from their leases."""
@@ -159,13 +165,3 @@ def resolve_ignored(r: Put, previous: bytes | None) -> tuple[bytes, int]:
     value = key_value_codec.value_of(previous) if r.ignore_value else r.value
     lease = key_value_codec.lease_of(previous) if r.ignore_lease else r.lease
     return value, lease
-
-
-def encode_delete_response(changes: Deletions, with_prev: bool) -> bytes:
-    """Encode the ``deleted`` and ``prev_kvs`` fields of a DeleteRangeResponse."""
-    if not changes:
-        return b""
-    body = b"\x10" + varint(len(changes))
-    if with_prev:
-        body += b"".join([b"\x1a" + prev[1:] for prev in changes.prevs])
-    return body

@@ -15,16 +15,18 @@ from typing import TYPE_CHECKING, Any, Final
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.result import ApplyResult, LargeApplyResult, SlicedWork
-from pyetcd.state.mvcc import bulk_delete
+from pyetcd.state.mvcc import bulk_delete, key_value_codec
 from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.incremental_write import RevisionDraft, free_tree
-from pyetcd.state.mvcc.range import exclusive_end
+from pyetcd.state.mvcc.range import entries_cost, range_cost
+from pyetcd.state.mvcc.response_chunks import Rope
+from pyetcd.state.mvcc.value_reader import ValueReader
 
 if TYPE_CHECKING:
     from pyetcd.state.apply.kv import KVApplier
 
 MAX_SINGLE_STEP_KEYS: Final = 1000
-"""The maximum number of keys that are deleted in one step."""
+"""The maximum number of keys that are deleted in one step. A key counts several times if its value is on disk."""
 KEYS_PER_SLICE: Final = 2000
 """The number of keys that are detached from their leases, or freed from memory, in one time slice."""
 PREV_KVS_PER_CHUNK: Final = 16
@@ -38,7 +40,7 @@ def delete_range(applier: KVApplier, r: rpc.DeleteRangeRequest) -> SlicedWork | 
     step.
     """
     store = applier.store
-    if not r.range_end or store.live.count_between(r.key, exclusive_end(r.key, r.range_end)) <= MAX_SINGLE_STEP_KEYS:
+    if not r.range_end or range_cost(store, r.key, r.range_end, MAX_SINGLE_STEP_KEYS) <= MAX_SINGLE_STEP_KEYS:
         return None
     return SlicedWork(partial(_delete_range, applier, r))
 
@@ -50,24 +52,27 @@ def _delete_range(applier: KVApplier, r: rpc.DeleteRangeRequest, work: SlicedWor
     yield from detach(applier, changes.keys)
     applier.count_delete(r)
     body = b"\x10" + varint(len(changes))
-    if not r.prev_kv:
+    if not r.prev_kv or applier.skips_ranges:
         yield _publish_deletion(draft, changes, body, work)
         return
-    size = yield from total_size(changes.prevs)
+    size, pieces = yield from prev_kvs(draft, changes.prevs)
     applied = _publish_deletion(draft, changes, body, work, with_prev=True)
-    yield LargeApplyResult(applied.revision, body, changes, size, encode_prev_kvs(changes.prevs))
+    yield LargeApplyResult(applied.revision, body, changes, size, pieces)
 
 
-def total_size(entries: list[bytes]) -> Generator[None, None, int]:
-    """Add up the sizes of the entries, yielding periodically. The generator's return value is the total in bytes."""
-    size = 0
-    for at in range(0, len(entries), KEYS_PER_SLICE):
-        size += sum(map(len, entries[at : at + KEYS_PER_SLICE]))
+def prev_kvs(draft: RevisionDraft, prevs: list[bytes]) -> Generator[None, None, tuple[int, Iterator[bytes]]]:
+    """Return the size and the pieces of the ``prev_kvs`` field for the entries ``prevs``, yielding periodically."""
+    reader, size = ValueReader(draft.store), 0
+    for at in range(0, len(prevs), KEYS_PER_SLICE):
+        part = prevs[at : at + KEYS_PER_SLICE]
+        read = yield from reader.read_ahead(Rope(key_value_codec.total_size(part), [part]))
+        prevs[at : at + KEYS_PER_SLICE] = read.chunks[0]
+        size += read.size
         yield
-    return size
+    return size, encode_prev_kvs(reader, prevs)
 
 
-def encode_prev_kvs(prevs: list[bytes]) -> Iterator[bytes]:
+def encode_prev_kvs(reader: ValueReader, prevs: list[bytes]) -> Iterator[bytes]:
     """Yield the encoded ``prev_kvs`` field of a DeleteRangeResponse in chunks.
 
     To free memory, the function replaces each item of ``prevs`` with empty bytes when it encodes that item.
@@ -75,7 +80,8 @@ def encode_prev_kvs(prevs: list[bytes]) -> Iterator[bytes]:
     for at in range(0, len(prevs), PREV_KVS_PER_CHUNK):
         part = prevs[at : at + PREV_KVS_PER_CHUNK]
         prevs[at : at + PREV_KVS_PER_CHUNK] = [b""] * len(part)
-        yield b"".join([b"\x1a" + prev[1:] for prev in part])
+        for loaded in reader.load(part):
+            yield b"".join([b"\x1a" + prev[1:] for prev in loaded])
 
 
 def revoke(applier: KVApplier, lease_id: int) -> SlicedWork | None:
@@ -84,7 +90,10 @@ def revoke(applier: KVApplier, lease_id: int) -> SlicedWork | None:
     Return None if the lease has at most MAX_SINGLE_STEP_KEYS keys, because such a lease can be revoked in one step.
     """
     keys = applier.lessor.keys_view(lease_id)
-    if len(keys) <= MAX_SINGLE_STEP_KEYS:
+    store, cost = applier.store, len(keys)
+    if cost <= MAX_SINGLE_STEP_KEYS and store.values.has_references:  # Watchers may need the previous values.
+        cost = entries_cost([entry for entry in map(store.live.get, keys) if entry is not None])
+    if cost <= MAX_SINGLE_STEP_KEYS:
         return None
     return SlicedWork(partial(_revoke, applier, lease_id))
 

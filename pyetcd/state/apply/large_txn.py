@@ -225,10 +225,9 @@ class LargeTxnExecutor(txn.TxnExecutor):
         self.count_delete(r)
         body = ChunkedBody(self.header(), b"\x10" + varint(len(changes)) if changes else b"")
         yield from large_requests.free_list(changes.keys)
-        if r.prev_kv:
-            body.add(
-                (yield from large_requests.total_size(changes.prevs)), large_requests.encode_prev_kvs(changes.prevs)
-            )
+        if r.prev_kv and not self.applier.skips_ranges:
+            size, pieces = yield from large_requests.prev_kvs(self.draft, changes.prevs)
+            body.add(size, pieces)
         else:
             yield from large_requests.free_list(changes.prevs)
         return body

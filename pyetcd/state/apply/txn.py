@@ -14,7 +14,8 @@ As in etcd, a transaction runs in three steps:
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
+from itertools import chain
 from typing import Any, Final
 
 from pyetcd.errors import Compacted, EtcdError, FutureRevision
@@ -25,10 +26,11 @@ from pyetcd.state.apply.compare_and_put import CompareAndPut
 from pyetcd.state.apply.kv import KVApplier, range_tail, reads_previous, resolve_ignored, split_key_values, to_query
 from pyetcd.state.apply.operation_counters import OperationCounters
 from pyetcd.state.apply.requests import Put, Txn
-from pyetcd.state.apply.result import ApplyResult
+from pyetcd.state.apply.result import ApplyResult, LargeApplyResult
 from pyetcd.state.mvcc import key_value_codec
-from pyetcd.state.mvcc.range import exclusive_end
+from pyetcd.state.mvcc.range import range_cost
 from pyetcd.state.mvcc.range_types import Change, Query, RangeResult
+from pyetcd.state.mvcc.response_chunks import Rope
 from pyetcd.state.mvcc.store import Store, WriteTxn
 
 VERSION: Final = 0
@@ -64,8 +66,8 @@ COMPARED_KEYS_PER_SLICE: Final = 500
 """The number of keys that one time slice compares."""
 OPS_PER_SLICE: Final = 100
 """The number of small operations that one time slice checks or executes."""
-_RESPONSE_BYTES_PER_SLICE: Final = 1 << 20
-"""The number of response bytes that one time slice assembles."""
+_JOINED_RESPONSE_BYTES: Final = 1 << 20
+"""The maximum size of the KeyValues in a read-only response that is assembled in one step."""
 
 Path = Iterator[bool]
 
@@ -107,7 +109,7 @@ class TxnBudget:
 
         The request must have a range_end. Raises NeedsSlices if the transaction is now too large to apply in one step.
         """
-        self.add(store.live.count_between(r.key, exclusive_end(r.key, r.range_end)))
+        self.add(range_cost(store, r.key, r.range_end, self.left))
 
 
 # -- compares ---------------------------------------------------------------------------------------------------
@@ -147,42 +149,37 @@ def compare(store: Store, c: rpc.Compare, budget: TxnBudget | None = None) -> bo
     If ``c`` has a ``range_end``, the condition must be true for every key in the range.
     """
     if not c.range_end:
-        newest = store.get(c.key)
+        newest = store.get(c.key) if c.target == VALUE else store.live.get(c.key)
         return compare_missing_key(c) if newest is None else compare_all(c, (newest,))
     if budget is not None:
         budget.add_range(store, c)
     found = compared_entries(store, c)
-    return all(compare_all(c, chunk) for chunk in found) if found else compare_missing_key(c)
+    return all(compare_all(c, chunk) for chunk in found.complete_chunks()) if found.size else compare_missing_key(c)
 
 
-def compared_entries(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
+def compared_entries(store: Store, c: rpc.Compare) -> Rope:
     """Return the encoded KeyValue messages in the key range of the transaction condition ``c``.
 
-    The result is a list of nonempty chunks, so the list is empty if the range has no keys. Later writes to the store do
-    not change the result.
+    References are resolved only if ``c`` compares values. Later writes to the store do not change the result.
     """
-    if c.range_end:
-        return [chunk for chunk in store.range(Query(key=c.key, end=c.range_end)).kvs.chunks if chunk]
-    newest = store.get(c.key)
-    return () if newest is None else ((newest,),)
+    found = store.range(Query(key=c.key, end=c.range_end or c.key + b"\0")).kvs
+    return Rope(found.size, [chunk for chunk in found.chunks if chunk], found.load if c.target == VALUE else None)
 
 
-def compare_steps(
-    compares: Sequence[rpc.Compare], found: Sequence[Sequence[Sequence[bytes]]]
-) -> Generator[None, None, tuple[bool, int]]:
+def compare_steps(compares: Sequence[rpc.Compare], found: Sequence[Rope]) -> Generator[None, None, tuple[bool, int]]:
     """Evaluate the comparisons, yielding periodically. Return whether all of them hold, and how many were evaluated.
 
     ``found[i]`` contains the encoded KeyValues that ``compares[i]`` applies to.
     """
     compared = 0
-    for evaluated, (c, chunks) in enumerate(zip(compares, found, strict=True), 1):
-        if not chunks and not compare_missing_key(c):
+    for evaluated, (c, entries) in enumerate(zip(compares, found, strict=True), 1):
+        if not entries.size and not compare_missing_key(c):
             return False, evaluated
-        for chunk in chunks:
+        for chunk in entries.complete_chunks():
             if not compare_all(c, chunk):
                 return False, evaluated
             compared += len(chunk)
-            if compared > COMPARED_KEYS_PER_SLICE:
+            if compared > COMPARED_KEYS_PER_SLICE or entries.load is not None:
                 compared = 0
                 yield
     return True, len(found)
@@ -276,23 +273,32 @@ def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
         raise begun
     ranges, results = begun
     applier.operations.add_transaction(ranges=evaluated + len(ranges))
-    header = encode_header(revision)
-    pieces, size = [b"\x10\x01"] if succeeded else [], 0
-    returned: list[int] = []
+    finished: list[RangeResult] = []
     for steps, result in zip(ranges, results, strict=True):
         while result is None:
             yield None
             result = next(steps)
-        if size > _RESPONSE_BYTES_PER_SLICE:
-            yield None
-            size = 0
-        response = tagged(b"\x0a", header + result.kvs.join() + range_tail(result))
-        pieces.append(tagged(b"\x1a", response))
-        size += len(response)
-        returned.append(result.returned)
-    applied = ApplyResult(revision, b"".join(pieces))
-    applied.returned = returned
+        finished.append(result)
+    applied = _read_response(revision, succeeded, finished)
+    applied.returned = [each.returned for each in finished]
     yield applied
+
+
+def _read_response(revision: int, succeeded: bool, results: list[RangeResult]) -> ApplyResult:
+    """Encode the response of a read-only transaction. A large response is assembled while it is sent."""
+    header, body = encode_header(revision), b"\x10\x01" if succeeded else b""
+    if sum([result.kvs.size for result in results]) <= _JOINED_RESPONSE_BYTES:
+        responses = [tagged(b"\x1a", tagged(b"\x0a", header + each.kvs.join() + range_tail(each))) for each in results]
+        return ApplyResult(revision, body + b"".join(responses))
+    pieces: list[Iterable[bytes]] = []
+    size = 0
+    for result in results:
+        head, tail = header, range_tail(result)
+        for tag in (b"\x0a", b"\x1a"):  # ResponseOp.response_range inside TxnResponse.responses
+            head = tag + varint(len(head) + result.kvs.size + len(tail)) + head
+        pieces.append(chain([head], result.kvs.pieces(), [tail] if tail else []))
+        size += len(head) + result.kvs.size + len(tail)
+    return LargeApplyResult(revision, body, (), size, chain.from_iterable(pieces))
 
 
 Steps = Iterator[RangeResult | None]
@@ -444,9 +450,10 @@ class TxnExecutor:
     def put(self, r: Put) -> bytes:
         value, lease = r.value, r.lease
         prev: bytes | None = None
+        returns_prev = r.prev_kv and not self.applier.skips_ranges
         if reads_previous(r):
             self.operations.ranges += 1
-            prev = self.current_kv(r.key)
+            prev = self.txn.entry(r.key, returns_prev or r.ignore_value)
             # The key is missing only if an earlier from-key delete in this transaction removed it, which the
             # duplicate-key check does not catch. etcd crashes in that case. pyetcd uses the request's own fields.
             if prev is not None and (r.ignore_value or r.ignore_lease):
@@ -455,11 +462,12 @@ class TxnExecutor:
         self.operations.puts += 1
         self.operations.put_bytes += len(r.key) + len(value)
         self.applier.attach(r.key, lease)
-        return self.header() + (prev if prev is not None and r.prev_kv else b"")
+        return self.header() + (prev if prev is not None and returns_prev else b"")
 
     def delete_range(self, r: rpc.DeleteRangeRequest) -> bytes:
         # Change.prev has the state before the transaction, but the response needs the state before this operation.
-        previous = self.txn.range(Query(key=r.key, end=r.range_end)).kvs.join() if r.prev_kv else b""
+        returns_prev = r.prev_kv and not self.applier.skips_ranges
+        previous = self.txn.range(Query(key=r.key, end=r.range_end)).kvs.join() if returns_prev else b""
         changes = self.txn.delete_range(r.key, r.range_end)
         self.count_delete(r)
         self.applier.detach([change.key for change in changes])
@@ -469,13 +477,6 @@ class TxnExecutor:
     def count_delete(self, r: rpc.DeleteRangeRequest) -> None:
         self.operations.deletes += 1
         self.operations.ranges += r.prev_kv
-
-    def current_kv(self, key: bytes) -> bytes | None:
-        """Return the encoded KeyValue of ``key``, or None if the key does not exist.
-
-        The result reflects the writes that this transaction has made so far.
-        """
-        return self.txn.range(Query(key=key)).kvs.join() or None
 
     def header(self) -> bytes:
         """Return the encoded response header for one operation, with only the revision field set.

@@ -33,6 +33,13 @@ class Bucket(StrEnum):
     MEMBERS_REMOVED = "members_removed"
 
 
+class RowSource(Protocol):
+    """The interface for reading rows by key, from a backend or from a view of it."""
+
+    def get_all(self, bucket: Bucket, keys: Sequence[bytes]) -> list[bytes | None]:
+        """Return the value of each key, or None for a missing key."""
+
+
 class StagedBatch(Protocol):
     """The interface of a batch of new revisions that is too large to write to the backend in one step.
 
@@ -115,6 +122,9 @@ class Backend(Protocol):
         Each key may start with a prefix that identifies the bucket, because removing the prefix would copy every key.
         The caller must ignore the first ``prefix_length`` bytes of each key.
         """
+
+    def view(self) -> RowSource:
+        """Return a view of the ``key`` bucket that survives later deletions and the replacement of the database."""
 
     def commit(self) -> None:
         """Commit all writes since the previous commit as one atomic batch."""

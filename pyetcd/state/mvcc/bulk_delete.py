@@ -26,6 +26,8 @@ SLICE: Final = 500
 """The number of keys deleted per time slice, which takes about 2 ms."""
 GROUPED_KEYS_PER_SLICE: Final = 3000
 """The number of keys that are grouped by tree leaf in one time slice."""
+RECENT_DELETIONS: Final = 1000
+"""The number of changes in one revision after which deleted values are not kept for lagging watchers."""
 
 
 class Deletions(Sequence[Change]):
@@ -35,7 +37,7 @@ class Deletions(Sequence[Change]):
 
     Attributes:
         keys: The deleted keys in ascending order.
-        prevs: The previous KeyValue of each key, as a length-delimited protobuf field.
+        prevs: The previous KeyValue of each key, as a length-delimited protobuf field or a reference.
     """
 
     __slots__ = ("keys", "main", "prevs")
@@ -163,5 +165,10 @@ def _write_tombstones(
     history.changed_revs += tombstones
     history.changed_keys += keys
     index.backend.put_all(Bucket.KEY, tombstone_keys(main, sub, count), encode_tombstones(keys))
+    if sub < RECENT_DELETIONS:
+        for prev, rev in zip(prevs, revs, strict=True):
+            index.values.supersede(prev, rev)
+    else:
+        index.values.discard(prevs)
     deleted.keys += keys
     deleted.prevs += prevs

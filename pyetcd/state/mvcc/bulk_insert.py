@@ -48,7 +48,7 @@ def put_new(index: Index, rows: Sequence[PutRow], main: int, sub: int) -> list[C
     framed = list(map(frame, bodies))
     first = main << MAIN_SHIFT | sub << 1
     revs = list(range(first, first + 2 * len(rows), 2))
-    index.live.insert_all(position, keys, framed, revs)
+    index.live.insert_all(position, keys, index.values.add_all(framed, revs), revs)
     history.changed_revs += revs
     history.changed_keys += keys
     index.backend.put_all(Bucket.KEY, put_keys(main, sub, len(rows)), bodies)

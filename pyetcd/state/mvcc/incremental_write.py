@@ -37,12 +37,12 @@ class RevisionDraft:
         assert not base.has_draft
         self.base = base
         self.batch = base.backend.begin_staged_batch(main_key(base.revision + 1))
-        self.store = store = Store(cast("Backend", self.batch))  # has all the methods that writes need
+        self.store = store = Store(cast("Backend", self.batch), base.values)  # has all the methods that writes need
         store.live, store.history = base.live.copy_on_write(), base.history.copy_on_write()
         store.hashes, store.compact_revision = base.hashes, base.compact_revision
         store.keys_only_shows_lease = base.keys_only_shows_lease
         store.revision = base.revision
-        base.has_draft = True
+        base.has_draft = store.has_draft = True
 
     def publish(self) -> KeyTree:
         """Make the draft's changes visible to readers, and add the draft's rows to the backend's next commit.

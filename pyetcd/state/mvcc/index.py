@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, TypeVar
 
-from pyetcd.errors import Compacted, DamagedState, FutureRevision
+from pyetcd.errors import Compacted, FutureRevision
 from pyetcd.state.mvcc.active_reads import ActiveReads
-from pyetcd.state.mvcc.backend import Backend, Bucket
+from pyetcd.state.mvcc.backend import Backend
 from pyetcd.state.mvcc.compaction_key_set import RevisionKeySet
 from pyetcd.state.mvcc.history import History
 from pyetcd.state.mvcc.key_tree import KeyTree
-from pyetcd.state.mvcc.key_value_codec import frame
-from pyetcd.state.mvcc.revision import format_revision, to_key
+from pyetcd.state.mvcc.key_value_codec import REFERENCE, referenced_revision
+from pyetcd.state.mvcc.value_cache import ValueCache
 
 T = TypeVar("T")
 
@@ -33,6 +33,7 @@ class Index:
             that are already gone from the index but are still in the backend.
         has_draft: True while a large write is being applied over several event loop iterations (incremental_write.py).
             No other write is allowed during that time.
+        values: The cache that decides which values are in memory. By default, it has no limit.
         generation: The number of times that a snapshot has replaced the contents.
         keys_only_shows_lease: Whether keys_only responses include the lease, as in etcd before 3.7.
     """
@@ -48,9 +49,11 @@ class Index:
         "pending_removals",
         "readers",
         "revision",
+        "values",
     )  # fmt: skip
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Backend, values: ValueCache | None = None) -> None:
+        self.values = values or ValueCache()
         self.backend = backend
         self.revision = 1
         self.compact_revision = -1
@@ -70,7 +73,35 @@ class Index:
         self.revision, self.compact_revision = other.revision, other.compact_revision
         self.live, self.history = other.live, other.history
         self.readers, self.pending_removals, self.has_draft = other.readers, other.pending_removals, False
+        self.values.replace_contents(other.values)
         self.generation += 1
+
+    def get(self, key: bytes) -> bytes | None:
+        """Return the KeyValue of ``key`` as a length-delimited protobuf field, or None if the key does not exist.
+
+        Raises DamagedState if the value cannot be read. If the value is not needed, use ``live.get`` instead.
+        """
+        entry = self.live.get(key)
+        if entry is None:
+            return None
+        values = self.values
+        if values.has_references:
+            if entry[0] == REFERENCE:
+                framed = self.with_value(entry)
+                self.offer(entry, framed, True)
+                return framed
+            values.mark_read(self.live, key)
+        values.hits += 1
+        return entry
+
+    def with_value(self, entry: bytes) -> bytes:
+        """Return the complete KeyValue for an entry that is current, or that the newest revision has replaced."""
+        return self.values.read(self.backend, [referenced_revision(entry)])[0] if entry[0] == REFERENCE else entry
+
+    def offer(self, reference: bytes, framed: bytes, may_evict: bool) -> None:
+        """Offer a KeyValue that was just read to the cache."""
+        if not self.has_draft:  # Two trees share the cache until the draft is published.
+            self.values.admit(self.live, reference, framed, may_evict)
 
     def restart_if_replaced(self, begin: Callable[[], Iterator[T | None]]) -> Iterator[T | None]:
         """Run a multi-step read, and start the read over if a snapshot from the leader is installed between two steps.
@@ -105,19 +136,15 @@ class Index:
         return revision
 
     def fetch_each(self, revs: Sequence[int]) -> Iterator[bytes]:
-        """Read the KeyValue of each revision from the backend, and yield it as a length-delimited protobuf field.
+        """Read the KeyValue of each revision, and yield it as a length-delimited protobuf field.
 
         ``revs`` has packed revisions (revision.py). The generator reads only a few rows ahead, so the caller can stop
         early if the values are large. Raises DamagedState if a revision is missing.
         """
         at, count = 0, 1
         while at < len(revs):
-            size = 0
-            for body in self.backend.get_all(Bucket.KEY, [to_key(rev) for rev in revs[at : at + count]]):
-                if body is None:
-                    name = format_revision(revs[at])
-                    raise DamagedState(f"revision {name} is in the key index, but is missing from the database")
-                at += 1
-                size += len(body)
-                yield frame(body)
+            part = self.values.read(self.backend, revs[at : at + count])
+            at += len(part)
+            size = sum(map(len, part))
+            yield from part
             count = min(4 * count, FETCH_ROWS) if size < FETCH_BYTES else 1

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import itertools
 
-from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.backend import Bucket, scan_columns
 from pyetcd.state.mvcc.compaction import SCHEDULED, read_meta
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.key_value_codec import body_of, encode_tombstone, key_of, mod_of
+from pyetcd.state.mvcc.key_value_codec import encode_tombstone, frame, key_of, mod_of, to_reference
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, from_key, to_key
 
 
@@ -25,9 +25,13 @@ def check(index: Index) -> None:
 
 
 def _check_live(index: Index) -> None:
+    values = index.values
+    assert values.size <= values.limit
+    assert index.has_draft or values.tree_bytes == sum(values.counted_bytes(leaf.framed) for leaf in index.live.leaves)
     for key, framed, rev in index.live.items():
         assert key_of(framed) == key and mod_of(framed) == rev >> MAIN_SHIFT and not rev & TOMBSTONE
-        assert index.backend.get(Bucket.KEY, to_key(rev)) == body_of(framed)
+        body = index.backend.get(Bucket.KEY, to_key(rev))
+        assert body and (framed == frame(body) or (values.has_references and framed == to_reference(frame(body), rev)))
         assert rev >> MAIN_SHIFT <= index.revision
 
 
@@ -65,8 +69,11 @@ def _check_backend(index: Index) -> None:
     """
     known = {rev: key for key, revs in index.history.revs.items() for rev in revs}
     known |= {rev: key for key, _, rev in index.live.items()}
-    entries = [row for row in index.backend.scan(Bucket.KEY, b"", None) if row[1]]  # restores leave a blank record
-    assert {from_key(raw) for raw, _ in entries} == known.keys()
-    for raw, body in entries:
-        rev = from_key(raw)
-        assert not rev & TOMBSTONE or body == encode_tombstone(known[rev])
+    for raw_keys, bodies in scan_columns(index.backend, Bucket.KEY, 1000):
+        for raw, body in zip(raw_keys, bodies, strict=True):
+            if body:  # restores leave a blank record
+                rev = from_key(raw)
+                assert rev in known
+                key = known.pop(rev)
+                assert not rev & TOMBSTONE or body == encode_tombstone(key)
+    assert not known

@@ -1,7 +1,8 @@
 """The in-memory tree of all existing keys. Each leaf holds sorted keys and their current encoded KeyValues.
 
 The tree has only one level above the leaves, which consists of four parallel lists. The lists hold the leaves, the
-first key of each leaf, the number of keys in each leaf, and the size of each leaf in bytes.
+first key of each leaf, the number of keys in each leaf, and the size of each leaf in bytes. If a value is not in
+memory, its entry is a reference (value_cache.py). The sizes always include such values.
 
 To read a key range, the tree slices a few Python lists. To count the keys in a range, the tree adds up the key counts
 of the leaves. That takes only microseconds for 2,000 leaves (a million keys), because ``sum`` runs in C. The tree
@@ -15,6 +16,7 @@ from collections.abc import Iterator
 from itertools import compress
 from typing import Final
 
+from pyetcd.state.mvcc.key_value_codec import full_size, total_size
 from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
 
 MAX_LEAF_KEYS: Final = 800  # a leaf with more keys is split
@@ -33,15 +35,19 @@ class Leaf:
 
     If the attribute ``shared`` is nonzero, a query result or another tree also uses the leaf's data. Before modifying
     such a leaf, the caller must get a private copy from ``KeyTree.unshare_leaf``.
+
+    The attributes ``may_have_values`` and ``read_keys`` are hints for the eviction in value_cache.py.
     """
 
-    __slots__ = ("framed", "keys", "revs", "shared")
+    __slots__ = ("framed", "keys", "may_have_values", "read_keys", "revs", "shared")
 
     def __init__(self, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
         self.keys = keys
         self.framed = framed
         self.revs = revs
         self.shared = 0
+        self.may_have_values = True
+        self.read_keys: set[bytes] = set()
 
 
 class KeyTree:
@@ -67,7 +73,7 @@ class KeyTree:
         return sum(self.counts)
 
     def get(self, key: bytes) -> bytes | None:
-        """Return the KeyValue of ``key`` as a length-delimited protobuf field, or None if the key does not exist."""
+        """Return the framed KeyValue of ``key`` or its reference, or None if the key does not exist."""
         leaf = self.leaves[bisect_right(self.firsts, key) - 1]
         keys = leaf.keys
         j = bisect_left(keys, key)
@@ -124,7 +130,7 @@ class KeyTree:
             leaf += 1
         return leaf, n
 
-    def rope(self, start: Position, stop: Position) -> Rope:
+    def rope(self, start: Position, stop: Position, has_references: bool) -> Rope:
         """Return the encoded KeyValues from the tree position ``start`` up to ``stop``, as a Rope (a list of chunks).
 
         If a leaf lies entirely between the positions, the result shares the leaf's list of entries instead of copying
@@ -133,14 +139,15 @@ class KeyTree:
         leaves, (first, begin), (last, end) = self.leaves, start, stop
         if first == last:
             head = leaves[first].framed[begin:end]
-            return Rope(sum(map(len, head)), (head,)) if head else EMPTY
+            return Rope(total_size(head) if has_references else sum(map(len, head)), (head,)) if head else EMPTY
         head, tail = leaves[first].framed[begin:], leaves[last].framed[:end]
         chunks: list[Chunk] = [head]
         for leaf in leaves[first + 1 : last]:
             leaf.shared |= BY_ROPE
             chunks.append(leaf.framed)
         chunks.append(tail)
-        return Rope(sum(map(len, head)) + sum(self.sizes[first + 1 : last]) + sum(map(len, tail)), chunks)
+        ends = total_size(head + tail) if has_references else sum(map(len, head)) + sum(map(len, tail))
+        return Rope(ends + sum(self.sizes[first + 1 : last]), chunks)
 
     def items(self) -> Iterator[tuple[bytes, bytes, int]]:
         """Yield each key with its encoded KeyValue and the revision of its last change, in key order.
@@ -174,11 +181,19 @@ class KeyTree:
         """
         leaf = self.leaves[i]
         if leaf.shared & BY_TREE:
+            read_keys = leaf.read_keys
             leaf = self.leaves[i] = Leaf(leaf.keys.copy(), leaf.framed.copy(), leaf.revs.copy())
+            leaf.read_keys = read_keys
         else:
             leaf.framed = leaf.framed.copy()
             leaf.shared = 0
         return leaf
+
+    def exchange(self, i: int, j: int, entry: bytes) -> None:
+        """Replace the KeyValue at index ``j`` of leaf ``i`` with its reference, or a reference with its KeyValue."""
+        leaf = self.unshare_leaf(i) if self.leaves[i].shared else self.leaves[i]
+        leaf.framed[j] = entry
+        leaf.may_have_values = True
 
     def insert(self, i: int, j: int, key: bytes, framed: bytes, rev: int) -> None:
         """Insert a new key at index ``j`` of leaf ``i``."""
@@ -188,7 +203,8 @@ class KeyTree:
         leaf.keys.insert(j, key)
         leaf.framed.insert(j, framed)
         leaf.revs.insert(j, rev)
-        self.sizes[i] += len(framed)
+        leaf.may_have_values = True
+        self.sizes[i] += full_size(framed)
         self.counts[i] += 1
         if self.counts[i] > MAX_LEAF_KEYS:
             self._split(i, j)
@@ -215,7 +231,8 @@ class KeyTree:
         leaf.keys[j:j] = keys
         leaf.framed[j:j] = framed
         leaf.revs[j:j] = revs
-        self.sizes[i] += sum(map(len, framed))
+        leaf.may_have_values = True
+        self.sizes[i] += total_size(framed)
         self.counts[i] += len(keys)
         if self.counts[i] > MAX_LEAF_KEYS:
             self._split(i, j + len(keys) - 1)
@@ -228,7 +245,7 @@ class KeyTree:
         at = INITIAL_LEAF_KEYS if j == count - 1 and i == len(self.leaves) - 1 else count // 2
         right = Leaf(leaf.keys[at:], leaf.framed[at:], leaf.revs[at:])
         left = Leaf(leaf.keys[:at], leaf.framed[:at], leaf.revs[:at])
-        right_size = sum(map(len, right.framed))
+        right_size = total_size(right.framed)
         self.leaves[i : i + 1] = [left, right]
         self.firsts.insert(i + 1, right.keys[0])
         self.counts[i : i + 1] = [at, count - at]
@@ -254,7 +271,7 @@ class KeyTree:
         leaf = self.leaves[i]
         if leaf.shared:
             leaf = self.unshare_leaf(i)
-        self.sizes[i] -= sum(map(len, leaf.framed[begin:end]))
+        self.sizes[i] -= total_size(leaf.framed[begin:end])
         self.counts[i] -= end - begin
         del leaf.keys[begin:end], leaf.framed[begin:end], leaf.revs[begin:end]
 
@@ -269,7 +286,7 @@ class KeyTree:
         rest = Leaf(list(keys), list(framed), list(revs))
         self.leaves[i] = rest
         self.counts[i] = len(rest.keys)
-        self.sizes[i] = sum(map(len, rest.framed))
+        self.sizes[i] = total_size(rest.framed)
         self._merge_if_sparse(i)
 
     def _drop_leaves(self, i: int, stop: int) -> None:
@@ -307,7 +324,7 @@ class KeyTree:
         ]
         self.firsts = [b"" if s == 0 else keys[s] for s in starts]
         self.counts = [len(leaf.keys) for leaf in self.leaves]
-        self.sizes = [sum(map(len, leaf.framed)) for leaf in self.leaves]
+        self.sizes = [total_size(leaf.framed) for leaf in self.leaves]
 
     # -- checking
 
@@ -318,7 +335,7 @@ class KeyTree:
         previous = None
         for i, leaf in enumerate(self.leaves):
             assert len(leaf.keys) == len(leaf.framed) == len(leaf.revs) == self.counts[i] <= MAX_LEAF_KEYS
-            assert sum(map(len, leaf.framed)) == self.sizes[i]
+            assert total_size(leaf.framed) == self.sizes[i]
             assert leaf.keys or len(self.leaves) == 1
             for key in leaf.keys:
                 assert previous is None or previous < key

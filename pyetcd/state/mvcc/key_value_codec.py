@@ -1,11 +1,14 @@
 """Encodes and decodes mvccpb.KeyValue without the protobuf library.
 
-The store uses two forms:
+The store uses three forms:
 
 - A **body** is the encoded KeyValue, exactly as etcd stores it in the ``key`` bucket. Fields are in ascending order,
   and zero values are omitted.
 - A **framed** entry is ``0x12, length, body``. This is field 2 of RangeResponse, of PutResponse (prev_kv) and of watch
   events, so a response can be built by concatenating pre-encoded pieces.
+- A **reference** stands in for a framed entry whose value is only in the backend (value_cache.py). It begins with the
+  byte REFERENCE, has no value, always has a lease field, and ends with the packed revision (12 bytes) and the size of
+  the framed entry (4 bytes). The functions that read a key, a revision, a version or a lease also accept a reference.
 
 Other docstrings also call a framed entry a length-delimited KeyValue.
 
@@ -14,7 +17,7 @@ The field numbers are: key 1, create_revision 2, mod_revision 3, version 4, valu
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from pyetcd.pb.varint import VARINTS, read_varint, varint
@@ -41,6 +44,9 @@ _FIRST_VERSION: Final = b"\x20\x01"
 _FIRST_VERSION_AND_VALUE: Final = _FIRST_VERSION + _VALUE
 _VALUE_BYTE: Final = _VALUE[0]
 _FRAME: Final = b"\x12"
+REFERENCE: Final = 0x02  # an invalid protobuf tag, so that no client could mistake a reference for a KeyValue
+_REFERENCE_HEAD: Final = bytes((REFERENCE, 0))
+_NO_LEASE: Final = _LEASE + b"\0"
 
 _HEADS: Final = 1024
 _KEY_HEADS: Final[tuple[bytes, ...]] = tuple([_KEY + v for v in VARINTS[:_HEADS]])  # a body's prefix, by key length
@@ -191,6 +197,7 @@ def version_of(framed: bytes) -> int:
 
 
 def value_of(framed: bytes) -> bytes:
+    assert framed[0] != REFERENCE
     at = _numbers(framed)[3]
     if at == len(framed) or framed[at] != _VALUE_BYTE:
         return b""
@@ -240,7 +247,9 @@ def without_values(entries: Iterable[bytes], *, keep_lease: bool) -> list[bytes]
             at += 1
         at += 1
         body = framed[start:at]
-        if keep_lease:
+        if keep_lease and framed[0] == REFERENCE:
+            body += framed[at:-16] if framed[at + 1] else b""
+        elif keep_lease:
             if at < len(framed) and framed[at] == _VALUE_BYTE:
                 size, at = read_varint(framed, at + 1)
                 at += size
@@ -254,3 +263,34 @@ def decode(framed: bytes) -> KeyValue:
     """Decode all fields of a length-delimited KeyValue, which must not be a tombstone."""
     create, mod, version, _ = _numbers(framed)
     return KeyValue(key_of(framed), create, mod, version, value_of(framed), lease_of(framed))
+
+
+# -- references -------------------------------------------------------------------------------------------------
+
+
+def to_reference(framed: bytes, rev: int) -> bytes:
+    """Return the reference to a KeyValue that the backend stores under the packed revision ``rev``."""
+    end = at = _numbers(framed)[3]
+    if at < len(framed) and framed[at] == _VALUE_BYTE:
+        size, at = read_varint(framed, at + 1)
+        at += size
+    location = (rev << 32 | len(framed)).to_bytes(16, "big")
+    return b"".join((_REFERENCE_HEAD, framed[_body_start(framed) : end], framed[at:] or _NO_LEASE, location))
+
+
+def referenced_revision(reference: bytes) -> int:
+    return int.from_bytes(reference[-16:-4], "big")
+
+
+def any_reference(entries: Sequence[bytes]) -> bool:
+    return bool(entries) and min(entries)[0] == REFERENCE
+
+
+def full_size(entry: bytes) -> int:
+    """Return the size of a framed entry, or of the framed entry for which a reference stands."""
+    return int.from_bytes(entry[-4:], "big") if entry[0] == REFERENCE else len(entry)
+
+
+def total_size(entries: Sequence[bytes]) -> int:
+    """Return the sum of ``full_size`` over the entries."""
+    return sum(map(full_size, entries)) if any_reference(entries) else sum(map(len, entries))

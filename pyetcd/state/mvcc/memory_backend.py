@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 
-from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, scan_columns, take_batch
+from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, RowSource, scan_columns, take_batch
 
 Undo = list[tuple[Bucket, bytes, bytes | None]]
 
@@ -128,6 +128,11 @@ class MemoryBackend:
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
         return 0, scan_columns(self, bucket, size)
+
+    def view(self) -> RowSource:
+        other = MemoryBackend()
+        other._tables[Bucket.KEY].values = self._tables[Bucket.KEY].values.copy()
+        return other
 
     def commit(self) -> None:
         if self._crashable:

@@ -1,7 +1,7 @@
 """Executes range queries.
 
-A simple query (``Query.plain``) of the current revision runs in one step. Any other query runs in short steps (time
-slices), so that other requests can run between the steps.
+A simple query (``Query.plain``) of the current revision runs in one step if its values are in memory. Any other query
+runs in short steps (time slices), so that other requests can run between the steps.
 
 A query of an older revision reads the key range in batches. The store can change between two batches without affecting
 the result:
@@ -21,18 +21,20 @@ from pyetcd.errors import Compacted
 from pyetcd.state.mvcc.backend import BATCH_BYTES
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.key_tree import KeyTree
-from pyetcd.state.mvcc.key_value_codec import key_of, without_values
+from pyetcd.state.mvcc.key_value_codec import REFERENCE, full_size, key_of, total_size, without_values
 from pyetcd.state.mvcc.range_sorting import filter_by_revision, sort_steps
 from pyetcd.state.mvcc.range_types import TARGET_KEY, TARGET_VALUE, Query, RangeResult
 from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
 from pyetcd.state.mvcc.revision import TOMBSTONE, packed_after
+from pyetcd.state.mvcc.value_reader import STEP_SECONDS, ValueReader
 
 BATCH_KEYS: Final = 256  # the number of keys read per slice
 SLICE: Final = 400  # the number of entries processed per slice
 BATCH_OVERHEAD: Final = 50  # the work of reading an empty part, in entries
 ENTRY_BYTES: Final = 4096  # reading this many bytes from the backend is as much work as one entry
+REFERENCE_COST: Final = 8  # reading a value from the backend is as much work as this many entries
 
-Entry = bytes | int  # a framed KeyValue that is in memory, or the packed revision of one in the backend
+Entry = bytes | int  # an entry of the key tree, or the packed revision of an older KeyValue
 
 
 def range_at(index: Index, q: Query, current: int) -> RangeResult:
@@ -48,8 +50,8 @@ def range_at(index: Index, q: Query, current: int) -> RangeResult:
     # and 87 µs through range_steps (`make micro`).
     if q.plain and (q.revision <= 0 or q.revision == current):
         if q.end:
-            return _plain_range(index.live, q, current)
-        framed = index.live.get(q.key)
+            return _plain_range(index, q, current)
+        framed = index.live.get(q.key) if q.count_only else index.get(q.key)
         if framed is None:
             return RangeResult(EMPTY, 0, False, 0, current)
         if q.count_only:
@@ -58,19 +60,37 @@ def range_at(index: Index, q: Query, current: int) -> RangeResult:
     return next(result for result in range_steps(index, q, current) if result is not None)
 
 
-def _plain_range(live: KeyTree, q: Query, current: int) -> RangeResult:
+def _plain_range(index: Index, q: Query, current: int) -> RangeResult:
     """Execute a range query that has no filters, uses key order and reads the current revision.
 
     The result refers to slices of the in-memory tree, so the entries do not have to be examined one by one.
     """
+    live = index.live
     start, stop = live.bounds(q.key, q.end)
     count = live.count(start, stop)
     if q.count_only or not count:
         return RangeResult(EMPTY, 0, False, count, current)
-    limit = q.limit
-    if 0 < limit < count:
-        return RangeResult(live.rope(start, live.advance(start, limit)), limit, True, count, current)
-    return RangeResult(live.rope(start, stop), count, False, count, current)
+    returned = count
+    if 0 < q.limit < count:
+        returned, stop = q.limit, live.advance(start, q.limit)
+    kvs = live.rope(start, stop, index.values.has_references)
+    if index.values.has_references:
+        kvs = ValueReader(index).attach(kvs)
+    return RangeResult(kvs, returned, returned < count, count, current)
+
+
+def range_cost(index: Index, key: bytes, end: bytes, limit: int) -> int:
+    """Estimate the work of reading a key range, in entries. Above ``limit``, the estimate can be too low."""
+    stop = exclusive_end(key, end)
+    cost = index.live.count_between(key, stop)
+    if cost <= limit and index.values.has_references:
+        return sum(map(entries_cost, _current_chunks(index.live, key, stop, cost)))
+    return cost
+
+
+def entries_cost(entries: Chunk) -> int:
+    """Estimate the work of reading entries of the key tree. An entry whose value is in memory counts as 1."""
+    return sum([REFERENCE_COST + full_size(each) // ENTRY_BYTES if each[0] == REFERENCE else 1 for each in entries])
 
 
 def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | None]:
@@ -81,15 +101,28 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
     """
     q.check()
     revision = index.resolve(q.revision, current)
+    values = index.values
     if q.plain and revision == current:
-        yield range_at(index, q, current)
-        return
-    with index.readers.register():
-        if q.count_only:
+        result = range_at(index, q, current)
+        if result.kvs.load is not None:
+            result.kvs = yield from _read_ahead(index, ValueReader(index), q, result.kvs)
+        elif q.end:
+            values.hits += result.returned
+    elif q.count_only:
+        with index.readers.register():
             result = RangeResult(EMPTY, 0, False, (yield from _count(index, q, revision, current)), current)
-        else:
-            result = yield from _collect(index, q, revision, current)
+    else:
+        reader, had_references = ValueReader(index), values.has_references
+        with index.readers.register():
+            result = yield from _collect(index, reader, q, revision, current)
+        # Between the steps, a write can add the first reference, and a snapshot can remove the last.
+        if (had_references or values.has_references) and not q.keys_only:
+            result.kvs = yield from _read_ahead(index, reader, q, result.kvs)
     yield result
+
+
+def _read_ahead(index: Index, reader: ValueReader, q: Query, kvs: Rope) -> Generator[None, None, Rope]:
+    return reader.read_ahead(kvs, index.values.record_list(q.key, q.end, kvs.size))
 
 
 def _count(index: Index, q: Query, revision: int, current: int) -> Generator[None, None, int]:
@@ -99,7 +132,9 @@ def _count(index: Index, q: Query, revision: int, current: int) -> Generator[Non
     return (yield from count_steps(index, q.key, end, revision, current))
 
 
-def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[None, None, RangeResult]:
+def _collect(
+    index: Index, reader: ValueReader, q: Query, revision: int, current: int
+) -> Generator[None, None, RangeResult]:
     """Execute any range query: read, filter, sort and limit the entries, and strip values for keys_only."""
     key, end = q.key, exclusive_end(q.key, q.end)
     # This reproduces a quirk of etcd. If a query has a sort target but no sort order and no filter, etcd reads only the
@@ -116,15 +151,17 @@ def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[N
     # etcd 3.7 serves a keys_only query from its index, which has no lease IDs. The response has lease IDs only if the
     # query is sorted by value, or if the emulated etcd version is older than 3.7.
     keep_lease = q.target == TARGET_VALUE or index.keys_only_shows_lease
-    # Current values are in memory anyway, but old values would accumulate until the query ends.
+    # Current entries are in memory anyway, but old values would accumulate until the query ends.
     drops_early = q.keys_only and revision != current and q.target != TARGET_VALUE
     entries, seen = yield from _gather(
-        q, source, max_entries, is_fetched=revision != current, drops_values=drops_early, keep_lease=keep_lease
+        index, q, source, max_entries, is_fetched=revision != current, drops_values=drops_early, keep_lease=keep_lease
     )
     if count < 0:
         count = seen
         if max_entries and seen >= max_entries:
             count = yield from count_steps(index, key, end, revision, max(current, index.revision))
+    if q.target == TARGET_VALUE:
+        entries = yield from reader.load_steps([entries[at : at + SLICE] for at in range(0, len(entries), SLICE)])
     if q.explicit_order or q.target != TARGET_KEY:
         entries = yield from sort_steps(q, entries)
     returned = min(q.limit, len(entries)) if q.limit > 0 else len(entries)
@@ -135,11 +172,18 @@ def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[N
 def _current_chunks(live: KeyTree, key: bytes, end: bytes | None, n: int) -> Iterable[Chunk]:
     """Return the first ``n`` entries of the key range [key, end), in chunks. Later writes do not affect the result."""
     start = live.position(key)
-    return live.rope(start, live.advance(start, n)).chunks
+    return live.rope(start, live.advance(start, n), False).chunks  # The size is not needed.
 
 
 def _gather(
-    q: Query, source: Iterable[Chunk], max_entries: int, *, is_fetched: bool, drops_values: bool, keep_lease: bool
+    index: Index,
+    q: Query,
+    source: Iterable[Chunk],
+    max_entries: int,
+    *,
+    is_fetched: bool,
+    drops_values: bool,
+    keep_lease: bool,
 ) -> Generator[None, None, tuple[list[bytes], int]]:
     """Collect the entries from ``source`` that pass the query's filters, yielding periodically.
 
@@ -155,6 +199,7 @@ def _gather(
     """
     entries: list[bytes] = []
     seen = work = 0
+    deadline = index.values.now() + STEP_SECONDS
     for part in source:
         seen += len(part)
         kept = filter_by_revision(q, list(part)) if q.filtered else part
@@ -162,9 +207,9 @@ def _gather(
         if max_entries and seen >= max_entries:
             return entries[:max_entries], seen
         work += len(part) + BATCH_OVERHEAD + (sum(map(len, part)) // ENTRY_BYTES if is_fetched else 0)
-        if work > SLICE:
+        if work > SLICE or (is_fetched and index.values.now() > deadline):
             yield
-            work = 0
+            work, deadline = 0, index.values.now() + STEP_SECONDS
     return entries, seen
 
 
@@ -179,7 +224,7 @@ def _rope(entries: list[bytes], n: int, *, drops_values: bool, keep_lease: bool)
         part = entries[at : min(at + SLICE, n)]
         if drops_values:
             part = without_values(part, keep_lease=keep_lease)
-        size += sum(map(len, part))
+        size += sum(map(len, part)) if drops_values else total_size(part)
         chunks.append(part)
         if at:
             yield
@@ -246,7 +291,7 @@ def _lookup_batch(index: Index, i: int, a: int, b: int, deleted_keys: list[bytes
 def _fetch_entries(index: Index, batches: Iterator[list[Entry]], max_entries: int) -> Iterator[list[bytes]]:
     """Yield lists of encoded KeyValues for the entries in ``batches``, reading from the backend where necessary.
 
-    An entry of type bytes is already an encoded KeyValue. An entry of type int is the revision under which the backend
+    An entry of type bytes is passed on, even a reference. An entry of type int is the revision under which the backend
     stores the KeyValue. Each yielded list contains at most about BATCH_BYTES of data from the backend.
 
     The generator stops after ``max_entries`` KeyValues. Pass 0 for no limit.
@@ -254,16 +299,16 @@ def _fetch_entries(index: Index, batches: Iterator[list[Entry]], max_entries: in
     count = 0
     for entries in batches:
         part: list[bytes] = []
-        size = 0
+        size, deadline = 0, index.values.now() + STEP_SECONDS
         needed = entries[: max_entries - count] if max_entries else entries
         fetched = index.fetch_each([entry for entry in needed if isinstance(entry, int)])
         for entry in needed:
             if isinstance(entry, bytes):
                 part.append(entry)
                 continue
-            if size >= BATCH_BYTES:
+            if size >= BATCH_BYTES or index.values.now() > deadline:
                 yield part
-                part, size = [], 0
+                part, size, deadline = [], 0, index.values.now() + STEP_SECONDS
             framed = next(fetched)
             part.append(framed)
             size += len(framed)
@@ -352,6 +397,10 @@ class RangeStreamCursor:
         A ``limit`` of 0 or less returns all remaining KeyValues. Raises Compacted if the cursor's revision has been
         compacted.
         """
+        return next(result for result in self.next_steps(limit) if result is not None)
+
+    def next_steps(self, limit: int) -> Iterator[tuple[list[bytes], bool] | None]:
+        """Yield None between the steps that read missing values, and finally yield the result of ``next``."""
         if self._index.compact_revision > self.revision:
             raise Compacted
         entries: list[bytes] = []
@@ -364,7 +413,9 @@ class RangeStreamCursor:
             del entries[limit:]
         if entries:
             self._next = key_of(entries[-1]) + b"\0"
-        return entries, more
+        if self._index.values.has_references:
+            entries = yield from ValueReader(self._index).load_steps([entries])
+        yield entries, more
 
     def remaining(self) -> int:
         """Return the number of entries that ``next`` has not returned yet.

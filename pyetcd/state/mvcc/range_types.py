@@ -115,7 +115,8 @@ class Change:
         kv: The KeyValue as a length-delimited protobuf field. For a delete, the KeyValue has only the key and
             mod_revision.
         prev: The key's KeyValue before the transaction, in the same encoding. The value is None if the key did not
-            exist, or if its previous version has been compacted.
+            exist, or if its previous version has been compacted. In the result of a write, it can be a reference,
+            which ``Index.with_value`` resolves.
         created: True for a put whose create_revision equals its mod_revision. A created key can still have a ``prev``
             value, if one transaction deleted the key and put it again. As in etcd, the watch event for a created key
             omits prev_kv even in that case.

@@ -21,6 +21,7 @@ from pyetcd.state.mvcc.history import History
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.key_value_codec import FRAMES, frame, key_of_body
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, from_key
+from pyetcd.state.mvcc.value_cache import ValueCache
 
 BATCH: Final = 2000  # rows per batch; few enough to fit the CPU cache and to let the allocator reuse their memory
 
@@ -37,7 +38,7 @@ def load(index: Index, columns: tuple[int, Iterator[Rows]] | None = None) -> int
     if finished is not None:
         index.compact_revision = finished
     prefix_length, batches = columns or index.backend.columns(Bucket.KEY, BATCH)
-    loader = _Loader(index.history, prefix_length)
+    loader = _Loader(index.history, index.values, prefix_length)
     for backend_keys, bodies in batches:
         loader.feed(backend_keys, bodies)
     last = loader.revs[-1] >> MAIN_SHIFT if loader.revs else 0
@@ -51,11 +52,11 @@ class _Loader:
 
     Attributes:
         keys: The key of each row.
-        framed: The encoded KeyValue of each row, preceded by its protobuf tag and length.
+        framed: The encoded KeyValue of each row, preceded by its protobuf tag and length, or its reference.
         revs: The packed revision of each row.
     """
 
-    def __init__(self, history: History, prefix_length: int) -> None:
+    def __init__(self, history: History, values: ValueCache, prefix_length: int) -> None:
         self.keys: list[bytes] = []
         self.framed: list[bytes] = []
         self.revs: list[int] = []
@@ -65,6 +66,8 @@ class _Loader:
         self._seen: set[bytes] = set()
         self._newest: dict[bytes, int] | None = None
         self._history = history
+        self._values = values
+        self._replaced: list[bytes] = []  # the entries that the current batch has overwritten or deleted
         self._prefix_length = prefix_length
 
     def feed(self, backend_keys: Sequence[bytes], bodies: Sequence[bytes]) -> None:
@@ -83,10 +86,12 @@ class _Loader:
             self._newest = dict(zip(self.keys, range(start), strict=True))
             self._seen = set()
         self.keys += keys
-        self.framed += _framed(bodies)
+        self.framed += self._values.add_all(_framed(bodies), revs)
         self.revs += revs
         if self._newest is not None:
             self._track_newest(self._newest, start, keys, revs)
+            self._values.discard(self._replaced)
+            self._replaced.clear()
 
     def _feed_without_blanks(self, backend_keys: Sequence[bytes], bodies: Sequence[bytes]) -> None:
         """Add a batch of rows, skipping any row with an empty value.
@@ -135,10 +140,12 @@ class _Loader:
         old = newest.get(key, at)
         if old != at:
             self._history.supersede(key, self.revs[old])
+            self._replaced.append(self.framed[old])
             self.framed[old] = b""
         if rev & TOMBSTONE:
             newest.pop(key, None)
             self._history.supersede(key, rev)
+            self._replaced.append(self.framed[at])
             self.framed[at] = b""
         else:
             newest[key] = at
@@ -158,6 +165,9 @@ class _Loader:
         framed = list(map(self.framed.__getitem__, order))
         self.framed.clear()
         index.live.fill(list(map(self.keys.__getitem__, order)), framed, list(map(self.revs.__getitem__, order)))
+        if self._values.has_references:
+            for leaf in index.live.leaves:
+                leaf.may_have_values = self._values.counted_bytes(leaf.framed) > 0
         logged = bisect_left(self.revs, max(index.compact_revision, 0) << MAIN_SHIFT)
         del self.keys[:logged], self.revs[:logged]
         history.changed_keys, history.changed_revs = self.keys, self.revs

@@ -5,7 +5,8 @@ A response that is built as a Rope is not copied until it is sent.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain
 from typing import Final
 
 PIECE: Final = 64 * 1024
@@ -20,29 +21,37 @@ Chunk = Sequence[bytes]  # entries; never changed once a Rope holds it (leaves c
 class Rope:
     """A sequence of ``size`` bytes that is stored in chunks instead of one bytes object.
 
-    Each item of ``chunks`` is a list of encoded KeyValues.
+    Each item of ``chunks`` is a list of encoded KeyValues. If ``load`` is set, a chunk can also contain references,
+    which the methods replace with their KeyValues by calling that function (value_reader.py).
 
     Later writes to the store do not change a rope.
     """
 
-    __slots__ = ("chunks", "size")
+    __slots__ = ("chunks", "load", "size")
 
-    def __init__(self, size: int, chunks: Sequence[Chunk]) -> None:
+    def __init__(
+        self, size: int, chunks: Sequence[Chunk], load: Callable[[Chunk], Iterator[Chunk]] | None = None
+    ) -> None:
         self.size = size
         self.chunks = chunks
+        self.load = load
+
+    def complete_chunks(self) -> Iterator[Chunk]:
+        """Return the entries in chunks without references. Missing values are read as the iteration proceeds."""
+        return iter(self.chunks) if self.load is None else chain.from_iterable(map(self.load, self.chunks))
 
     def pieces(self) -> Iterator[bytes]:
         """Yield the contents as byte strings of at most 64 KiB. A larger entry is split."""
-        for chunk in self.chunks:
+        for chunk in self.complete_chunks():
             yield from _chunk_pieces(chunk)
 
     def join(self) -> bytes:
         """Concatenate all chunks into a single bytes object."""
-        return b"".join([b"".join(chunk) for chunk in self.chunks])
+        return b"".join([b"".join(chunk) for chunk in self.complete_chunks()])
 
     def entries(self) -> list[bytes]:
         """Return the encoded KeyValues as a flat list."""
-        return [entry for chunk in self.chunks for entry in chunk]
+        return [entry for chunk in self.complete_chunks() for entry in chunk]
 
 
 EMPTY: Final = Rope(0, ())

@@ -1,10 +1,10 @@
 """The store, which is etcd's multi-version key-value state on top of a Backend (docs/protocol/kv.md).
 
-Existing keys are kept in memory with their encoded KeyValue (key_tree.py). Earlier revisions are in the backend, and
-history.py locates those revisions. The tree and the history together form the Index.
+Existing keys are kept in memory (key_tree.py), with as many of their values as value_cache.py allows. Earlier revisions
+are in the backend, and history.py locates those revisions. The tree and the history together form the Index.
 
-The store uses no clock or randomness, and its only I/O is the Backend. The store never commits the backend, so the
-caller must do so.
+No result depends on a clock or on randomness, and the only I/O is the Backend. The store never commits the backend, so
+the caller must do so.
 """
 
 from __future__ import annotations
@@ -21,10 +21,11 @@ from pyetcd.state.mvcc.compaction import Compaction, schedule
 from pyetcd.state.mvcc.hashes import HashCache, HashResult, hash_steps
 from pyetcd.state.mvcc.history import MASK
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.key_value_codec import create_of, encode_first_version, encode_next_version, frame
+from pyetcd.state.mvcc.key_value_codec import create_of, encode_first_version, encode_next_version, frame, full_size
 from pyetcd.state.mvcc.range import RangeStreamCursor, range_at, range_steps
 from pyetcd.state.mvcc.range_types import Change, Query, RangeResult
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, SUB_ZERO, to_key
+from pyetcd.state.mvcc.value_cache import ValueCache
 
 _KEY: Final = Bucket.KEY
 
@@ -34,8 +35,8 @@ class Store(Index):
 
     __slots__ = ("_compaction", "hashes")
 
-    def __init__(self, backend: Backend) -> None:
-        super().__init__(backend)
+    def __init__(self, backend: Backend, values: ValueCache | None = None) -> None:
+        super().__init__(backend, values)
         self.hashes = HashCache()
         self._compaction: Compaction | None = None
 
@@ -56,10 +57,6 @@ class Store(Index):
         self._compaction = None
 
     # -- reading
-
-    def get(self, key: bytes) -> bytes | None:
-        """Return the KeyValue of ``key`` as a length-delimited protobuf field, or None if the key does not exist."""
-        return self.live.get(key)
 
     def range(self, q: Query) -> RangeResult:
         """Return the result of a query. Unlike ``range_steps``, this method never yields to the event loop.
@@ -93,7 +90,7 @@ class Store(Index):
         """Return a ``(revision, changes)`` pair for each revision in [start, end), up to ``limit_revisions`` pairs.
 
         If ``with_prev`` is true, ``Change.prev`` holds the key's previous value, unless that value was compacted. This
-        option costs one backend read per change.
+        option costs up to one backend read per change.
 
         Raises Compacted if ``start`` is before the compact revision.
         """
@@ -172,16 +169,18 @@ class Store(Index):
             prev = leaf.framed[j]
             body = encode_next_version(prev, len(key), main, value, lease)
             framed = frame(body)
-            live.sizes[i] += len(framed) - len(prev)
-            leaf.framed[j] = framed
+            live.sizes[i] += len(framed) - full_size(prev)
             old = leaf.revs[j]
+            self.values.supersede(prev, old)
+            leaf.framed[j] = self.values.add(framed, rev)
+            leaf.may_have_values = True
             leaf.revs[j] = rev
             history.supersede(key, old)
             change = Change(False, key, framed, prev, old >> MAIN_SHIFT == main and create_of(framed) == main)
         else:
             body = encode_first_version(key, main, value, lease)
             framed = frame(body)
-            live.insert(i, j, key, framed, rev)
+            live.insert(i, j, key, self.values.add(framed, rev), rev)
             if key in history.revs.parts[hash(key) & MASK]:
                 history.deleted_keys.discard(key)
             change = Change(False, key, framed, None, True)
@@ -214,6 +213,7 @@ class Store(Index):
         does not exist yet.
         """
         self._compaction = schedule(self, self.hashes, revision, self.compaction)
+        self.values.pin_rows(self.backend)
         return self._compaction
 
     @property
@@ -290,6 +290,10 @@ class WriteTxn:
         far.
         """
         return self._begin + 1 if self.changes else self._begin
+
+    def entry(self, key: bytes, with_value: bool) -> bytes | None:
+        """Return the KeyValue of ``key`` after the changes so far. Without ``with_value``, it can be a reference."""
+        return self._store.get(key) if with_value else self._store.live.get(key)
 
     def range(self, q: Query) -> RangeResult:
         """Run a query that sees the transaction's changes so far.

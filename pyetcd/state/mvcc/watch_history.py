@@ -1,4 +1,4 @@
-"""Reads past changes from the backend for watchers that are catching up (docs/protocol/watch.md#start-revision)."""
+"""Reads past changes for watchers that are catching up (docs/protocol/watch.md#start-revision)."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def changes(
     select: KeyFilter | None = None,
     limit_bytes: int = 0,
 ) -> HistoryPart:
-    """Read the changes in the revision range [start, end) from the backend.
+    """Read the changes in the revision range [start, end).
 
     Args:
         limit: The maximum number of revisions to return.
@@ -55,7 +55,7 @@ def changes(
     if start < index.compact_revision:
         raise Compacted
     found: list[tuple[int, list[Change]]] = []
-    revs, keys = index.history.changed_revs, index.history.changed_keys
+    revs, keys, cache = index.history.changed_revs, index.history.changed_keys, index.values
     at, stop = bisect_left(revs, pack(max(start, 0), sub)), bisect_left(revs, end << MAIN_SHIFT)
     is_partial, size, skipped = max_changes > 0, 0, 0
     current, window = -1, min(limit + 1, BATCH)  # The first window is often enough to reach the limit.
@@ -71,11 +71,10 @@ def changes(
         if revs[at] >> MAIN_SHIFT == index.compact_revision:
             chosen = [i for i in chosen if _is_stored(index, revs[i])]
         previous = [_previous_revision(index, keys[i], revs[i]) if with_prev else 0 for i in chosen]
-        puts = [revs[i] for i in chosen if not revs[i] & TOMBSTONE]
-        is_consecutive = len(puts) > 1 and chosen[-1] - chosen[0] < len(chosen)
-        values = _scan_values(index, puts, limit) if is_consecutive else index.fetch_each(puts)
+        cached = [b"" if revs[i] & TOMBSTONE else cache.find(index.live, keys[i], revs[i]) for i in chosen]
+        values = _read_values(index, chosen, cached, limit)
         previous_values = index.fetch_each([rev for rev in previous if rev])
-        for i, previous_rev in zip(chosen, previous, strict=True):
+        for i, previous_rev, in_memory in zip(chosen, previous, cached, strict=True):
             key, rev = keys[i], revs[i]
             main = rev >> MAIN_SHIFT
             if main != current:
@@ -86,7 +85,8 @@ def changes(
             if rev & TOMBSTONE:
                 change = Change(True, key, frame(encode_deleted(key, main)), prev, False)
             else:
-                framed = next(values)
+                framed = in_memory or next(values)
+                cache.hits += in_memory is not None
                 change = Change(False, key, framed, prev, create_of(framed) == main)
             found[-1][1].append(change)
             max_changes -= 1
@@ -95,6 +95,14 @@ def changes(
                 return found, sub_revision(rev) + 1, False
         at, window = following, BATCH
     return found, 0, True
+
+
+def _read_values(index: Index, chosen: list[int], cached: list[bytes | None], limit: int) -> Iterator[bytes]:
+    """Return the KeyValues of those ``chosen`` changes for which ``cached`` has None."""
+    revs = index.history.changed_revs
+    puts = [revs[i] for i, found in zip(chosen, cached, strict=True) if found is None]
+    is_consecutive = len(puts) > 1 and chosen[-1] - chosen[0] < len(chosen) and not any(cached)
+    return _scan_values(index, puts, limit) if is_consecutive else index.fetch_each(puts)
 
 
 def _scan_values(index: Index, puts: list[int], limit: int) -> Iterator[bytes]:
@@ -112,6 +120,7 @@ def _scan_values(index: Index, puts: list[int], limit: int) -> Iterator[bytes]:
         if not rows or rows[-1][0] != to_key(puts[at + len(rows) - 1]):
             break
         at += len(rows)
+        index.values.misses += len(rows)
         for _, body in rows:
             yield frame(body)
     yield from index.fetch_each(puts[at:])  # This call reports a missing row.

@@ -110,13 +110,13 @@ class WatchHub(WatchRegistry):
     def _deliver(self, revision: int, change: Change, sets: Sequence[WatcherSet]) -> None:
         """Queue a watch response for every watcher in ``sets``, with ``change`` as the only event."""
         header = self.header(revision)
-        shared = SharedEvent(change)
+        shared = self.live_event(revision, change, sets)
         tail = shared.encoded(False)
         tail_with_prev = b""  # built on first use
         count = 0
         for watcher_set in sets:
             count += len(watcher_set)
-        size = (len(header) + len(tail) + len(change.prev or b"")) * count
+        size = (len(header) + len(tail) + len(shared.change.prev or b"")) * count
         if self._queued_bytes + size > MAX_QUEUED_BYTES:
             self._queue_for_each([w for watcher_set in sets for w in watcher_set], revision, header, (shared,))
             return
@@ -157,7 +157,7 @@ class WatchHub(WatchRegistry):
         for at, key in enumerate(changed_keys(changes) if len(self.synced) else ()):
             sets = watching(key)
             if sets:
-                event = SharedEvent(changes[at])
+                event = self.live_event(revision, changes[at], sets)
                 for watcher_set in sets:
                     for watcher in watcher_set:
                         wanted.setdefault(watcher, []).append(event)

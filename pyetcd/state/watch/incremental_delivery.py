@@ -20,6 +20,8 @@ from pyetcd.state.watch.watcher import LargeResponse, Watcher, WatcherState
 
 SLICE_WORK: Final = 1000
 """The work budget of one time slice, about 2 ms. One unit is a key lookup, an event for a watcher, or 512 bytes."""
+READ_WORK: Final = 30
+"""The work of reading a previous value that is not in memory."""
 
 
 def notify_in_slices(registry: WatchRegistry, revision: int, changes: Sequence[Change]) -> Iterator[None]:
@@ -29,7 +31,7 @@ def notify_in_slices(registry: WatchRegistry, revision: int, changes: Sequence[C
     complete.
     """
     large: dict[Watcher, LargeResponse] = {}
-    for wanted in _events_by_watcher(registry, changes):
+    for wanted in _events_by_watcher(registry, revision, changes):
         for watcher, events in wanted.items():
             if revision >= watcher.next_revision and watcher.state is WatcherState.SYNCED:
                 large.setdefault(watcher, LargeResponse()).add(watcher, events)
@@ -71,7 +73,7 @@ def _send_response(
 
 
 def _events_by_watcher(
-    registry: WatchRegistry, changes: Sequence[Change]
+    registry: WatchRegistry, revision: int, changes: Sequence[Change]
 ) -> Iterator[dict[Watcher, list[SharedEvent]]]:
     """Find the watchers of each change, and yield dicts that map those watchers to their events.
 
@@ -84,7 +86,9 @@ def _events_by_watcher(
         work += 1
         sets = watching(changes[at].key if keys is None else keys[at])
         if sets:
-            event = SharedEvent(changes[at])
+            change = changes[at]
+            event = registry.live_event(revision, change, sets)
+            work += 0 if event.change is change else READ_WORK
             work += (len(event.change.kv) + len(event.change.prev or b"")) // 512
             for watcher_set in sets:
                 work += len(watcher_set)

@@ -8,15 +8,17 @@ revisions.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from typing import Final, Protocol
 
-from pyetcd.errors import EtcdError
+from pyetcd.errors import DamagedState, EtcdError
 from pyetcd.pb.varint import varint
+from pyetcd.state.mvcc.key_value_codec import REFERENCE
+from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.mvcc.watch_history import HistoryPart, KeyFilter
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.watcher import FailureCallback, ResponseStream, Watcher, WatcherState
-from pyetcd.state.watch.watcher_group import WatcherGroup
+from pyetcd.state.watch.watcher_group import WatcherGroup, WatcherSet
 
 FRAGMENT_LIMIT: Final = 1572864 + 512 * 1024
 """The default size limit for a response fragment: the default of --max-request-bytes, plus gRPC's overhead."""
@@ -27,6 +29,9 @@ class WatchedStore(Protocol):
 
     revision: int
     compact_revision: int
+
+    def with_value(self, entry: bytes) -> bytes:
+        """Return the complete KeyValue for a ``Change.prev`` of the newest revision."""
 
     def changes_in_parts(
         self,
@@ -114,6 +119,23 @@ class WatchRegistry:
         self.wake = wake
         self.on_failure = on_failure
         self.put_bytes = put_bytes
+
+    def live_event(self, revision: int, change: Change, sets: Sequence[WatcherSet]) -> responses.SharedEvent:
+        """Return the event of a new change for the synced watchers in ``sets``.
+
+        The previous value is read only if a watcher needs it. If it is unreadable, those watchers are canceled.
+        """
+        prev = change.prev
+        if prev is not None and prev[0] == REFERENCE and not change.created:
+            needing = [watcher for each in sets for watcher in each if watcher.needs_prev(revision, change.deleted)]
+            try:
+                if needing:  # A copy keeps the value out of the revision's list of changes, which can be long.
+                    change = Change(change.deleted, change.key, change.kv, self.store.with_value(prev), False)
+            except DamagedState as error:
+                for watcher in needing:
+                    self.synced.remove(watcher)
+                    self.cancel_with_reason(watcher, self.error_text(error))
+        return responses.SharedEvent(change)
 
     def mark_synced(self, watcher: Watcher) -> None:
         """Record that a watcher has received all events up to the current revision."""

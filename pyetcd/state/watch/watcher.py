@@ -233,6 +233,10 @@ class Watcher:
         self.next_revision = max(self.next_revision, next_revision)
         self.fast_path = self.next_revision <= next_revision and not self.has_options
 
+    def needs_prev(self, revision: int, deleted: bool) -> bool:
+        """Return whether the watcher receives the previous value with a put or a deletion in ``revision``."""
+        return self.prev_kv and revision >= self.next_revision and not (self.no_delete if deleted else self.no_put)
+
     def filter_events(self, events: Sequence[SharedEvent]) -> list[bytes]:
         """Return the encoded form of the ``events`` that pass the watcher's NOPUT and NODELETE filters.
 

@@ -66,7 +66,7 @@ class Checkpoint:
 
 
 async def read_objects(embedded: EmbeddedMember) -> Objects:
-    chunks = embedded.parts.member.store.range(Query(key=b"/registry/", end=b"/registry0")).kvs.chunks
+    chunks = embedded.parts.member.store.range(Query(key=b"/registry/", end=b"/registry0")).kvs.complete_chunks()
     return {key: kv for chunk in chunks for kv in chunk if not (key := key_of(kv)).startswith(HEARTBEATS)}
 
 

@@ -25,6 +25,7 @@ from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.rebuild_index import BATCH
 from pyetcd.state.mvcc.store import Store
+from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
 from pyetcd.storage.replace_database import current_database
@@ -209,7 +210,7 @@ def _check_state(
 
 def _check_store(backend: RocksBackend, part: Part) -> None:
     """Load a key-value store from the database rows, and check the store's invariants."""
-    store = Store(backend)
+    store = Store(backend, ValueCache(0))
     try:
         store.load()
         store.check()
