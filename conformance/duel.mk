@@ -2,11 +2,13 @@
 #+  Differential tests:
 #+  make duel-quick          Send the same random requests to etcd and pyetcd, and compare the responses (about five minutes).
 #+  make duel                Run more and longer seeds, and also compare the conformance cases on three members.
-#+                             Example: DUEL_SEED=100 DUEL_JOBS=2
+#+                             Example: DUEL_SEED=100 DUEL_JOBS=2 DUEL_CACHE=0
 
 DUEL_SEED ?= 1
 # There is one more job than cores, because clusters often wait for elections and leases.
 DUEL_JOBS ?= $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1)
+# pyetcd's --value-cache-bytes. By default, the last digit of the seed selects no cache, a small cache or the default.
+DUEL_CACHE ?= $(if $(filter %1 %4 %7,$*),0,$(if $(filter %2 %5 %8,$*),500))
 DUEL_NODE_STEPS := 10000
 DUEL_CLUSTER_STEPS := 5000
 # The groups of single-node conformance cases that also run on three members.
@@ -16,7 +18,7 @@ DUEL_NODE_FLAGS := --bcrypt-cost=4 --unsafe-no-fsync
 
 # $(call duel_seeds,KIND,COUNT) names the targets for COUNT seeds, and $(call duel,FLAGS) is the command.
 duel_seeds = $(addprefix duel-$1-,$(shell seq -f %.0f $(DUEL_SEED) $$(($(DUEL_SEED) + $2 - 1))))
-duel = $(BIN)/pyetcd conformance duel --reference '$(strip $(PEERS)/etcd $1)' --endpoint '$(strip $(BIN)/pyetcd $1)'
+duel = $(BIN)/pyetcd conformance duel --reference '$(strip $(PEERS)/etcd $1)' --endpoint '$(strip $(BIN)/pyetcd $1 $(DUEL_CACHE:%=--value-cache-bytes=%))'
 DUEL_PARALLEL = --no-print-directory --jobs $(DUEL_JOBS) $(if $(filter output-sync,$(.FEATURES)),--output-sync)
 
 .PHONY: duel duel-quick

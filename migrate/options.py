@@ -19,6 +19,7 @@ class MigrationOptions:
     listen_urls: tuple[str, ...] = ()
     tls: Mapping[str, str] = field(default_factory=dict)  # the new member's TLS settings by flag name
     quota_bytes: int = 0  # --quota-backend-bytes
+    value_cache_bytes: int = -1  # --value-cache-bytes
     data_dir: Path
     access: AccessSettings = field(default_factory=AccessSettings)
     max_rate: float = 0.0  # bytes per second for the initial copy, or 0 for no limit

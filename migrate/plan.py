@@ -155,6 +155,7 @@ def make_plan(
     accept_v2_loss: bool = False,
     tls: TLSFlags | None = None,
     certificates: Sequence[Finding] = (),
+    value_cache_bytes: int = -1,
 ) -> Plan:
     """Check the source cluster and this machine, and return the migration plan. The function changes nothing.
 
@@ -170,6 +171,7 @@ def make_plan(
         accept_v2_loss: Whether use of the v2 API is only a warning instead of a blocker.
         tls: The new member's TLS settings, or None to skip their comparison with the source.
         certificates: The problems of the new member's certificates.
+        value_cache_bytes: The size of the new member's value cache, or a negative number for the default.
     """
     fence = "" if once else fence
     source.retry_timeout = TIMEOUT_SECONDS
@@ -184,6 +186,7 @@ def make_plan(
         copy=copy,
         accept_v2_loss=accept_v2_loss,
         quota_bytes=quota_bytes,
+        value_cache_bytes=value_cache_bytes,
         listen_urls=listen_urls,
         tls=tls,
         certificates=certificates,

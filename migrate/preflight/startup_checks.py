@@ -84,5 +84,6 @@ class StartupChecks:
             copy=options.copy,
             accept_v2_loss=options.accept_v2_loss,
             quota_bytes=options.quota_bytes,
+            value_cache_bytes=options.value_cache_bytes,
             tls=options.tls,
         )

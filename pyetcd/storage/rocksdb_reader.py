@@ -109,7 +109,7 @@ class RocksReader:
         Drop all references to the function when you are done. Until then, RocksDB keeps the snapshot's files, and the
         database cannot be closed.
         """
-        # A raw iterator serves as the snapshot, because the iterators of rocksdict's snapshots do not hide later writes.
+        # A raw iterator serves as the snapshot, because iterating over a rocksdict snapshot shows later writes.
         iterator: Any = self._db.iter(_bounded_options(high))
         return lambda: self._walk(iterator, low, prefix_length)
 

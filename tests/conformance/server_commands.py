@@ -6,10 +6,12 @@ import shlex
 
 from tests.servers import LOW_BCRYPT_COST, command_under_test
 
+NO_CACHE, SMALL_CACHE = "--value-cache-bytes=0", "--value-cache-bytes=500"
 
-def pyetcd_command() -> str:
+
+def pyetcd_command(*flags: str) -> str:
     """Return a command that accepts etcd's flags, with fsync disabled and fast password hashing."""
-    return shlex.join([*command_under_test(), "--log-level=error", "--unsafe-no-fsync", LOW_BCRYPT_COST])
+    return shlex.join([*command_under_test(), "--log-level=error", "--unsafe-no-fsync", LOW_BCRYPT_COST, *flags])
 
 
 def placeholder_command() -> str:

@@ -12,7 +12,7 @@ from pyetcd.conformance.cli import main
 from pyetcd.conformance.differential.compare_servers import parse_lines
 from pyetcd.conformance.targets.multi_node_cluster import is_served_locally
 
-from tests.conformance.server_commands import pyetcd_command
+from tests.conformance.server_commands import SMALL_CACHE, pyetcd_command
 from tests.upstream_tools import require_raft_extension, require_tool
 
 
@@ -23,7 +23,9 @@ def engine() -> None:
 
 def duel_against_etcd(*arguments: str) -> int:
     official = f"{require_tool('etcd')} --log-level=error --unsafe-no-fsync"
-    return main(["duel", "--reference", official, "--endpoint", pyetcd_command(), "--members", "3", *arguments])
+    return main(
+        ["duel", "--reference", official, "--endpoint", pyetcd_command(SMALL_CACHE), "--members", "3", *arguments]
+    )
 
 
 @pytest.mark.parametrize(

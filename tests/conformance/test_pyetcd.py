@@ -5,12 +5,13 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
 from pyetcd.conformance.cli import main
 
-from tests.conformance.server_commands import pyetcd_command
+from tests.conformance.server_commands import NO_CACHE, SMALL_CACHE, pyetcd_command
 from tests.plugins.hangs import LONG_TIMEOUT
 from tests.upstream_tools import are_tools_required, has_raft_extension, require_tool
 
@@ -20,7 +21,8 @@ def test_pyetcd_passes_every_recorded_case(capsys: pytest.CaptureFixture[str]) -
     """Multi-node cases run only if the Raft extension is built, as it is in CI."""
     alone = not has_raft_extension() and not are_tools_required()
     skipped = ["--skip", "members"] if alone else []
-    assert main(["run", "--server", pyetcd_command(), *skipped]) == 0, capsys.readouterr().err
+    cache = SMALL_CACHE if os.environ.get("PYETCD_UNDER_TEST") else NO_CACHE  # Each of the two CI passes checks one.
+    assert main(["run", "--server", pyetcd_command(cache), *skipped]) == 0, capsys.readouterr().err
     assert "(100.00%)" in capsys.readouterr().err
 
 
@@ -30,5 +32,6 @@ def test_pyetcd_and_etcd_give_the_same_responses_to_random_requests(
 ) -> None:
     official = f"{require_tool('etcd')} --log-level=error --unsafe-no-fsync"
     arguments = ["--seed", str(seed), "--seeds", "1", "--steps", "1500", "--save", str(tmp_path)]
-    code = main(["duel", "--reference", official, "--endpoint", pyetcd_command(), *arguments])
+    flags = {100: [SMALL_CACHE], 101: [NO_CACHE], 102: []}[seed]
+    code = main(["duel", "--reference", official, "--endpoint", pyetcd_command(*flags), *arguments])
     assert code == 0, "\n".join([capsys.readouterr().err, *(each.read_text() for each in tmp_path.iterdir())])

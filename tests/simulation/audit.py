@@ -53,7 +53,7 @@ def _comparisons(node: Node, expected: Expected) -> Iterator[tuple[str, object, 
     member, store = node.member, node.store
     yield "revision", store.revision, expected.revision
     yield "compact revision", max(store.compact_revision, 0), max(expected.compacted, 0)
-    live = rpc.RangeResponse.FromString(b"".join(framed for _, framed, _ in store.live.items())).kvs
+    live = rpc.RangeResponse.FromString(b"".join(store.with_value(entry) for _, entry, _ in store.live.items())).kvs
     yield "keys", {each.key: kv(each) for each in live}, expected.keys
     yield "leases", set(member.lessor.granted_ttls()), expected.leases
     yield "leased keys", member.lessor._lease_of, {key: each.lease for key, each in expected.keys.items() if each.lease}

@@ -131,7 +131,7 @@ class StateInMemory:
         self.activate = node.activate_snapshot
 
     def read(self) -> tuple[Index, int | None]:
-        index = Index(self._backend)
+        index = Index(self._backend, self._node.store.values.for_snapshot())
         return index, load(index)
 
     def save(self) -> None:

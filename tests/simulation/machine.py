@@ -11,15 +11,19 @@ from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.backend import Backend
 from pyetcd.state.mvcc.store import Store
+from pyetcd.state.mvcc.value_cache import UNLIMITED, ValueCache
 
 CLUSTER_ID = 0x5678
 
 
 def load_machine(
-    backend: Backend, checkpoint_interval: float | None = None, tokens: TokenProvider | None = None
+    backend: Backend,
+    checkpoint_interval: float | None = None,
+    tokens: TokenProvider | None = None,
+    cache_bytes: int = UNLIMITED,
 ) -> StateMachine:
     """Load a state machine as server/bootstrap.py does. ``checkpoint_interval`` applies to lease checkpoints."""
-    store = Store(backend)
+    store = Store(backend, ValueCache(cache_bytes))
     store.load()
     lessor = Lessor(backend, checkpoint_interval=checkpoint_interval)
     lessor.load(leased_keys(store))

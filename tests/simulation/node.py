@@ -152,7 +152,8 @@ class Node(Process):
             now=lambda: loop.running.now(),
         )
         self.history.recovered(self, applied, contents)
-        machine = load_machine(backend, self.checkpoint_interval, SimpleTokens(0.0, loop.now, self._random_bytes))
+        tokens = SimpleTokens(0.0, loop.now, self._random_bytes)
+        machine = load_machine(backend, self.checkpoint_interval, tokens, self.tuning.cache_bytes(self.id))
         machine.membership.single_voter_only = engine.is_single_node
         self.store = store = machine.store
         # Compactions are slow, so that faults can interrupt them.

@@ -11,6 +11,8 @@ from random import Random
 from types import ModuleType
 from typing import NamedTuple
 
+CACHE_LIMITS = (0, 300, 4000, 1 << 30)
+
 
 class Tuning(NamedTuple):
     """Settings that the simulation passes to each member as arguments. They also work in the mypyc build."""
@@ -23,6 +25,10 @@ class Tuning(NamedTuple):
     heartbeat_ms: int = 100
     iteration_us: int = 0  # the time between event loop iterations, in which other events can arrive
     combined_commits: int = 1  # the number of applied batches that share one database write
+    cache_rotation: int = 0  # Any other value than 0 gives neighboring members different CACHE_LIMITS.
+
+    def cache_bytes(self, member: int) -> int:
+        return CACHE_LIMITS[(self.cache_rotation + member) % len(CACHE_LIMITS) if self.cache_rotation else -1]
 
 
 DEFAULT_TUNING = Tuning()
@@ -35,6 +41,7 @@ TUNINGS = {
     "heartbeat_ms": (100, 200, 200),
     "iteration_us": (0, 200, 1000, 3000),
     "combined_commits": (1, 3, 10),
+    "cache_rotation": (1, 2, 3, 4),
 }
 
 FEW = (1, 2, 5)
@@ -70,6 +77,7 @@ CONSTANTS = {
     "state.mvcc.rebuild_index": {"BATCH": (3, 20)},
     "state.mvcc.response_chunks": {"PIECE": (50, 500)},
     "state.mvcc.sorted_keys": {"MAX_CHUNK_KEYS": (4, 8), "MERGE_THRESHOLD": (2, 4)},
+    "state.mvcc.value_reader": {"READ_ROWS": FEW, "STEP_READS": FEW},
     "state.mvcc.watch_history": {"BATCH": FEW, "MAX_SKIPPED": FEW, "PART_BYTES": (100, 2000)},
     "state.watch.catch_up": {"MAX_SCAN_WATCHERS": (2, 3), "NEAR_REVISIONS": (2, 10)},
     "state.watch.history_scan": {

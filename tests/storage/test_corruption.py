@@ -16,6 +16,7 @@ from pyetcd.state.mvcc.hashes import hash_buckets
 from pyetcd.state.mvcc.range_types import Query
 from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.store import Store
+from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.storage.rocksdb_backend import RocksBackend
 
 KEYS, ROUNDS, VALUE = 30, 40, 300  # about twenty blocks
@@ -53,7 +54,7 @@ def good(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return a database with one table, in which every key was overwritten many times."""
     path = tmp_path_factory.mktemp("good")
     backend, random = RocksBackend(str(path)), Random(1)
-    store = Store(backend)
+    store = Store(backend, ValueCache(0))
     for n in range(REVISIONS):
         store.put(b"k%03d" % (n % KEYS), random.randbytes(VALUE))
     backend.close()
@@ -68,7 +69,7 @@ def table_of(path: Path) -> Path:
 def loaded(path: Path, damaged: Callable[[DamagedState], object] = lambda error: None) -> tuple[Store, RocksBackend]:
     """Load a store while the tables are intact, so that only later reads encounter the corruption."""
     backend = RocksBackend(str(path), damaged)
-    store = Store(backend)
+    store = Store(backend, ValueCache(0))
     store.load()
     return store, backend
 
@@ -110,10 +111,11 @@ def test_reading_an_sst_file_with_a_corrupt_byte_either_fails_or_returns_the_cor
         except DiskFailure:  # the corruption was detected immediately
             assert at > blocks
             continue
-        store = Store(backend)
+        store = Store(backend, ValueCache(0))
         index, whole = loaded(good)
         whole.abandon()
         store.live, store.history, store.revision = index.live, index.history, index.revision
+        store.values.replace_contents(index.values)
         try:
             assert READERS[reader](store, backend) == answers[reader], at
             assert at > blocks or reader == "stream", "corruption in a data block was not detected"
@@ -164,7 +166,7 @@ def test_defragmentation_fails_on_a_corrupt_sst_file_and_later_writes_are_reject
 
 def test_reading_a_revision_lost_to_corruption_raises_an_error_that_names_the_revision(tmp_path: Path) -> None:
     backend = RocksBackend(str(tmp_path))
-    store = Store(backend)
+    store = Store(backend, ValueCache(0))
     store.put(b"k", b"1")
     store.put(b"k", b"2")
     backend.delete(Bucket.KEY, main_key(2))

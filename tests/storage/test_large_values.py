@@ -7,6 +7,7 @@ from pyetcd.state.mvcc.backend import BATCH_BYTES, Bucket
 from pyetcd.state.mvcc.hashes import HashCache, hash_steps
 from pyetcd.state.mvcc.range_types import Query
 from pyetcd.state.mvcc.store import Store
+from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.state.mvcc.watch_history import PART_BYTES
 from pyetcd.storage.rocksdb_backend import RocksBackend
 
@@ -35,7 +36,7 @@ class MeteredBackend(RocksBackend):
 def store(tmp_path):
     """Return a store whose large values have all been replaced at revisions after KEYS + 1."""
     backend = MeteredBackend(str(tmp_path))
-    store = Store(backend)
+    store = Store(backend, ValueCache(0))
     for value in (VALUE, b""):
         for number in range(KEYS):
             store.put(b"%02d" % number, value)

@@ -103,6 +103,7 @@ def _plan(args: argparse.Namespace, server_flags: list[str]) -> int:
         listen_urls=() if args.once else listen_urls(config),
         tls=tls_flags(config),
         certificates=() if args.once else certificate_findings(config, login, has_peers=False),
+        value_cache_bytes=config.value_cache_bytes,
         copy=args.copy,
         once=args.once,
         accept_v2_loss=args.accept_v2_loss,

@@ -324,4 +324,5 @@ def _options(args: argparse.Namespace, choices: MemberSettings, config: Config) 
         listen_urls=() if args.once else listen_urls(config),
         tls=tls_flags(config),
         quota_bytes=config.quota_backend_bytes,
+        value_cache_bytes=config.value_cache_bytes,
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
 from pyetcd.api.rpc import request_validation
 from pyetcd.api.rpc.errors import status
@@ -23,6 +23,7 @@ from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
+from pyetcd.state.mvcc.value_cache import UNLIMITED, ValueCache
 from tests.model import Compare, DeleteRange, Model, Op, Put, Range, Refused, Txn
 from tests.state.apply.translate import KINDS, RESPONSES, answer, request
 
@@ -88,6 +89,10 @@ class ModelComparison(RuleBasedStateMachine):
         auth = AuthStore(backend, NoTokens())
         self.machine = StateMachine(Store(backend), self.lessor, Alarms(backend), Membership(backend, 1), auth)
         self.header = ResponseHeaders(1, 2)
+
+    @initialize(limit=st.sampled_from([0, 60, UNLIMITED]))
+    def limit_cache(self, limit: int) -> None:
+        self.machine.store.values = ValueCache(limit)
 
     def ours(self, op: Op) -> object:
         """Return the response of the state machine, or its error message."""

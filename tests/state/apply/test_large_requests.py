@@ -13,7 +13,7 @@ from pyetcd.state.mvcc.range_types import Query
 from tests.examples import examples
 from tests.model import Event, Range
 from tests.state.apply.model_comparison import ModelComparison
-from tests.state.mvcc.helpers import answer, event, query
+from tests.state.mvcc.helpers import answer, event, query, written_event
 from tests.state.small_slices import ONE_KEY_AT_A_TIME, STORE_SIZES, small_slices
 
 EVERYTHING = Range(b"\0", b"\0")
@@ -42,7 +42,7 @@ class SlicedTwins(ModelComparison):
                     self.read_the_state_before()
         except EtcdError as error:
             return error
-        self.heard = [event(change) for change in result.changes]
+        self.heard = [written_event(self.machine.store, change) for change in result.changes]
         if isinstance(result, LargeApplyResult):  # the response is assembled after the watchers have been notified
             result = ApplyResult(result.revision, result.body + self.joined(result), result.changes)
         for rest in outcome.cleanup:

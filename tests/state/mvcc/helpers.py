@@ -38,6 +38,12 @@ def event(change: Change) -> Event:
     return Event(change.deleted, new, None if change.prev is None else kv(change.prev))
 
 
+def written_event(store: Store, change: Change) -> Event:
+    """Convert a change of the newest revision, whose previous value can be a reference."""
+    prev = change.prev and store.with_value(change.prev)
+    return event(Change(change.deleted, change.key, change.kv, prev, change.created))
+
+
 def _deleted_kv(change: Change) -> KV:
     """Return a KeyValue that has only a key and a mod revision."""
     message = kv_pb2.KeyValue.FromString(body_of(change.kv))

@@ -9,13 +9,14 @@ from typing import Any
 import hypothesis.strategies as st
 import pytest
 from hypothesis import settings
-from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from pyetcd.errors import Compacted, FutureRevision
 from pyetcd.state.mvcc import HashResult, MemoryBackend, RangeResult, RangeStreamCursor, Rope, Store
+from pyetcd.state.mvcc.value_cache import UNLIMITED, ValueCache
 from tests.examples import examples
 from tests.model import COMPACTED, DeleteRange, Model, Put, Range, RangeReply, Refused
-from tests.state.mvcc.helpers import SlowHash, answer, event, kv, query
+from tests.state.mvcc.helpers import SlowHash, answer, event, kv, query, written_event
 from tests.state.small_slices import STORE_SIZES, small_slices
 
 ERRORS = {Compacted: COMPACTED, FutureRevision: "etcdserver: mvcc: required revision is a future revision"}
@@ -58,6 +59,10 @@ class Twins(RuleBasedStateMachine):
         self.ropes: list[tuple[Rope, bytes]] = []
         self.cursors: list[tuple[RangeStreamCursor, list[object]]] = []
         self.running: list[tuple[Iterator[Any], Callable[[Any], object]]] = []
+
+    @initialize(limit=st.sampled_from([0, 100, 400, 4000, UNLIMITED]))
+    def limit_cache(self, limit: int) -> None:
+        self.store.values = ValueCache(limit)
 
     def teardown(self) -> None:
         while self.running:
@@ -118,7 +123,7 @@ class Twins(RuleBasedStateMachine):
         self.backend.commit()
         main = self.model.revision
         assert self.store.revision == main
-        assert [event(c) for c in changes] == self.model.events[main]
+        assert [written_event(self.store, c) for c in changes] == self.model.events[main]
         self.hashes.write(main, changes)
 
     # -- reading
@@ -266,7 +271,7 @@ class Twins(RuleBasedStateMachine):
 
     @rule()
     def reload(self) -> None:
-        self.store = Store(self.backend)
+        self.store = Store(self.backend, ValueCache(self.store.values.limit))
         self.store.load()
         self.backend.commit()
         self.cursors.clear()
@@ -314,7 +319,8 @@ class Twins(RuleBasedStateMachine):
         for rope, expected in self.ropes:
             assert rope.join() == expected
         newest = self.model.states[self.model.revision]
-        assert [kv(framed) for _, framed, _ in self.store.live.items()] == [newest[key] for key in sorted(newest)]
+        current = [kv(self.store.with_value(entry)) for _, entry, _ in self.store.live.items()]
+        assert current == [newest[key] for key in sorted(newest)]
 
 
 TestTwins = Twins.TestCase

@@ -6,19 +6,20 @@ from typing import Any
 
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
+from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.state.watch.stream import WatchStream
 from tests.state.watch.recorded_sink import RecordedSink
 
 
 class World:
-    """A store with a watch hub and one stream.
+    """A store without a value cache, with a watch hub and one stream.
 
     The key ``k`` is written ``puts`` times, so the revision is ``puts`` + 1.
     """
 
     def __init__(self, puts: int = 0, **options: int) -> None:
-        self.store = Store(MemoryBackend())
+        self.store = Store(MemoryBackend(), ValueCache(0))
         self.hub = WatchHub(self.store, **options)  # type: ignore[arg-type]
         self.sink = RecordedSink()
         self.stream = WatchStream(self.hub, self.sink)

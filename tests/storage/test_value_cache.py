@@ -1,0 +1,190 @@
+"""A store on RocksDB whose values do not fit in its cache."""
+
+import itertools
+import tracemalloc
+
+import pytest
+
+from pyetcd.errors import DamagedState
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.state.apply.result import SlicedWork
+from pyetcd.state.mvcc import Bucket, Query, Store, value_reader
+from pyetcd.state.mvcc.key_value_codec import value_of
+from pyetcd.state.mvcc.revision import to_key
+from pyetcd.state.watch.hub import WatchHub
+from pyetcd.state.watch.stream import WatchStream
+from pyetcd.storage.rocksdb_backend import RocksBackend
+from tests.simulation.machine import load_machine
+from tests.state.mvcc.helpers import run_compaction
+from tests.state.watch.recorded_sink import RecordedSink
+
+KEYS = [b"k%04d" % number for number in range(1200)]
+VALUES = [key * 1000 for key in KEYS]
+ALL, RANGE = Query(b"k", b"l"), {"key": b"k", "range_end": b"l"}
+LIMIT = 500_000
+
+
+@pytest.fixture
+def backend(tmp_path):
+    backend = RocksBackend(str(tmp_path / "db"))
+    store = Store(backend)
+    for key, value in zip(KEYS, VALUES, strict=True):
+        store.put(key, value)
+    backend.commit()
+    yield backend
+    backend.abandon()
+
+
+@pytest.fixture
+def machine(backend):
+    return load_machine(backend, cache_bytes=LIMIT)
+
+
+@pytest.fixture
+def store(machine):
+    return machine.store
+
+
+@pytest.fixture
+def without_read_ahead(monkeypatch):
+    monkeypatch.setattr(value_reader, "READ_AHEAD_BYTES", 0)
+
+
+def last(steps):
+    return list(steps)[-1]
+
+
+def apply(machine, field, request):
+    result = machine.apply(field, request, 0.0)
+    return last(result.steps) if isinstance(result, SlicedWork) else result
+
+
+def lose(store, key):
+    store.backend.delete(Bucket.KEY, to_key(store.live.revision_of(key)))
+
+
+def test_requests_that_return_no_value_read_no_value(machine, store):
+    for options in ({"count_only": True}, {"keys_only": True}, {"keys_only": True, "order": 2, "target": 3}):
+        assert last(store.range_steps(Query(b"k", b"l", **options))).count == len(KEYS)
+    compares = [{"target": "MOD", "result": "GREATER", **keys} for keys in (RANGE, {"key": KEYS[-1]})]
+    put = {"key": KEYS[-1], "ignore_lease": True}
+    assert apply(machine, "txn", rpc.TxnRequest(compare=compares, success=[{"request_put": put}])).changes
+    apply(machine, "put", rpc.PutRequest(key=KEYS[-2]))
+    apply(machine, "delete_range", rpc.DeleteRangeRequest(**RANGE))
+    assert store.values.misses == store.values.tree_bytes == 0
+
+
+def test_frequently_read_values_survive_lists_writes_and_other_gets(store):
+    hot = KEYS[600:610]
+    for key in hot * 2:
+        store.get(key)
+    for at in range(100, 600, 20):
+        last(store.range_steps(ALL if at < 160 else Query(KEYS[at], b"l", limit=50)))
+        for key in KEYS[at : at + 20]:
+            store.get(key)
+            store.put(b"new" + key, VALUES[0])
+        misses = store.values.misses
+        assert [value_of(store.get(key)) for key in hot] == VALUES[600:610]
+        assert store.values.misses == misses
+    store.check()
+
+
+def test_small_list_that_is_repeated_enters_a_full_cache(store):
+    for _ in range(5):
+        last(store.range_steps(Query(KEYS[600], b"l", limit=20)))
+    assert (store.values.misses, store.values.hits) == (40, 60)
+
+
+def test_recent_changes_and_their_previous_values_need_no_database_read(store):
+    start = store.revision + 1
+    for key in KEYS[:3] * 2:
+        store.put(key, b"new" * 2000)
+    store.delete_range(KEYS[4], b"")
+    assert [bool(changes[0].prev) for _, changes in store.changes(start, start + 7, 10)] == [True] * 7
+    assert store.values.misses == 0
+
+
+def test_unsent_responses_survive_a_compaction_without_delaying_it(machine, store, without_read_ahead):
+    store.put(KEYS[-1], VALUES[-1])  # This row is not committed yet.
+    listed = last(store.range_steps(ALL))
+    read = last(machine.read_txn(rpc.TxnRequest(success=[{"request_range": RANGE}])))
+    deleted = apply(machine, "delete_range", rpc.DeleteRangeRequest(**RANGE, prev_kv=True))
+    store.compact(store.revision)
+    run_compaction(store)
+    store.backend.commit()
+    store.backend.compact_files()
+    body = b"".join(read.pieces)
+    assert len(body) == read.size
+    for kvs in (
+        rpc.RangeResponse.FromString(listed.kvs.join()).kvs,
+        rpc.TxnResponse.FromString(body).responses[0].response_range.kvs,
+        rpc.DeleteRangeResponse.FromString(b"".join(deleted.pieces)).prev_kvs,
+    ):
+        assert [each.value for each in kvs] == VALUES
+
+
+def test_unsent_response_keeps_a_replaced_database_until_it_is_dropped(store, tmp_path, without_read_ahead):
+    listed, removed = last(store.range_steps(ALL)), []
+    store.values.pin_rows(store.backend)
+    store.backend.swap_database(RocksBackend(str(tmp_path / "new"))).retire(lambda: removed.append(True))
+    store.replace_contents(Store(store.backend))
+    assert list(map(value_of, listed.kvs.entries())) == VALUES and not removed
+    del listed
+    assert removed
+
+
+def test_unsent_responses_share_one_allowance_and_release_it(store, monkeypatch):
+    monkeypatch.setattr(value_reader, "READ_AHEAD_BYTES", LIMIT)
+    tracemalloc.start()
+    try:
+        results = [last(store.range_steps(ALL)) for _ in range(3)]
+        assert sum(map(len, results[0].kvs.pieces())) == results[0].kvs.size
+        assert tracemalloc.get_traced_memory()[1] < 4 * LIMIT
+    finally:
+        tracemalloc.stop()
+    del results
+    assert store.values.response_bytes == 0
+
+
+def test_snapshot_that_is_loaded_next_to_a_store_shares_its_limit(store):
+    store.delete_range(KEYS[0], KEYS[30])
+    other = Store(store.backend, store.values.for_snapshot())
+    other.load()
+    assert store.values.size + other.values.size <= LIMIT
+    store.replace_contents(other)
+    store.check()
+
+
+@pytest.mark.parametrize("begin", [lambda store: store.range_steps(ALL), lambda store: store.stream(ALL).next_steps(0)])
+def test_list_reads_few_values_per_step_if_the_disk_is_slow(store, begin):
+    store.values.now = lambda: store.values.misses * 0.005
+    counts = [0, *(store.values.misses for _ in begin(store))]
+    assert counts[-1] > 1000 and max(b - a for a, b in itertools.pairwise(counts)) <= 4
+
+
+def test_missing_row_is_reported_as_corruption_before_a_response_begins(machine, store, without_read_ahead):
+    lose(store, KEYS[700])
+    for read in (
+        lambda: store.get(KEYS[700]),
+        lambda: last(store.range_steps(ALL)),
+        lambda: store.stream(ALL).next(0),
+        lambda: apply(machine, "txn", rpc.TxnRequest(compare=[{"target": "VALUE", "key": KEYS[700]}])),
+        lambda: apply(machine, "put", rpc.PutRequest(key=KEYS[700], ignore_value=True)),
+    ):
+        with pytest.raises(DamagedState):
+            read()
+
+
+def test_unreadable_previous_value_cancels_only_the_watchers_that_need_it(store):
+    hub, sink = WatchHub(store), RecordedSink()
+    stream = WatchStream(hub, sink)
+    stream.create(b"k", b"l", prev_kv=True)
+    stream.create(b"k", b"l")
+    sink.take()
+    lose(store, KEYS[701])
+    for key in KEYS[700:702]:
+        change = store.put(key, b"new")
+        hub.notify(store.revision, [change])
+    hub.flush()
+    found = [(each.watch_id, each.canceled, [event.prev_kv.value for event in each.events]) for each in sink.take()]
+    assert found == [(0, False, [VALUES[700]]), (1, False, [b""]), (0, True, []), (1, False, [b""])]
