@@ -11,7 +11,7 @@ from pyetcd.launch.split_command_line import split_command
 from ..errors import MigrateError
 
 # These three tuples contain prefixes of flag names.
-PYETCD_ONLY = ("access-log", "compat-release", "inherited-", "record-")
+PYETCD_ONLY = ("access-log", "compat-release", "inherited-", "record-", "value-cache-")
 MEMBER_SPECIFIC = (
     "name", "wal-dir", "config-file", "log-outputs", "listen-", "advertise-", "initial-advertise-", "initial-cluster",
     "force-new-cluster",

@@ -152,7 +152,7 @@ def measure_cpu(folder: Path, options: argparse.Namespace) -> None:
 
 @contextmanager
 def memory_report(title: str, *servers: Server) -> Iterator[None]:
-    """Print the anonymous memory of each server after the block, and its peak in samples that are 50 ms apart."""
+    """Print the anonymous memory of each server after the block, and its peak in samples that are 0.1 s apart."""
     ended = threading.Event()
 
     def sample() -> list[int]:
@@ -160,7 +160,7 @@ def memory_report(title: str, *servers: Server) -> Iterator[None]:
 
     def find_peaks() -> list[int]:
         peaks = sample()
-        while not ended.wait(0.05):
+        while not ended.wait(0.1):
             peaks = list(map(max, peaks, sample()))
         return peaks
 

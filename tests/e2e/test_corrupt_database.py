@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from urllib.request import urlopen
 
 import grpc
 import pytest
@@ -135,3 +137,24 @@ def test_server_with_a_corrupt_sst_file_logs_the_corruption_and_fails_to_restart
     with pytest.raises(NotReady, match=r"cannot read the database in .*sst offset") as refusal:
         server.start()
     assert "exited with 1" in str(refusal.value)
+
+
+def test_current_value_that_is_only_in_a_corrupt_sst_file_is_reported_as_data_loss(tmp_path: Path) -> None:
+    server = Server(command_under_test(), tmp_path, ["--value-cache-bytes=0"])
+    server.start()
+    try:
+        with grpc.insecure_channel(server.endpoint) as channel:
+            call(channel, KV + "Put", rpc.PutRequest(key=b"k", value=bytes(VALUE)))
+            call(channel, MAINTENANCE + "Defragment", rpc.DefragmentRequest())
+            for table in server.data_dir.glob("member/**/*.sst"):
+                with suppress(FileNotFoundError), table.open("r+b") as file:  # RocksDB may be deleting an old table.
+                    file.seek(VALUE // 2)
+                    file.write(b"damage")
+            refused(channel, KV + "Range", rpc.RangeRequest(key=b"k"))
+            refused(channel, KV + "Range", rpc.RangeRequest(key=b"k", range_end=b"l"))
+            call(channel, KV + "Range", rpc.RangeRequest(key=b"k", keys_only=True))
+            call(channel, KV + "Put", rpc.PutRequest(key=b"k"))
+        with urlopen(f"http://{server.endpoint}/metrics", timeout=60) as response:
+            assert b"pyetcd_value_cache_misses_total 2\n" in response.read()
+    finally:
+        server.stop()

@@ -202,13 +202,13 @@ def test_replaced_database_is_kept_until_its_last_reader_is_done(tmp_path: Path)
 
 
 class Receiver:
-    """A ReceivedSnapshotFiles with a fake member that has only an applied index and a commit index."""
+    """A ReceivedSnapshotFiles with a fake member that has only a store, an applied index and a commit index."""
 
     def __init__(self, snap: Path, form: str, sent: Store) -> None:
         snap.mkdir()
         self.snap, self.form, self.sent = snap, form, sent
         self.worker = SteppedWorker()
-        self.member = SimpleNamespace(applied_index=2, commit_index=2)
+        self.member = SimpleNamespace(applied_index=2, commit_index=2, store=sent)
         storage: Any = DiskStorage.__new__(DiskStorage)
         storage.directory, storage.files, storage.background = SimpleNamespace(snap=str(snap)), FileOps(), self.worker
         parts: Any = SimpleNamespace(state=SimpleNamespace(storage=storage), log=NO_LOG, member=self.member)

@@ -150,6 +150,11 @@ class ValueCache:
                 return leaf.framed[j]
         return framed
 
+    def find_recent(self, revs: list[int]) -> list[bytes | None]:
+        """Return the KeyValue of each superseded revision, or None if it is not in memory."""
+        recent = self._recent
+        return [recent.get(rev) for rev in revs]
+
     def mark_read(self, live: KeyTree, key: bytes) -> None:
         """Protect the value of an existing key from the next visit of the hand."""
         i, j = live.position(key)

@@ -73,21 +73,23 @@ def changes(
         previous = [_previous_revision(index, keys[i], revs[i]) if with_prev else 0 for i in chosen]
         cached = [b"" if revs[i] & TOMBSTONE else cache.find(index.live, keys[i], revs[i]) for i in chosen]
         values = _read_values(index, chosen, cached, limit)
-        previous_values = index.fetch_each([rev for rev in previous if rev])
-        for i, previous_rev, in_memory in zip(chosen, previous, cached, strict=True):
+        recent = cache.find_recent(previous)
+        previous_values = index.fetch_each([rev for rev, kv in zip(previous, recent, strict=True) if rev and not kv])
+        for i, previous_rev, in_memory, recent_prev in zip(chosen, previous, cached, recent, strict=True):
             key, rev = keys[i], revs[i]
             main = rev >> MAIN_SHIFT
             if main != current:
                 if 0 < limit_bytes <= size or not _begin_revision(found, main, limit):
                     return found, 0, False
                 current = main
-            prev = next(previous_values) if previous_rev else None
+            prev = recent_prev or (next(previous_values) if previous_rev else None)
+            cache.hits += bool(in_memory) + bool(recent_prev)
             if rev & TOMBSTONE:
                 change = Change(True, key, frame(encode_deleted(key, main)), prev, False)
             else:
                 framed = in_memory or next(values)
-                cache.hits += in_memory is not None
-                change = Change(False, key, framed, prev, create_of(framed) == main)
+                is_update = prev is not None and rev == main << MAIN_SHIFT  # No earlier change has deleted the key.
+                change = Change(False, key, framed, prev, not is_update and create_of(framed) == main)
             found[-1][1].append(change)
             max_changes -= 1
             size += len(change.kv) + len(prev or b"")

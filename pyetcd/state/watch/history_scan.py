@@ -73,6 +73,7 @@ class HistoryScan:
         "_cursor",
         "_group",
         "_large",
+        "_only",
         "_registry",
         "_seen",
         "_seen_bytes",
@@ -94,6 +95,8 @@ class HistoryScan:
         self._compacted = registry.store.compact_revision  # the compact revision when that part was read
         self._large: dict[Watcher, LargeResponse] = {}
         self._with_prev = any(watcher.prev_kv for watcher in self._batches)
+        first = next(iter(self._batches))
+        self._only = first if len(self._batches) == 1 and not (first.no_put or first.no_delete) else None
         self._size = 0
         self._seen, self._seen_bytes = registry.store.revision, registry.put_bytes()
         self._slice = min(FIRST_SLICE, SLICE_REVISIONS)
@@ -136,7 +139,7 @@ class HistoryScan:
             self._sub = sub
             self._add_to_large(self._cursor, changes)
         for revision, changes in history:
-            work += self._buffer_events(revision, changes) + sum(len(change.kv) for change in changes) // 512
+            work += self._buffer_events(revision, changes)
             if self._size > BATCH_BYTES:
                 self._send_all()
         if starts_large:  # Detect full streams now, because the next read would be wasted on their watchers.
@@ -228,11 +231,17 @@ class HistoryScan:
     # -- gathering --------------------------------------------------------------------------------------------
 
     def _buffer_events(self, revision: int, changes: Sequence[Change]) -> int:
-        """Buffer one revision's events for the watchers of the changed keys. Return the number of those watchers."""
+        """Buffer one revision's events for the watchers of the changed keys. Return the work that this took."""
+        if len(changes) == 1 and self._only is not None:
+            # The store has selected this change for the only watcher (`python -m tests.bench.value_cache cpu`).
+            change = changes[0]
+            event = responses.event_with_prev(change) if self._with_prev else responses.event(change)
+            self._add(self._only, revision, [event])
+            return 1 + len(change.kv) // 512
         wanted = self._events_by_watcher(revision, changes)
         for watcher, events in wanted.items():
             self._add(watcher, revision, watcher.filter_events(events))
-        return len(wanted)
+        return len(wanted) + sum([len(change.kv) for change in changes]) // 512
 
     def _events_by_watcher(self, revision: int, changes: Sequence[Change]) -> dict[Watcher, list[SharedEvent]]:
         """Map each watcher to the events in ``changes`` that it must receive. All changes belong to ``revision``."""
