@@ -8,7 +8,7 @@ from contextlib import suppress
 from pyetcd.cgroups import cgroup_memory_limit
 
 BASE_BYTES = 130 << 20
-BYTES_PER_KEY = 300  # for a key of about 40 bytes
+BYTES_PER_KEY = 300  # for a key of 30 bytes
 _ASSUMED_MEMORY = 4 << 30
 
 

@@ -1,6 +1,6 @@
-"""Measure one node at etcd's suggested maximum of 8 GB and at a tenth of that size.
+"""Measure one node at etcd's suggested maximum of 8 GB.
 
-The larger size needs about 12 GB of memory and 20 GB of disk space.
+The benchmark needs about 12 GB of memory and 20 GB of disk space.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tests.bench.million_keys import measure_latency
 from tests.bench.tools import load
 from tests.servers import Server, etcdctl
 
-SIZES = (800_000_000, 8_000_000_000)  # the bytes of all values, including old revisions
+SIZES = (8_000_000_000,)  # the bytes of all values, including old revisions
 FLAGS = ("--quota-backend-bytes=34359738368",)
 VALUE_BYTES = 4000
 PAGE_KEYS = 500

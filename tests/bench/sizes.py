@@ -1,4 +1,4 @@
-"""Measure memory and disk usage for several data set sizes, for the table in docs/guides/sizing.md.
+"""Measure memory and disk usage for several data set sizes, for the formula in docs/guides/sizing.md.
 
 usage: python -m tests.bench.sizes [--official]
 """
