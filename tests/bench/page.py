@@ -25,7 +25,6 @@ REQUESTS = {
 SIZES = (
     ("Memory after a restart (MiB)", "memory", 1 / MIB),
     ("RSS after a restart, including file pages (MiB)", "rss_restarted", 1 / MIB),
-    ("Time to load the keys (s)", "fill_seconds", 1),
     ("Time to restart (s)", "restart_seconds", 1),
 )
 
@@ -49,10 +48,7 @@ def sections(results: dict[str, Any]) -> dict[str, str]:
     """Return the Markdown of each section that has results."""
     stalls = [Line(title, results["latency"], name) for name, title, _ in million_keys.STALLS]
     tables = {
-        "requests": [
-            comparison("CPU time per request (µs)", _requests(results, "cpu_us")),
-            comparison("Requests per second", _requests(results, "rate")),
-        ],
+        "requests": [comparison("CPU time per request (µs)", _requests(results, "cpu_us"))],
         "operations": [comparison("CPU time of the workload (ms)", _operations(results))],
         "latency": [comparison("p99 latency (ms), by concurrent operation", stalls)],
         "sizes": [
