@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 ANY = "*"
+SHOWN_ENTRIES = 10
 
 
 class Entry(NamedTuple):
@@ -34,6 +35,11 @@ class Baseline:
         self.accepted_count += entry in self.entries
         return entry in self.entries
 
+    @property
+    def accepted(self) -> list[Entry]:
+        """The entries that have matched a difference."""
+        return sorted(self.entries & self._seen)
+
     def fixed(self, was_tested: Callable[[str], bool]) -> list[Entry]:
         """Return the entries whose step or RPC was tested and whose field no longer differs."""
         differing = {entry[:2] for entry in self._seen}
@@ -43,6 +49,12 @@ class Baseline:
         """Return a baseline file with the differences of this run and the entries that the run did not test."""
         entries = self._seen | {entry for entry in self.entries if not was_tested(entry.where)}
         return "".join(json.dumps(entry._asdict()) + "\n" for entry in sorted(entries))
+
+
+def describe_accepted(entries: list[Entry]) -> list[str]:
+    lines = [f"Accepted: {each.field} differs in {each.where}" for each in entries[:SHOWN_ENTRIES]]
+    hidden = len(entries) - len(lines)
+    return lines + [f"Accepted: {hidden} more, which the HTML and JSON reports list"] * (hidden > 0)
 
 
 def describe_fixed(entry: Entry) -> str:

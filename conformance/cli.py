@@ -83,8 +83,9 @@ def _add_run(group: CommandParser) -> None:
     parser = _add_command(
         group,
         "run",
-        "Replay recorded requests and compare the responses with etcd's",
-        f"""Replay requests that were recorded from etcd 3.7.1, and compare the responses byte by byte. {EXIT_STATUS}
+        "Test a server with recorded, generated and concurrent requests",
+        f"""Send recorded and generated requests, and compare the responses with those of etcd 3.7.1. Then check
+        linearizability and the watch guarantees under concurrent clients. {EXIT_STATUS}
 
         {RUNNING_SERVER_WARNING}""",
         """
@@ -106,7 +107,10 @@ def _add_run(group: CommandParser) -> None:
         "placeholders {port} (client port), {data} (data directory) and optionally {peer} (peer port) in COMMAND "
         "instead.",
     )
+    # This abbreviation of --server must keep working, but it also matches --seed.
+    where.add_argument("--se", dest="server", default=argparse.SUPPRESS, help=argparse.SUPPRESS)
     add = parser.add_argument
+    add("--seed", type=int, default=1, metavar="N", help="Random seed for generating requests (default: %(default)s).")
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
     _add_selection(parser)
     _add_reports(parser)

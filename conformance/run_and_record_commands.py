@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import shlex
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -14,7 +14,7 @@ from pyetcd.grpc_client.credentials import BadCertificate
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-from .baseline import Baseline, describe_fixed
+from .baseline import Baseline, describe_accepted, describe_fixed
 from .case_format.case import Case
 from .case_format.case_files import CASES, load_all, matches
 from .case_format.parse import CaseError
@@ -22,6 +22,7 @@ from .differential.command import duel
 from .execution.accepted_differences import (
     FULL_PROFILE,
     KUBERNETES_PROFILE,
+    is_old_baseline,
     release_baseline,
     remove_accepted,
     requires_full_profile,
@@ -31,9 +32,13 @@ from .execution.record_expected import RELEASE
 from .execution.record_expected import record as record_case
 from .execution.runner import CaseResult, run_case
 from .fault_injection.command import hunt
+from .generated.runner import SequenceRunner
+from .generated.sequences import GeneratedCase, generated_cases
 from .report import Report, write_html, write_json, write_junit
 from .report.causes import by_cause, describe_cause
 from .report.write_reports import check_reports_writable, write_reports
+from .skip_reasons import OLD_BASELINE
+from .stress.as_case import STRESS_CASE, run_stress_case
 from .stress.command import stress
 from .targets.target import (
     ManagedTarget,
@@ -59,16 +64,18 @@ def run(arguments: argparse.Namespace) -> int:
     The exit status is 0 if all responses match, and 1 if a response differs. If no case could run, the function raises
     CannotTest, which results in exit status 2.
     """
-    cases = _cases(arguments)
+    more = [] if arguments.cases else [*generated_cases(arguments.seed), STRESS_CASE]
+    cases = _cases(arguments, more)
     check_reports_writable(arguments, "write_baseline")
     target, version = _target(arguments)
     console = terminal()
-    with restore_external_servers(target):
+    with restore_external_servers(target), closing(SequenceRunner(target, arguments.kubernetes)) as sequences:
         release = Baseline(release_baseline(version) if arguments.own_release else ())
-        results = _run_all(arguments, cases, target, console)
-    report = Report(arguments.title or target.name, version, results, arguments.kubernetes, _command(arguments))
-    report.unselected = len(list(Path(arguments.cases or CASES).rglob("*.txt"))) - len(cases)
-    _apply_baselines(arguments, report, release)
+        results = _run_all(arguments, cases, target, sequences)
+        report = Report(arguments.title or target.name, version, results, arguments.kubernetes, _command(arguments))
+        _apply_baselines(arguments, report, release)
+        sequences.minimize(results)
+    report.unselected = len(list(Path(arguments.cases or CASES).rglob("*.txt"))) + len(more) - len(cases)
     write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
     _print_differences(console, results)
     if arguments.kubernetes and (warning := version_warning(version)):
@@ -77,8 +84,9 @@ def run(arguments: argparse.Namespace) -> int:
         console.print(f"To accept the behavior of upstream etcd {version[:3]}, pass --own-release.")
     for case, effect, command in report.kubernetes_effects():
         console.print(f"{case}: {effect}\n  {command}")
-    console.print("\n".join([*map(describe_fixed, report.fixed), report.summary(), *report.skip_messages()]))
-    if not report.compared_steps:
+    entries = [*describe_accepted(report.accepted_entries), *map(describe_fixed, report.fixed)]
+    console.print("\n".join([*entries, report.summary(), *report.skip_messages()]))
+    if not (report.compared_steps or report.is_checked):
         raise CannotTest("no case could run on this server: " + report.first_reason())
     console.print(report.verdict())
     return 0 if report.same else 1
@@ -91,14 +99,26 @@ def _apply_baselines(arguments: argparse.Namespace, report: Report, release: Bas
     baseline = Baseline([*arguments.baseline, KUBERNETES_PROFILE if arguments.kubernetes else FULL_PROFILE])
     was_tested = remove_accepted(report.results, baseline).__contains__
     report.accepted, report.fixed = baseline.accepted_count, baseline.fixed(was_tested)
+    report.accepted_entries = baseline.accepted
     write_reports(arguments, was_tested, write_baseline=baseline.updated_text)
 
 
-def _run_all(arguments: argparse.Namespace, cases: list[Case], target: Target, console: Console) -> list[CaseResult]:
+def _run_all(
+    arguments: argparse.Namespace, cases: list[Case], target: Target, sequences: SequenceRunner
+) -> list[CaseResult]:
     """Run all cases. Raises CannotTest if the server stops responding."""
-    jobs = arguments.jobs if target.managed else 1
+
+    def run_one(case: Case) -> CaseResult:
+        if not _is_unrecorded(case) or (arguments.kubernetes and not case.kubernetes_effect):
+            return run_case(case, target, kubernetes=arguments.kubernetes)
+        if is_old_baseline(arguments.baseline) and not arguments.write_baseline:
+            return CaseResult(case, skip_reason=OLD_BASELINE)
+        if isinstance(case, GeneratedCase):
+            return sequences.run(case)
+        return run_stress_case(target, arguments.seed, arguments.kubernetes)
+
     results: list[CaseResult] = []
-    for result in _progress(console, cases, lambda case: run_case(case, target, kubernetes=arguments.kubernetes), jobs):
+    for result in _progress(terminal(), cases, run_one, arguments.jobs if target.managed else 1):
         results.append(result)
         if len(results) >= MAX_UNRESPONSIVE_CASES and all(
             one.error and not one.steps for one in results[-MAX_UNRESPONSIVE_CASES:]
@@ -106,6 +126,10 @@ def _run_all(arguments: argparse.Namespace, cases: list[Case], target: Target, c
             ran = sum(not one.skip_reason for one in results)
             raise CannotTest(f"the server stopped responding after {ran} cases: {result.error}")
     return results
+
+
+def _is_unrecorded(case: Case) -> bool:
+    return isinstance(case, GeneratedCase) or case is STRESS_CASE
 
 
 def record(arguments: argparse.Namespace) -> int:
@@ -132,11 +156,13 @@ def record(arguments: argparse.Namespace) -> int:
     return 0 if passed else 1
 
 
-def _cases(arguments: argparse.Namespace) -> list[Case]:
+def _cases(arguments: argparse.Namespace, more: Sequence[Case] = ()) -> list[Case]:
     root = Path(arguments.cases) if arguments.cases else CASES
     if not root.is_dir():
         raise CannotTest(f"--cases must be a directory of case files, but {root} is not a directory")
-    cases = [case for case in load_all(root, arguments.only) if not any(matches(case, name) for name in arguments.skip)]
+    cases = [
+        case for case in load_all(root, arguments.only, more) if not any(matches(case, name) for name in arguments.skip)
+    ]
     if not cases:
         raise CannotTest(f"no cases to run in {root}. Check --cases and --skip")
     return cases
@@ -174,6 +200,7 @@ def _command(arguments: argparse.Namespace) -> str:
     where = ["--server", arguments.server] if arguments.server else ["--endpoint", arguments.endpoint]
     how = ["--kubernetes"] * arguments.kubernetes + ["--any-release"] * arguments.any_release
     how += ["--own-release"] * arguments.own_release + ["--full"] * arguments.full
+    how += [f"--seed={arguments.seed}"] * (arguments.seed != 1)
     return shlex.join(
         ["pyetcd", "conformance", "run", *where, *how, *["--cases", arguments.cases] * bool(arguments.cases)]
     )
@@ -203,12 +230,13 @@ def _run_jobs(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) 
         yield from map(work, cases)
         return
     with ThreadPoolExecutor(jobs) as pool:
-        futures = [pool.submit(work, case) for case in cases]
+        futures = [pool.submit(work, case) for case in cases if not _is_unrecorded(case)]
         try:
             yield from (future.result() for future in futures)
         finally:
             for future in futures:
                 future.cancel()
+    yield from map(work, filter(_is_unrecorded, cases))  # These come last, and share one reference server.
 
 
 def _print_differences(console: Console, results: list[CaseResult]) -> None:
@@ -217,3 +245,8 @@ def _print_differences(console: Console, results: list[CaseResult]) -> None:
             console.print(f"{result.case.name}: could not run: {result.error}")
     for cause, failures in by_cause(results).items():
         console.print(describe_cause(cause, failures))
+    for result in results:
+        for guarantee, text in result.violations.items():
+            console.print(f"{result.case.name} violates {guarantee}, for example\n  {text}")
+        if result.reproduction:
+            console.print("\n  ".join([f"These requests reproduce {result.case.name}:", *result.reproduction]))

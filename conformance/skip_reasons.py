@@ -18,6 +18,8 @@ RAFT_INDEX = "the Raft index would differ from the expected index, because earli
 NOT_USED_BY_KUBERNETES = "Kubernetes does not send these requests"
 NEEDS_NEW_SERVER = "the case requires a newly started server"
 NEEDS_MANAGED_SERVER = "the case requires a server that this tool starts itself (see --server)"
+NEEDS_REFERENCE = "the expected responses come from a pyetcd server, which needs the rocksdict package"
+OLD_BASELINE = "the baseline is older than this test (to update it, pass --baseline and --write-baseline)"
 NEEDS_FLAGS = "the case must pass etcd's flags to the server, so it requires a --server command without placeholders"
 
 IDENTIFIERS = {
@@ -37,6 +39,8 @@ IDENTIFIERS = {
     NOT_USED_BY_KUBERNETES: "Kubernetes does not make these calls",
     NEEDS_NEW_SERVER: "it needs a freshly started server",
     NEEDS_MANAGED_SERVER: "it needs a server started by this tool",
+    NEEDS_REFERENCE: "it needs a reference server",
+    OLD_BASELINE: "it is newer than the baseline",
     NEEDS_FLAGS: "it needs a server that takes etcd's flags",
 }
 """The text that identifies each reason in the JSON report. Programs match these texts, so never reword them."""

@@ -26,6 +26,7 @@ class StepKind(enum.Enum):
     LEAD = "lead"  # make a member the leader
     HTTP = "http"
     SETTLE = "settle"  # read all responses that a watch stream has so far
+    EVENTS = "events"  # read watch events up to a revision, however they are batched
     SNAPSHOT = "snapshot"  # read an entire snapshot and summarize its properties
 
 
@@ -38,6 +39,7 @@ RECORDED_KINDS = frozenset(
         StepKind.END,
         StepKind.HTTP,
         StepKind.SETTLE,
+        StepKind.EVENTS,
         StepKind.SNAPSHOT,
     }
 )
@@ -87,6 +89,7 @@ class Step:
     options: dict[str, str] = field(default_factory=dict)
     request: str = ""
     count: int = 1
+    revision: int = 0
     any_order: bool = False
     seconds: float = 0.0
     numbers: range = range(0)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fnmatch
+from collections.abc import Sequence
 from pathlib import Path
 
 from .case import Case
@@ -11,12 +12,14 @@ from .parse import load
 CASES = Path(__file__).parent.with_name("cases")
 
 
-def load_all(root: Path = CASES, only: list[str] | None = None) -> list[Case]:
+def load_all(root: Path = CASES, only: list[str] | None = None, more: Sequence[Case] = ()) -> list[Case]:
     """Return the cases under ``root``, sorted by name. ``only`` selects by name pattern (``kv/*``) or by group.
+
+    ``more`` has further cases to select from, which have no files.
 
     Raises CaseError for a file that cannot be parsed, and LookupError if the selection matches nothing.
     """
-    found = [load(path, root) for path in sorted(root.rglob("*.txt"))]
+    found = [load(path, root) for path in sorted(root.rglob("*.txt"))] + list(more)
     if not only:
         return found
     chosen = [case for case in found if any(matches(case, pattern) for pattern in only)]

@@ -39,6 +39,11 @@ class Difference:
         )
         return recorded, actual
 
+    def describe(self) -> str:
+        texts = ("success" if (self.path, text) == ("status", "none") else text for text in self.excerpts())
+        expected, actual = (text if text.isprintable() else repr(text) for text in texts)
+        return f"{self.path}: expected {expected}, got {actual}"
+
 
 @dataclass(slots=True)
 class Comparison:

@@ -10,7 +10,7 @@ from .case import Case, Outcome, ResponseMessage, Status, Step, StepKind
 from .schema import rpc_for
 
 _HEADER = re.compile(r"(group|rule|server|needs|members|kubernetes):\s*(.*)")
-_STREAM = re.compile(r"(\w[\w-]*)\s+(send|expect|quiet|end|half-close|cancel|settle)\b\s*(.*)")
+_STREAM = re.compile(r"(\w[\w-]*)\s+(send|expect|quiet|end|half-close|cancel|settle|events)\b\s*(.*)")
 _CALL = re.compile(
     r"(?:@(?P<client>\w+)\s+)?(?P<method>[\w.]+\.\w+|/\S*)(?:\s+\[(?P<options>[^\]]*)\])?\s*(?P<request>.*)", re.S
 )
@@ -187,6 +187,11 @@ def _stream(name: str, verb: str, rest: str) -> Step:
         step.request = rest
     elif step.kind is StepKind.QUIET:
         step.seconds = float(rest or "0.3")
+    elif step.kind is StepKind.EVENTS:
+        match = re.fullmatch(r"(\d+)(?: (\d+))?", rest)
+        if match is None:
+            raise ValueError("invalid events step. Use the form 'STREAM events REVISION [WATCHERS]'")
+        step.revision, step.count = int(match[1]), int(match[2] or 1)
     elif step.kind is StepKind.EXPECT:
         match = re.fullmatch(r"(\d*)\s*(any order)?", rest)
         if match is None:

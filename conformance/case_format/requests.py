@@ -16,6 +16,7 @@ from .case import Step, StepKind
 from .schema import RPCS, Rpc, rpc_for
 from .text_format import TextError, parse
 
+WRITES = ("KV.Put", "KV.DeleteRange", "KV.Txn", "Lease.LeaseRevoke")
 BY_PATH = {each.path: each for each in RPCS.values()}
 GATEWAY_PATHS = {
     "kv/put": "KV.Put",

@@ -23,9 +23,14 @@ FULL_PROFILE, KUBERNETES_PROFILE = (Entry("(run)", "profile", name) for name in 
 """The entries with which a baseline records the profile of the run that wrote it."""
 
 
+def is_old_baseline(entries: Collection[Entry]) -> bool:
+    """Return whether a baseline was written when ``run`` had only the recorded cases."""
+    return bool(entries) and not any(each.where.startswith(("(run)", "generated/", "concurrent/")) for each in entries)
+
+
 def requires_full_profile(entries: Collection[Entry]) -> bool:
     """Return whether a baseline is from the full profile. An older file shows that only through its cases."""
-    if not entries or {FULL_PROFILE, KUBERNETES_PROFILE} & set(entries):
+    if not is_old_baseline(entries):
         return FULL_PROFILE in entries
     names = {entry.where.partition(":")[0] for entry in entries}
     return any(case.name in names and not case.kubernetes_effect for case in load_all())
@@ -54,11 +59,15 @@ def remove_accepted(results: list[CaseResult], baseline: Baseline) -> set[str]:
             step.comparison.differences = [
                 each for each in step.comparison.differences if not baseline.accepts(_entry(where, each))
             ]
+        for guarantee in filter(result.is_checked.get, result.is_checked):
+            tested.add(where := f"{result.case.name}: {guarantee}")
+            if guarantee in result.violations and baseline.accepts(Entry(where, "guarantee")):
+                del result.violations[guarantee]
         if result.steps or (result.error and result.case.flags):  # A server must at least start without extra flags.
             tested.add(name := result.case.name)
             entry = Entry(name, "error", _stable(result.error)) if result.steps else Entry(name, "server flags")
             if result.error and baseline.accepts(entry):
-                result.error, result.has_accepted_error = "", True
+                result.error, result.ended_early = "", True
     return tested
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from contextlib import suppress
 
 from google.protobuf.message import DecodeError
 from pyetcd.pb.rpc_pb2 import RangeStreamResponse, TxnResponse, WatchResponse
 
+from ..case_format.case import StepKind
 from ..case_format.compare import Difference, field_differences
 from .step_runner import StepResult
 
@@ -17,18 +17,19 @@ UNREAD = re.compile(r"(cluster_id|member_id|raft_term|watch_id|cancel_reason|ver
 UNREAD_BY_COMPACTOR = re.compile(r"(cluster_id|member_id|raft_term|_revision|response_range\.header\.revision)$")
 
 
-def compare_as_kubernetes(results: list[StepResult]) -> None:
-    """Change the differences in the steps of one case to those that the Kubernetes API server would notice."""
-    watch_ids: defaultdict[str, set[int]] = defaultdict(set)
-    for result in results:
-        if (found := result.comparison) is None:
-            continue
-        with suppress(DecodeError):  # A malformed response is already a difference.
-            if result.method == "KV.RangeStream":
-                found.differences = _range_stream_differences(result)
-            found.differences = [each for each in found.differences if _is_read(each, result)]
-            if result.method == "Watch.Watch":
-                found.differences += _misrouted_responses(result, watch_ids[result.step.name])
+def compare_as_kubernetes(result: StepResult, watch_ids: set[int]) -> None:
+    """Change the differences of a step to those that the Kubernetes API server would notice.
+
+    ``watch_ids`` collects the IDs of the watchers on the step's stream.
+    """
+    if (found := result.comparison) is None:
+        return
+    with suppress(DecodeError):  # A malformed response is already a difference.
+        if result.method == "KV.RangeStream":
+            found.differences = _range_stream_differences(result)
+        found.differences = [each for each in found.differences if _is_read(each, result)]
+        if result.method == "Watch.Watch":
+            found.differences += _misrouted_responses(result, watch_ids)
 
 
 def version_warning(version: str) -> str:
@@ -75,6 +76,8 @@ def _is_read(difference: Difference, result: StepResult) -> bool:
         return not (UNREAD_BY_COMPACTOR.search(where) or (where == "responses" and _succeeded(result)))
     if where.endswith("create_revision"):  # used in a put event to distinguish a create from an update
         return where.endswith(".kv.create_revision") and difference.recorded != "0"
+    if result.step.kind is StepKind.EVENTS and where.endswith("events[0].prev_kv"):
+        return difference.recorded != "absent"  # A server may keep the value from before the compact revision.
     if where == "header.revision":  # not read for a lease, or where etcd sends no revision
         return result.method != "Lease.LeaseGrant" and difference.recorded != "0"
     return not UNREAD.search(where)

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import time
-from collections import Counter
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 import grpc
+from google.protobuf.message import DecodeError
 from pyetcd.launch.program import NotReady
 
 from ..case_format.case import Case, Step
 from ..skip_reasons import NEEDS_FLAGS, NEEDS_MANAGED_SERVER, NEEDS_NEW_SERVER, NOT_USED_BY_KUBERNETES
 from ..targets.external.skip_unsafe_requests import StepSelection, filter_steps
 from ..targets.server_process import has_placeholders
-from ..targets.target import ManagedTarget, RemoteTarget, Session, Target
+from ..targets.target import ManagedTarget, RemoteTarget, Target
 from ..terminal import pluralize
 from ..wire.client import describe_error
 from ..wire.probe_endpoint import ServerInUse
@@ -24,6 +25,8 @@ from .step_runner import StepResult, StepRunner
 
 MAX_ATTEMPTS = 5
 STALL_SECONDS = 0.5
+Review = Callable[[StepResult], bool]
+"""A function that may adjust the differences of a step, and returns whether the case should continue."""
 
 
 @dataclass(slots=True)
@@ -41,7 +44,10 @@ class CaseResult:
     skip_reason: str = ""
     skip_counts: Counter[str] = field(default_factory=Counter)
     seconds: float = 0.0
-    has_accepted_error: bool = False  # The case ended early with an error that the baseline accepts.
+    ended_early: bool = False  # after an error that the baseline accepts, or after the server's data diverged
+    violations: dict[str, str] = field(default_factory=dict)  # what concurrent clients observed, by guarantee
+    is_checked: dict[str, bool] = field(default_factory=dict)  # by guarantee
+    reproduction: list[str] = field(default_factory=list)  # the lines of a minimized sequence
 
     @property
     def compared_steps(self) -> list[StepResult]:
@@ -54,10 +60,14 @@ class CaseResult:
 
     @property
     def same(self) -> bool:
-        return not self.error and all(r.comparison is not None and r.comparison.same for r in self.compared_steps)
+        return not (self.error or self.violations) and all(
+            r.comparison is not None and r.comparison.same for r in self.compared_steps
+        )
 
 
-def run_case(case: Case, target: Target, recording: bool = False, *, kubernetes: bool = False) -> CaseResult:
+def run_case(
+    case: Case, target: Target, recording: bool = False, *, kubernetes: bool = False, review: Review | None = None
+) -> CaseResult:
     """Run one test case and return its result.
 
     Server failures, including a failure to start, are reported in the result and are not raised. A failed case is
@@ -68,15 +78,13 @@ def run_case(case: Case, target: Target, recording: bool = False, *, kubernetes:
         return CaseResult(case, skip_reason=NOT_USED_BY_KUBERNETES)
     for _ in range(MAX_ATTEMPTS):
         with StallDetector() as detector:
-            result = _run_once(case, target, recording)
-        if kubernetes:
-            compare_as_kubernetes(result.steps)
+            result = _run_once(case, target, recording, kubernetes, review)
         if result.same or recording or detector.max_delay < STALL_SECONDS:
             break
     return result
 
 
-def _run_once(case: Case, target: Target, recording: bool) -> CaseResult:
+def _run_once(case: Case, target: Target, recording: bool, kubernetes: bool, review: Review | None) -> CaseResult:
     selection = select_steps(case, target)
     result = CaseResult(case, skip_reason=selection.skip_reason, skip_counts=selection.skip_counts)
     if selection.skip_reason:
@@ -93,7 +101,7 @@ def _run_once(case: Case, target: Target, recording: bool) -> CaseResult:
         if "fresh" in case.needs and session.mapping.has_offsets:
             result.skip_reason = NEEDS_NEW_SERVER
         else:
-            _run_steps(selection.steps, session, result, recording)
+            _run_steps(selection.steps, StepRunner(session, recording), result, kubernetes, review)
     finally:
         session.close()
     result.seconds = time.monotonic() - start
@@ -111,14 +119,21 @@ def select_steps(case: Case, target: Target) -> StepSelection:
     return StepSelection(case.steps)
 
 
-def _run_steps(steps: Sequence[Step], session: Session, result: CaseResult, recording: bool) -> None:
-    runner = StepRunner(session, recording)
+def _run_steps(
+    steps: Sequence[Step], runner: StepRunner, result: CaseResult, kubernetes: bool, review: Review | None
+) -> None:
+    watch_ids: defaultdict[str, set[int]] = defaultdict(set)
     try:
         for step in steps:
-            step_result = runner.step(step)
-            if step_result is not None:
-                result.steps.append(step_result)
-    except (ValueError, LookupError, OSError, RuntimeError, grpc.RpcError) as error:
+            if (step_result := runner.step(step)) is None:
+                continue
+            result.steps.append(step_result)
+            if kubernetes:
+                compare_as_kubernetes(step_result, watch_ids[step.name])
+            if review is not None and not review(step_result):
+                result.ended_early = True
+                break
+    except (ValueError, LookupError, OSError, RuntimeError, DecodeError, grpc.RpcError) as error:
         result.error = f"line {step.line}: {type(error).__name__}: {_describe_error(error)}"
     finally:
         runner.close()

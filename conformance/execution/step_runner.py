@@ -19,7 +19,7 @@ from ..case_format.text_format import parse
 from ..targets.target import Session, created_by
 from ..wire.client import MAX_RECORDED_BYTES, Call, call_unary, close_channel, connect, to_outcome
 from ..wire.http_requests import fetch
-from ..wire.pending_watch_responses import next_response, settle
+from ..wire.pending_watch_responses import next_response, read_events, settle
 from ..wire.snapshot_rpc import describe_snapshot
 
 CALL_SECONDS = 20.0
@@ -68,6 +68,7 @@ class StepRunner:
             **dict.fromkeys((StepKind.KILL, StepKind.START, StepKind.LEAD), self._run_member_step),
             StepKind.HTTP: self._http,
             StepKind.SETTLE: self._settle,
+            StepKind.EVENTS: self._events,
             StepKind.SNAPSHOT: self._snapshot,
         }
 
@@ -145,6 +146,9 @@ class StepRunner:
         while len(bodies) < step.count and (body := next_response(call, EXPECT_SECONDS)) is not None:
             bodies.append(body)
         return to_outcome(bodies, call.status if call.ended else None)
+
+    def _events(self, step: Step) -> Outcome:
+        return read_events(self._calls[step.name][0], step.revision + self.mapping.revision, step.count, CALL_SECONDS)
 
     def _quiet(self, step: Step) -> Outcome:
         call, _ = self._calls[step.name]

@@ -6,40 +6,51 @@ import re
 from collections import defaultdict
 
 from ..case_format.compare import Difference, normalize_spaces
+from ..case_format.requests import WRITES
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
 from ..terminal import pluralize
 
 INDEX = re.compile(r"^\[\d+\]\.|\[\d+\]")
+MAX_REQUEST_LENGTH = 300
+TELLING_FIELDS = ("status", "canceled", "compact_revision", "succeeded", "messages", "events", "kvs")
+"""The fields whose differences explain those of other fields, beginning with the most telling field."""
 Failures = list[tuple[CaseResult, StepResult]]
 
 
 def by_cause(results: list[CaseResult]) -> dict[str, Failures]:
-    """Return the failed steps by cause, beginning with the most frequent cause. Each step has one cause."""
+    """Return the failed steps by cause, beginning with the most frequent cause. Each step has one cause.
+
+    After the server has rejected a valid write, the later differences of the case are attributed to that rejection.
+    """
     groups: defaultdict[str, Failures] = defaultdict(list)
     for result in results:
+        rejection = ""
         for step in result.compared_steps:
             if step.comparison and not step.comparison.same:
-                groups[_cause(step)].append((result, step))
+                cause = rejection or _cause(step)
+                groups[cause].append((result, step))
+                if step.method in WRITES and step.actual.status and step.step.outcome and step.step.outcome.responses:
+                    rejection = cause
     return dict(sorted(groups.items(), key=lambda group: -len(group[1])))
 
 
 def describe_cause(cause: str, failures: Failures) -> str:
     """Return the cause with its count and one example."""
     result, step = failures[0]
-    difference = _main_difference(step)
-    expected, actual = (text if text.isprintable() else repr(text) for text in difference.excerpts())
     cases = pluralize(len({each.case.name for each, _ in failures}), "case")
     return (
         f"{cause}: {pluralize(len(failures), 'step')} in {cases}, for example\n"
-        f"  {result.case.path.name}:{step.step.line}: {result.case.name} {step.method} {difference.path}: "
-        f"expected {expected}, got {actual}"
+        f"  {result.case.path.name}:{step.step.line}: {result.case.name} {step.method} "
+        f"{_main_difference(step).describe()}\n"
+        f"    {step.step.source[0][:MAX_REQUEST_LENGTH]}"
     )
 
 
 def _main_difference(step: StepResult) -> Difference:
     assert step.comparison is not None
-    return min(step.comparison.differences, key=lambda each: each.path != "status")
+    fields = {INDEX.sub("", each.path): each for each in reversed(step.comparison.differences)}
+    return next((fields[name] for name in TELLING_FIELDS if name in fields), step.comparison.differences[0])
 
 
 def _cause(step: StepResult) -> str:
@@ -48,9 +59,10 @@ def _cause(step: StepResult) -> str:
     if field == "status" and code == "Unimplemented":
         return f"{step.method} is not implemented"
     if field == "status":  # Many RPCs share an error.
-        if step.step.outcome and (expected := step.step.outcome.status) and expected.code != "OK":
+        if code == "OK" and step.step.outcome and (expected := step.step.outcome.status) and expected.code != "OK":
             return f"Missing error {expected.code} {normalize_spaces(expected.text or '')[:100]!r}"
-        return f"{step.method} unexpected status {code}"
+        text = re.sub(r"\d+", "N", step.actual.status.text or "") if step.actual.status else ""
+        return f"Unexpected error {code} {text[:100]!r}" if text else f"{step.method} unexpected status {code}"
     if field.startswith("header."):  # All RPCs share the header.
         return field
     return f"{'HTTP' if ' ' in step.method else step.method} {field}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from html import escape
 
 from ..baseline import describe_fixed
@@ -16,13 +17,17 @@ from .totals import Report
 
 def write_html(report: Report) -> str:
     """Return the conformance report as the text of an HTML page."""
-    verdict = "Matches etcd" if report.same else "Differs from etcd"
+    passed = "Only accepted differences" if report.accepted else "Matches etcd"
+    verdict = passed if report.same else "Differs from etcd"
     how = "in the fields that Kubernetes reads" if report.kubernetes else "byte by byte"
     parts = [
-        f"<p>{escape(report.summary())}. The responses were compared with recordings of etcd 3.7.1, {how}.</p>",
+        f"<p>{escape(report.summary())}. The responses were compared with those of etcd 3.7.1, {how}.</p>",
         *(f"<p>{escape(text)}</p>" for text in (report.verdict(), *map(describe_fixed, report.fixed))),
-        _effects(report),
+        _section("Effects on Kubernetes", ("Case", "Effect", "Command to reproduce"), report.kubernetes_effects()),
+        _section("Violated guarantees", ("Guarantee", "Observation"), list(report.violations.items())),
+        *(_reproduction(result) for result in report.results if result.reproduction),
         differences(report),
+        _section("Accepted differences", ("Step", "Field", "Actual"), report.accepted_entries),
         _matrix(report),
         _case_list("Cases that could not run to completion", [(r, r.error) for r in report.errored]),
         _case_list(
@@ -35,9 +40,13 @@ def write_html(report: Report) -> str:
     return render_page("Conformance of", report.name, verdict, report.same, parts)
 
 
-def _effects(report: Report) -> str:
-    rows = report.kubernetes_effects()
-    return "<h2>Effects on Kubernetes</h2>" + table(("Case", "Effect", "Command to reproduce"), rows) if rows else ""
+def _section(title: str, columns: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
+    return f"<h2>{title}</h2>{table(columns, rows)}" if rows else ""
+
+
+def _reproduction(result: CaseResult) -> str:
+    lines = escape("\n".join(result.reproduction))
+    return f"<h2>Requests that reproduce {escape(result.case.name)}</h2><pre class=call>{lines}</pre>"
 
 
 def _matrix(report: Report) -> str:
@@ -72,12 +81,13 @@ def _case_list(title: str, found: list[tuple[CaseResult, str]]) -> str:
 def _allowed_differences(report: Report) -> str:
     used = report.allowed_counts()
     rows = "".join(
-        f"<tr><td><code>{escape(entry.path)}</code></td><td>{escape(entry.how)}</td><td>{escape(entry.reason)}</td>"
+        f"<tr><td>{escape(entry.path)}</td><td>{escape(entry.how)}</td><td>{escape(entry.reason)}</td>"
         f"<td>{used.get(entry.path, 0)}</td></tr>"
         for entry in load_allowed_differences()
+        if entry.path in used
     )
     head = "<tr><th>Field</th><th>Tolerance</th><th>Reason</th><th>Steps</th></tr>"
-    return f"<h2>Permitted differences</h2><table class=where>{head}{rows}</table>"
+    return f"<h2>Permitted differences</h2><table class=where>{head}{rows}</table>" if rows else ""
 
 
 def _cases(report: Report) -> str:

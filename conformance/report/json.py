@@ -24,6 +24,8 @@ def write_json(report: Report) -> str:
         "declared": dict(report.allowed_counts()),
         "verdict": report.verdict(),
         "accepted": report.accepted,
+        "accepted_differences": [entry._asdict() for entry in report.accepted_entries],
+        "profile": "kubernetes" if report.kubernetes else "full",
         "fixed": [entry._asdict() for entry in report.fixed],
         "cases": [_case(result) for result in report.results],
     }
@@ -41,6 +43,8 @@ def _case(result: CaseResult) -> dict[str, Any]:
         "skipped": result.skip_reason and IDENTIFIERS[result.skip_reason],
         "left_out": {IDENTIFIERS[reason]: count for reason, count in result.skip_counts.items()},
         "broken": result.error,
+        "violations": result.violations,
+        "reproduction": result.reproduction,
         "seconds": round(result.seconds, 3),
         "steps": len(result.compared_steps),
         "differences": [

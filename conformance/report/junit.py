@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from xml.etree import ElementTree
 
+from ..baseline import describe_accepted
 from ..execution.runner import CaseResult
 from .totals import Report
 
@@ -22,6 +23,10 @@ def write_junit(report: Report) -> str:
     )
     for result in report.results:
         _case(suite, result)
+    if report.accepted_entries:
+        ElementTree.SubElement(suite, "system-out").text = sanitize(
+            "\n".join(describe_accepted(report.accepted_entries))
+        )
     return to_xml(suite)
 
 
@@ -52,6 +57,7 @@ def _case(suite: ElementTree.Element, result: CaseResult) -> None:
             if step_result.comparison is not None
             for item in step_result.comparison.differences
         ]
+        lines += [f"{name}: {text}" for name, text in result.violations.items()] + result.reproduction
         failure = ElementTree.SubElement(case, "failure", message=sanitize(lines[0][:300]))
         failure.text = sanitize("\n".join(lines))
     if result.notes:

@@ -24,6 +24,7 @@ class Report:
     reference: str = "etcd 3.7"
     unselected: int = 0  # the number of cases that --only and --skip excluded
     accepted: int = 0  # the number of differences that a baseline accepted
+    accepted_entries: list[Entry] = field(default_factory=list)
     fixed: list[Entry] = field(default_factory=list)
 
     def kubernetes_effects(self) -> list[tuple[str, str, str]]:
@@ -48,6 +49,14 @@ class Report:
         return [result for result in self.results if result.error]
 
     @property
+    def violations(self) -> dict[str, str]:
+        return {name: text for result in self.results for name, text in result.violations.items()}
+
+    @property
+    def is_checked(self) -> dict[str, bool]:
+        return {name: state for result in self.results for name, state in result.is_checked.items()}
+
+    @property
     def same(self) -> bool:
         return all(result.same for result in self.ran)
 
@@ -60,7 +69,8 @@ class Report:
         steps = self.compared_steps
         equal = sum(1 for step in steps if step.comparison and step.comparison.same)
         share = 100.0 * equal / len(steps) if steps else 0.0
-        text = f"{self.name} ({self.version}): {equal} of {len(steps)} steps match ({share:.2f}%)"
+        matching = "match or have accepted differences" if self.accepted else f"match ({share:.2f}%)"
+        text = f"{self.name} ({self.version}): {equal} of {len(steps)} steps {matching}"
         text += f" in {pluralize(len(self.ran), 'case')}"
         if self.skipped:
             text += f", {pluralize(len(self.skipped), 'case')} skipped"
@@ -70,22 +80,24 @@ class Report:
 
     def verdict(self) -> str:
         """Return one line that says whether the server passed, and what was not tested."""
-        text = f"PASS: The server matches {self.reference}"
+        text = f"PASS: The server {'has no differences from' if self.accepted else 'matches'} {self.reference}"
         if not self.same:
-            causes = pluralize(len(by_cause(self.results)) + bool(self.errored), "way")
+            causes = pluralize(len(by_cause(self.results)) + len(self.violations) + bool(self.errored), "way")
             text = f"FAIL: The server differs from {self.reference} in {causes}"
         if self.accepted:
             text += f", apart from {pluralize(self.accepted, 'accepted difference')}"
         groups = ", ".join(sorted({result.case.group for result in self.skipped}))
         steps = sum(result.skip_counts.total() for result in self.ran)
-        unfinished = sum(bool(result.error) or result.has_accepted_error for result in self.results)
+        unfinished = sum(bool(result.error) or result.ended_early for result in self.results)
         gaps = {
             "requests and fields that Kubernetes does not use": self.kubernetes,
             f"{pluralize(len(self.skipped), 'skipped case')} ({groups})": len(self.skipped),
             pluralize(steps, "skipped step"): steps,
             f"the rest of {pluralize(unfinished, 'unfinished case')}": unfinished,
             pluralize(self.unselected, "unselected case"): self.unselected,
-            "concurrent clients (use stress), fault injection (use hunt)": True,
+            "concurrent clients": not self.is_checked,
+            **{f"the guarantee {name}": not state for name, state in self.is_checked.items()},
+            "fault injection (use hunt)": True,
         }
         return f"{text}. Not tested: {', '.join(gap for gap, applies in gaps.items() if applies)}."
 

@@ -111,6 +111,8 @@ class Client:
         self.latest_revision_seen = 0  # the latest revision in any response
 
     def run(self, stop: threading.Event) -> None:
+        for kind in self.KINDS:  # Even a short run tries every kind of request.
+            self.call(kind, self._random.choice(self._keys))
         while not stop.is_set():
             self.call_random()
             time.sleep(self._random.random() * 2 * self._load.pause)

@@ -6,6 +6,7 @@ all earlier events. This approach also works on a busy machine, where a fixed ti
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 
 from pyetcd.pb import rpc_pb2
@@ -43,6 +44,28 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
             silent = 0
         roundtrip()
     return to_outcome(bodies, call.status if call.ended else None)
+
+
+def read_events(call: Call, revision: int, watchers: int, timeout: float) -> Outcome:
+    """Read until each watcher has an event at ``revision`` or is canceled, and return one response for each watcher.
+
+    The responses have no header, because its revision depends on timing.
+    """
+    merged: dict[int, rpc_pb2.WatchResponse] = {}
+    finished: set[int] = set()
+    deadline = time.monotonic() + timeout
+    while len(finished) < watchers and (left := deadline - time.monotonic()) > 0:
+        if (body := call.next(left)) is None:
+            break
+        response = rpc_pb2.WatchResponse.FromString(body)
+        response.ClearField("header")
+        if response.events or response.canceled:
+            merged.setdefault(response.watch_id, rpc_pb2.WatchResponse()).MergeFrom(response)
+            if response.canceled or any(event.kv.mod_revision >= revision for event in response.events):
+                finished.add(response.watch_id)
+    # A server for Kubernetes may choose any watch IDs, so the events decide the order.
+    order = sorted(merged, key=lambda each: ([event.kv.mod_revision for event in merged[each].events], each))
+    return to_outcome([merged[each].SerializeToString() for each in order], call.status if call.ended else None)
 
 
 def next_response(call: Call, timeout: float, return_skipped: bool = True) -> bytes | None:

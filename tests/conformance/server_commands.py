@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 
 from tests.servers import LOW_BCRYPT_COST, command_under_test
+from tests.upstream_tools import require_tool
 
 NO_CACHE, SMALL_CACHE = "--value-cache-bytes=0", "--value-cache-bytes=500"
 
@@ -18,3 +19,8 @@ def placeholder_command() -> str:
     """Return a command with placeholders, as for a server that does not accept etcd's flags."""
     urls = "--listen-client-urls=http://127.0.0.1:{port} --advertise-client-urls=http://127.0.0.1:{port}"
     return f"{shlex.join(command_under_test())} --data-dir={{data}} {urls} --listen-peer-urls=http://127.0.0.1:{{peer}}"
+
+
+def kine_command() -> str:
+    flags = "--listen-address 127.0.0.1:{port} --metrics-bind-address 0 --endpoint sqlite://{data}/db"
+    return f"{require_tool('kine')} {flags}?_journal_mode=WAL&_busy_timeout=30000&_txlock=immediate"

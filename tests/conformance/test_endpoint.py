@@ -56,7 +56,7 @@ def is_auth_enabled(server: EtcdProcess) -> bool:
 def test_conformance_cases_pass_on_an_existing_server_without_leaving_changes_behind(
     one_in: int, server: EtcdProcess, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Revisions and IDs are shifted here. test_pyetcd.py runs all cases on new members."""
+    """Revisions and IDs are shifted here."""
     before = server_state(server)
     only = [argument for case in load_all()[::one_in] for argument in ("--only", case.name)]
     assert main(["run", "--endpoint", f"http://{server.endpoint}", *only]) == 0, capsys.readouterr().err

@@ -11,19 +11,19 @@ from pathlib import Path
 import pytest
 from pyetcd.conformance.cli import main
 
+from tests.conformance.recorded_cases import assert_passes_recorded_cases
 from tests.conformance.server_commands import NO_CACHE, SMALL_CACHE, pyetcd_command
 from tests.plugins.hangs import LONG_TIMEOUT
 from tests.upstream_tools import are_tools_required, has_raft_extension, require_tool
 
 
-@pytest.mark.timeout(LONG_TIMEOUT)  # The cases start hundreds of servers, which takes minutes on a busy machine.
-def test_pyetcd_passes_every_recorded_case(capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.timeout(LONG_TIMEOUT)  # The cases start about 100 servers, which takes minutes on a busy machine.
+def test_pyetcd_passes_every_recorded_case(tmp_path: Path) -> None:
     """Multi-node cases run only if the Raft extension is built, as it is in CI."""
     alone = not has_raft_extension() and not are_tools_required()
     skipped = ["--skip", "members"] if alone else []
     cache = SMALL_CACHE if os.environ.get("PYETCD_UNDER_TEST") else NO_CACHE  # Each of the two CI passes checks one.
-    assert main(["run", "--server", pyetcd_command(cache), *skipped]) == 0, capsys.readouterr().err
-    assert "(100.00%)" in capsys.readouterr().err
+    assert_passes_recorded_cases(pyetcd_command(cache), tmp_path, *skipped)
 
 
 @pytest.mark.parametrize("seed", [100, *(pytest.param(seed, marks=pytest.mark.all) for seed in (101, 102))])

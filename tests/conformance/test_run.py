@@ -13,7 +13,10 @@ from pyetcd.conformance.cli import main
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2
+from tests.conformance.recorded_cases import assert_passes_recorded_cases
 from tests.conformance.tampering_proxy import tampering_proxy
+from tests.plugins.hangs import LONG_TIMEOUT
+from tests.servers import LOW_BCRYPT_COST
 from tests.upstream_tools import require_tool
 
 
@@ -24,29 +27,10 @@ def official() -> Iterator[EtcdProcess]:
 
 
 @pytest.mark.all
-def test_upstream_etcd_passes_all_conformance_cases(capsys: pytest.CaptureFixture[str]) -> None:
-    """Every case runs on a new member."""
-    assert main(["run", "--server", f"{require_tool('etcd')} --log-level=error --unsafe-no-fsync"]) == 0, (
-        capsys.readouterr().err
-    )
-    assert "(100.00%)" in capsys.readouterr().err
-
-
-@pytest.mark.all  # This tests upstream etcd. test_endpoint.py tests pyetcd in the same way.
-def test_conformance_cases_pass_on_an_etcd_server_that_is_not_reset_between_cases(
-    official: EtcdProcess, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """One member runs many cases, so its revisions, terms and log indexes differ from the recordings."""
-    found = tmp_path / "result.json"
-    only = [
-        part
-        for name in ("kv/r*", "txn/*", "lease/*", "watch/p*", "auth/tokens", "lock/lock")
-        for part in ("--only", name)
-    ]
-    code = main(["run", "--endpoint", f"http://{official.endpoint}", "--json", str(found), *only])
-    assert code == 0, capsys.readouterr().err
-    result = json.loads(found.read_text())
-    assert result["steps"] > 500 and result["equal"] == result["steps"]
+@pytest.mark.timeout(LONG_TIMEOUT)
+def test_upstream_etcd_passes_all_conformance_cases(tmp_path: Path) -> None:
+    command = f"{require_tool('etcd')} --log-level=error --unsafe-no-fsync {LOW_BCRYPT_COST}"
+    assert_passes_recorded_cases(command, tmp_path)
 
 
 def more_count(body: bytes) -> bytes:

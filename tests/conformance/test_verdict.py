@@ -13,6 +13,7 @@ from pyetcd.conformance.report.page import render_page
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.conformance.planted.bugs import BUGS
 from tests.conformance.planted.checkers import conformance
+from tests.conformance.server_commands import kine_command
 from tests.conformance.tampering_proxy import Bug
 from tests.upstream_tools import require_tool
 
@@ -127,9 +128,7 @@ def test_stress_names_the_guarantee_that_a_planted_bug_violates(bug, guarantee, 
 
 @pytest.mark.all
 def test_stress_sends_only_kubernetes_requests_to_kine(capsys):
-    flags = "--listen-address 127.0.0.1:{port} --metrics-bind-address 0 --endpoint sqlite://{data}/db"
-    sqlite = "_journal_mode=WAL&_busy_timeout=30000&_txlock=immediate"
-    main(["stress", f"--server={require_tool('kine')} {flags}?{sqlite}", "--seconds=1", "--clients=2"])
+    main(["stress", f"--server={kine_command()}", "--seconds=1", "--clients=2"])
     output = capsys.readouterr().err
     assert "as with --kubernetes" in output and "(0 with an unknown outcome)" in output
 

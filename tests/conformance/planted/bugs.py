@@ -91,6 +91,10 @@ def reject_token(response, _):
         response.canceled, response.cancel_reason = True, "etcdserver: invalid auth token"
 
 
+def fail_list(_, state):
+    return [grpc.StatusCode.INTERNAL] if state["request"].range_end not in (b"", b"\0") else None
+
+
 def as_text(value):
     return value.decode(errors="replace").encode()
 
@@ -100,6 +104,7 @@ BUGS = {
     "text-values": Planted(returns(RANGE, "kvs.value", as_text), "kubernetes/binary_values", "binary_values"),
     "wrong-version": Planted(returns(RANGE, "kvs.version", lambda n: n + 1), "kv/revisions", "", True),
     "page-count": Planted(Bug(RANGE, response=page_count), "kv/range_limit_count_more", "list_pages"),
+    "failing-lists": Planted(Bug(RANGE, response=fail_list), "kv/range_sort", "list_pages", True),
     "no-more-flag": Planted(returns(RANGE, "more"), "kv/range_limit_count_more", "list_pages"),
     "list-revision": Planted(Bug(RANGE, response=list_revision), "kv/range_revisions", "list_pages", True),
     "no-old-revisions": Planted(ignores(RANGE, "revision"), "kv/range_revisions", "list_pages"),

@@ -1,0 +1,98 @@
+"""Get the expected responses of a generated sequence from a temporary pyetcd server.
+
+tests/conformance/test_generated.py checks that upstream etcd gives the same responses.
+"""
+
+from __future__ import annotations
+
+import shlex
+from contextlib import closing
+from dataclasses import replace
+from random import Random
+
+import grpc
+from pyetcd.launch.etcd_process import PYETCD
+from pyetcd.pb.rpc_pb2 import RangeRequest, RangeResponse
+
+from ..case_format.case import Case, Outcome, Step
+from ..case_format.compare import normalize
+from ..case_format.id_mapping import IdMapping
+from ..case_format.requests import WRITES
+from ..differential.compare_servers import parse_lines
+from ..execution.step_runner import StepRunner
+from ..targets.cleanup import delete_users, disable_auth, empty_store, list_roles, list_users
+from ..targets.target import ManagedSession, Session
+from ..wire.client import connect
+from ..wire.probe_endpoint import call_rpc, probe
+from .auth_moves import PASSWORD
+from .boundary_values import BoundaryValues, ObservedStore
+from .sequences import GeneratedCase
+
+COMMAND = shlex.join([*PYETCD, "--unsafe-no-fsync", "--log-level=error", "--bcrypt-cost=4"])
+
+
+class _KeptSession(ManagedSession):
+    def close(self) -> None:
+        """Leave the server running for the next case."""
+
+    def stop(self) -> None:
+        super().close()
+
+
+class ReusedServer:
+    """A target that starts one server on demand, and empties it for each later case, which is faster than a start."""
+
+    managed = True
+
+    def __init__(self, command: str = COMMAND) -> None:
+        self.name = command
+        self._session: _KeptSession | None = None
+
+    def session(self, case: Case) -> Session:
+        if self._session is None:
+            self._session = _KeptSession(self.name, [])
+        else:
+            with connect(self._session.address) as channel:
+                disable_auth(channel, [PASSWORD])
+                delete_users(channel, list_users(channel), list_roles(channel))
+                empty_store(channel)
+                self._session.mapping = probe(channel).mapping
+        return self._session
+
+    def close(self) -> None:
+        if self._session is not None:
+            self._session.stop()
+            self._session = None
+
+
+def record_sequence(case: GeneratedCase, reference: ReusedServer) -> tuple[GeneratedCase, list[int]]:
+    """Return the case with its steps and expected responses, and the index of each step's move.
+
+    Raises NotReady or grpc.RpcError if the reference server fails.
+    """
+    session, store = reference.session(case), ObservedStore()
+    steps: list[Step] = []
+    origins = []
+    with closing(StepRunner(session, recording=True)) as runner, connect(session.address) as channel:
+        for index, (move, seed) in enumerate(case.moves):
+            for text in move(BoundaryValues(Random(seed), store, case.keys)):
+                (step,) = parse_lines([text])
+                step.line = len(steps) + 1
+                if result := runner.step(step):
+                    kind, actual = runner.response_type(step), result.actual
+                    responses = tuple(normalize(each, kind, session.mapping) for each in actual.responses)
+                    step.outcome = Outcome(responses, actual.status)
+                if step.method in WRITES and not store.auth:
+                    _observe(store, channel, session.mapping)
+                steps.append(step)
+                origins.append(index)
+    return replace(case, steps=steps), origins
+
+
+def _observe(store: ObservedStore, channel: grpc.Channel, mapping: IdMapping) -> None:
+    found = call_rpc(channel, "KV/Range", RangeRequest(key=b"\0", range_end=b"\0"), RangeResponse, timeout=60)
+    for pair in found.kvs:
+        pair.create_revision -= mapping.revision
+        pair.mod_revision -= mapping.revision
+        store.mod_revisions.setdefault(pair.key, set()).add(pair.mod_revision)
+    store.revision, store.pairs = found.header.revision - mapping.revision, {pair.key: pair for pair in found.kvs}

@@ -1,0 +1,150 @@
+"""Run generated sequences on the server under test, and reduce a failed sequence to a few requests."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Container
+from contextlib import closing
+from dataclasses import replace
+from importlib.util import find_spec
+
+import grpc
+from pyetcd.launch.program import NotReady
+
+from ..case_format.case import Outcome, Step, StepKind
+from ..case_format.compare import Difference
+from ..case_format.requests import WRITES
+from ..differential.shrink import Blocks, shrink
+from ..execution.runner import CaseResult, run_case
+from ..execution.step_runner import StepResult, shorten
+from ..report.causes import by_cause
+from ..skip_reasons import NEEDS_MANAGED_SERVER, NEEDS_REFERENCE
+from ..targets.target import ManagedTarget, RemoteTarget, Target
+from ..wire.client import describe_error
+from ..wire.probe_endpoint import CannotTest
+from .reference import ReusedServer, record_sequence
+from .sequences import GeneratedCase
+
+SHRINK_ATTEMPTS, SHRINK_SECONDS = 150, 30.0
+MAX_DIFFERENCES = 20  # for each step, because one missing key shifts an entire list
+
+
+class SequenceRunner:
+    """Runs one sequence at a time. The methods raise CannotTest if the reference server fails."""
+
+    def __init__(self, target: Target, kubernetes: bool) -> None:
+        self._target, self._kubernetes = target, kubernetes
+        self._reference = ReusedServer()
+        self._origins: dict[str, list[int]] = {}
+
+    def close(self) -> None:
+        self._reference.close()
+
+    def run(self, case: GeneratedCase) -> CaseResult:
+        if "managed" in case.needs and not self._target.managed:
+            return CaseResult(case, skip_reason=NEEDS_MANAGED_SERVER)
+        if find_spec("rocksdict") is None:
+            return CaseResult(case, skip_reason=NEEDS_REFERENCE)
+        result, self._origins[case.name] = self._run_on(self._target, case)
+        return result
+
+    def _run_on(
+        self, target: Target, case: GeneratedCase, omitted: Container[int] = ()
+    ) -> tuple[CaseResult, list[int]]:
+        try:
+            case, origins = record_sequence(case, self._reference)
+        except (NotReady, grpc.RpcError) as error:
+            reason = error.sentence if isinstance(error, NotReady) else describe_error(error)
+            raise CannotTest(
+                f"the temporary pyetcd server that provides the expected responses failed: {reason}. "
+                "Try again, or pass --skip generated"
+            ) from None
+        case.steps = [step for step in case.steps if step.line not in omitted]
+        if isinstance(target, RemoteTarget) and target.external and not target.external.preflight.is_single_node:
+            case.steps = list(map(_linearizable, case.steps))
+        result = run_case(case, target, kubernetes=self._kubernetes, review=_review)
+        for each in result.compared_steps:  # Reports do not need large values.
+            assert each.comparison and each.comparison.normalized and each.step.outcome
+            outcomes = each.step.outcome, each.actual, each.comparison.normalized
+            each.step.outcome, each.actual, each.comparison.normalized = (
+                Outcome(tuple(map(shorten, outcome.responses)), outcome.status) for outcome in outcomes
+            )
+        return result, origins
+
+    def minimize(self, results: list[CaseResult]) -> None:
+        """Give a reproduction to one failed sequence for each cause, while most of SHRINK_SECONDS is left."""
+        deadline = time.monotonic() + SHRINK_SECONDS
+        for cause, failures in by_cause([each for each in results if each.case.name in self._origins]).items():
+            result, failed = min(failures, key=lambda failure: failure[1].step.line)
+            if not result.reproduction and time.monotonic() < deadline - SHRINK_SECONDS * 0.75:
+                assert isinstance(result.case, GeneratedCase)
+                moves = result.case.moves[: self._origins[result.case.name][failed.step.line - 1] + 1]
+                short = self._shrink(replace(result.case, moves=moves), cause, deadline)
+                result.reproduction = self._confirm(short, cause) or _reproduction(result, failed)
+
+    def _confirm(self, case: GeneratedCase, cause: str) -> list[str]:
+        """Return the lines that show ``cause`` on a new server, if possible without the earlier reads."""
+        lines: list[str] = []
+        omitted: set[int] = set()
+        for _attempt in range(2):
+            result, _ = self._run_on(self._target, case, omitted)
+            if not (failures := by_cause([result]).get(cause)):
+                break
+            lines, failed = _reproduction(*failures[0]), failures[0][1].step
+            omitted = {step.line for step in result.case.steps if _is_unrelated_read(step, failed)}
+        return lines
+
+    def _shrink(self, case: GeneratedCase, cause: str, deadline: float) -> GeneratedCase:
+        def select(blocks: Blocks) -> GeneratedCase:
+            return replace(case, moves=[case.moves[int(index)] for (index,) in blocks])
+
+        def differs(blocks: Blocks) -> int | None:
+            if time.monotonic() > deadline:
+                return None
+            result, origins = self._run_on(reused if command else self._target, select(blocks))
+            if result.error:
+                reused.close()
+            failures = by_cause([result]).get(cause)
+            return origins[failures[0][1].step.line - 1] if failures else None
+
+        command = self._target.command if isinstance(self._target, ManagedTarget) else ""
+        with closing(ReusedServer(command)) as reused:
+            return select(shrink([[str(index)] for index in range(len(case.moves))], differs, SHRINK_ATTEMPTS))
+
+
+def _is_unrelated_read(step: Step, failed: Step) -> bool:
+    return step is not failed and (step.method.startswith("KV.Range") or bool(step.name and not failed.name))
+
+
+def _linearizable(step: Step) -> Step:
+    """Remove ``serializable`` from a step, because a load balancer may send the read to a member that lags."""
+    return replace(step, request=step.request.replace(" serializable: true", ""))
+
+
+def _review(result: StepResult) -> bool:
+    """Drop the differences that do not count, and return whether the server's data can still match the reference."""
+    assert result.comparison is not None
+    found = [each for each in result.comparison.differences if not _varies_in_etcd(each, result)]
+    result.comparison.differences = [Difference(each.path, *each.excerpts()) for each in found[:MAX_DIFFERENCES]]
+    paths = {each.path for each in found}
+    status = result.actual.status
+    is_silent = result.step.kind in (StepKind.EXPECT, StepKind.EVENTS) and not (result.actual.responses or status)
+    is_down = status is not None and status.code in ("Unavailable", "DeadlineExceeded")
+    has_diverged = result.method in WRITES and bool(paths & {"messages", "succeeded", "header.revision"})
+    return not (found and (is_silent or is_down or has_diverged))
+
+
+def _varies_in_etcd(difference: Difference, result: StepResult) -> bool:
+    """Return whether a difference depends on the clock or on the version of etcd. The recorded cases check these."""
+    if result.method == "KV.RangeStream":
+        return result.actual.status is not None and result.actual.status.code == "Unimplemented"
+    if result.method == "Lease.LeaseTimeToLive" and difference.path == "TTL":
+        expected = int(difference.recorded)
+        return abs(int(difference.actual) - expected) < expected / 100
+    return "keys_only" in result.step.request and difference.path.endswith(".lease") and difference.recorded == "0"
+
+
+def _reproduction(result: CaseResult, failed: StepResult) -> list[str]:
+    assert failed.comparison is not None
+    lines = [line for step in result.case.steps if step.line <= failed.step.line for line in step.source]
+    return lines + [f"# {each.describe()}" for each in failed.comparison.differences[:3]]

@@ -1,0 +1,36 @@
+"""Run a short stress test as a case of ``run``."""
+
+from __future__ import annotations
+
+import time
+from contextlib import closing
+from pathlib import Path
+
+from pyetcd.launch.program import NotReady
+
+from ..case_format.case import Case
+from ..execution.runner import CaseResult
+from ..targets.target import Target
+from .command import CHECKS, check_concurrency, exercised_guarantees
+from .workload import WorkloadConfig
+
+SECONDS = 5.0
+NAME = "concurrent/stress"
+EFFECT = "Concurrent requests fail or overwrite each other, or the watch cache misses changes."
+STRESS_CASE = Case(Path(NAME), NAME, "Concurrent clients and watchers", {"kubernetes": EFFECT}, [], [])
+
+
+def run_stress_case(target: Target, seed: int, kubernetes: bool) -> CaseResult:
+    start, load = time.monotonic(), WorkloadConfig(seed=seed, kubernetes=kubernetes)
+    try:
+        with closing(target.session(STRESS_CASE)) as session:
+            run, violations = check_concurrency(session, [session.address], load, SECONDS)
+    except NotReady as error:
+        return CaseResult(STRESS_CASE, error=error.sentence)
+    checked = exercised_guarantees(run) | set(violations)
+    return CaseResult(
+        STRESS_CASE,
+        seconds=time.monotonic() - start,
+        violations={name: "; ".join(messages[:3]) for name, messages in violations.items()},
+        is_checked={name: name in checked for name in (*CHECKS, "log")},
+    )

@@ -1,0 +1,99 @@
+"""No command passes a server whose requests fail, and none reports a guarantee that it did not exercise."""
+
+import json
+import subprocess
+from contextlib import ExitStack, closing
+
+import grpc
+import pytest
+from pyetcd.conformance.cli import main
+from pyetcd.conformance.stress.command import Run, exercised_guarantees
+from pyetcd.conformance.stress.history import Operation
+from pyetcd.conformance.stress.races import Races, WrongRaceResult
+from pyetcd.conformance.stress.workload import WorkloadConfig
+from pyetcd.conformance.targets.external.created_resources import CreatedResources
+
+from pyetcd.launch.etcd_process import PYETCD
+from pyetcd.testing import Etcd
+from tests.compat.replay.replaying import differing_fields, planted, replay
+from tests.conformance.planted.bugs import BUGS
+from tests.conformance.planted.checkers import record
+from tests.conformance.tampering_proxy import Bug, tampering_proxy
+from tests.upstream_tools import require_tool
+
+FAILING_LISTS = BUGS["failing-lists"].bug
+
+
+@pytest.fixture
+def server_with():
+    with ExitStack() as stack:
+        yield lambda *bugs: stack.enter_context(tampering_proxy(stack.enter_context(Etcd()).endpoint, bugs=bugs))
+
+
+@pytest.mark.parametrize(
+    ("command", "status"),
+    [
+        ("run --only=kubernetes/list_pages", 1),
+        ("run --only=concurrent", 1),
+        ("stress --seconds=0.2 --clients=2", 1),
+        ("duel --only=kv --steps=60 --shrink=0 --reference={correct}", 1),
+        ("duel --only=kv --steps=60 --reference={broken}", 2),
+    ],
+)
+def test_command_fails_and_shows_the_error_when_lists_fail(command, status, server_with, capsys, monkeypatch):
+    monkeypatch.setattr("pyetcd.conformance.stress.as_case.SECONDS", 0.2)
+    words = command.format(correct=server_with(), broken=server_with(FAILING_LISTS)).split()
+    assert main([*words, f"--endpoint={server_with(FAILING_LISTS)}"]) == status
+    assert "a planted failure" in capsys.readouterr().err
+
+
+@pytest.mark.all
+def test_hunt_without_faults_fails_when_lists_fail_and_does_not_claim_durability():
+    require_tool("etcd")
+    options = ["--only=none", "--seconds=0.1", "--load=never", "--kubernetes", "--again=0", "--json-summary=-"]
+    done = subprocess.run([*PYETCD, "conformance", "hunt", planted("failing-lists"), *options], capture_output=True)
+    assert done.returncode == 1 and b"a planted failure" in done.stderr, done.stderr
+    states = json.loads(done.stdout)["guarantees"]
+    assert (states["error_free"], states["durable"]) == ("violated", "not checked")
+
+
+@pytest.mark.all
+def test_replay_fails_when_lists_fail(tmp_path):
+    status, report = replay(record(tmp_path), planted("failing-lists"))
+    assert status == 1 and "KV.Range status" in differing_fields(report)
+
+
+def test_run_without_writes_exercises_no_watch_guarantee():
+    run = Run(1, [Operation(0, 0, 1, "get", result=(1, None))])
+    assert exercised_guarantees(run) == {"linearizable", "error_free"}
+
+
+@pytest.mark.parametrize(
+    ("rpc", "field", "race"), [("KV.Txn", "compare", "creates"), ("Lease.LeaseGrant", "ID", "grants")]
+)
+def test_race_with_several_winners_is_a_violation(rpc, field, race, server_with):
+    address = server_with(Bug(rpc, lambda request: request.ClearField(field))).removeprefix("http://")
+    with (
+        closing(Races([address], None, WorkloadConfig(clients=2), CreatedResources())) as races,
+        pytest.raises(WrongRaceResult, match=f"2 of 2 simultaneous {race}"),
+    ):
+        races.run_round()
+
+
+def test_server_without_delete_range_fails_if_the_baseline_or_an_option_requires_the_full_profile(
+    server_with, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "old").write_text('{"where": "kv/compact: KV.Compact #1", "field": "status"}')
+    run = "run", "--only=kv/delete_range", "--only=kubernetes/create"
+    assert main([*run, f"--endpoint={server_with()}", "--write-baseline=new"]) == 0
+    missing = Bug("KV.DeleteRange", lambda each: setattr(each, "key", b"~"), lambda *_: [grpc.StatusCode.UNIMPLEMENTED])
+    options = "--jobs=1", "--full", "--baseline=new", "--baseline=old"
+    assert [main([*run, f"--endpoint={server_with(missing)}", each]) for each in options] == [0, 1, 1, 1]
+
+
+def test_baseline_from_an_earlier_version_skips_the_newer_tests_and_says_so(server_with, tmp_path, capsys):
+    (tmp_path / "old").write_text('{"where": "kv/compact: KV.Compact #1", "field": "status"}')
+    cases = "--only=kubernetes/create", "--only=generated", "--only=concurrent"
+    assert main(["run", f"--endpoint={server_with(FAILING_LISTS)}", *cases, f"--baseline={tmp_path}/old"]) == 0
+    assert "the baseline is older than this test" in capsys.readouterr().err
