@@ -52,7 +52,7 @@ def build_parser() -> CommandParser:
         pyetcd, or record the traffic of your own applications and replay it on another server.""",
         """
         pyetcd compat list
-        pyetcd compat run --only etcdctl
+        pyetcd compat run --only "etcdctl*"
         pyetcd compat replay traffic
         """,
     )
@@ -63,7 +63,7 @@ def build_parser() -> CommandParser:
 
         The exit status is 0 if the results match, 1 if they differ, and 2 if nothing could be tested.""",
         """
-        pyetcd compat run --only etcdctl
+        pyetcd compat run --only "etcdctl*"
         pyetcd compat run --official /usr/bin/etcd --html report.html
         """,
         allow_abbrev=True,
@@ -139,7 +139,8 @@ def _run(arguments: argparse.Namespace) -> int:
     for client in clients:
         console.print(f"{client.name} …")
         rows.append(run_client(client, Commands(official, ours, tools)))
-    report = Report(*versions, tuple(rows))
+    name = Path(split_command(ours)[0]).name if arguments.ours else "pyetcd"
+    report = Report(*versions, tuple(rows), name)
     for path, write in ((arguments.html, write_html), (arguments.json, write_json)):
         if path:
             _write(path, write(report))

@@ -16,7 +16,7 @@ release-recordings: $(VENV)/.installed-test releases
 	$(BIN)/python -m tests.compat.releases --server $(PEERS)/etcd-3.5 --rewrite 3.5
 	$(BIN)/python -m tests.compat.releases --server $(PEERS)/etcd-3.6 --rewrite 3.6
 	for each in 3.5 3.6; do \
-	  $(BIN)/pyetcd conformance run --server $(PEERS)/etcd-$$each --write-baseline conformance/releases/$$each.jsonl || test $$? = 1 || exit; \
+	  $(BIN)/pyetcd conformance run --server $(PEERS)/etcd-$$each --cases conformance/cases --write-baseline conformance/releases/$$each.jsonl || test $$? = 1 || exit; \
 	done
 
 record-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built bench-tools

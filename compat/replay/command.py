@@ -86,7 +86,8 @@ def _started(process: CandidateProcess, snapshot: Snapshot) -> Iterator[tuple[Ca
     """Start the server under test, and yield ``(connection, server_version)``.
 
     Raises NotRun if the server does not start or stops responding. Also raises NotRun if the server does not use the
-    data directory that the replay restored from the recording's snapshot.
+    data directory that the replay restored from the recording's snapshot, unless the snapshot is empty and the server
+    has created its own storage there.
     """
     try:
         process.start(process.start_seconds)
@@ -94,11 +95,12 @@ def _started(process: CandidateProcess, snapshot: Snapshot) -> Iterator[tuple[Ca
         raise NotRun(f"cannot start the server under test: {error.sentence}") from None
     with closing(Candidate(process, snapshot.has_auth)) as candidate:
         try:
-            if not candidate.uses_replay_data_dir():
+            if not (candidate.uses_replay_data_dir() or (snapshot.is_empty and candidate.adopt_own_storage())):
                 raise NotRun(
                     f"{process.name} is not using the data directory that the replay prepared, so the replay was "
                     "canceled. No data was written. Pass a --server command that starts a new server on the prepared "
-                    "directory"
+                    "directory. A server with its own storage must create that storage in {data}, and needs a "
+                    "recording that began on a new, empty cluster"
                 )
             status = candidate.send_as_root("Maintenance.Status", rpc.StatusRequest())
         except ReplayStopped as error:

@@ -12,7 +12,8 @@ from ..traffic_analysis.decoded_call import DecodedCall, operations
 CANCELED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE, DATA_LOSS = 1, 2, 4, 13, 14, 15
 NO_OUTCOME = {NO_STATUS, CANCELED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE, DATA_LOSS}
 STALE_TOKEN = ("invalid auth token", "revision of auth store is old")
-TRANSIENT = (*STALE_TOKEN, "too many requests", "database space exceeded", "not supported for learner")
+NO_SPACE = "database space exceeded"
+TRANSIENT = (*STALE_TOKEN, "too many requests", NO_SPACE, "not supported for learner")
 AUTH_ERRORS = ("permission denied", "user name is empty")
 REPEATABLE = (*AUTH_ERRORS, "lease not found", "election: ", "mvcc: ")
 """The errors with the code Unknown that depend only on the cluster's data. The lock and election services send them."""

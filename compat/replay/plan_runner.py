@@ -23,6 +23,7 @@ from .requests import RACED_WITH_LEASE, RequestReplayer
 from .server_under_test.connection import Candidate
 from .server_under_test.process import Snapshot
 from .verdict_counts import Results
+from .watch_comparison import CLIENT_LIMIT
 from .watches import WatchReplayer
 from .writes_from_watch_events import rebuild
 
@@ -45,6 +46,8 @@ class PlanRunner:
         self._index, self._candidate, self._results = plan.index, candidate, results
         self._state = ReplayState(snapshot.revision, snapshot.compacted, plan.index.last_compaction, show_values)
         self._state.recorded_version = recorded_version
+        self._state.needs_fragments = plan.index.has_fragments and plan.index.largest_watch_response <= CLIENT_LIMIT
+        candidate.is_quota_uncertain = plan.index.is_quota_uncertain
         self._leases = Leases(candidate, plan.index, snapshot.leases)
         self._requests = RequestReplayer(candidate, self._leases, plan.index, self._state)
         self._watches = WatchReplayer(candidate, plan, self._state, results, self._requests.is_auth_certain)
@@ -108,12 +111,12 @@ class PlanRunner:
     def _creates_revision(self, exchange: DecodedCall, revision: int) -> bool:
         """Return whether replaying the recorded request ``exchange`` now would reproduce the given revision.
 
-        Only LeaseRevoke requests are checked, and the result is True for all other requests. The lease's current keys
-        must be exactly the keys that were deleted at ``revision`` in the recording.
+        Only LeaseRevoke requests are checked, and the result is True for all other requests. The keys that were
+        deleted at ``revision`` must have belonged to the lease in the recording.
         """
         if exchange.rpc != "Lease.LeaseRevoke":
             return True
-        return self._leases.keys(exchange.request.ID) == self._index.deleted_keys(revision)
+        return bool(self._leases.owner_of_deleted_keys(revision) == exchange.request.ID)
 
     def _send_or_postpone(self, exchange: DecodedCall) -> None:
         """Replay a recorded request that creates no revision, such as a read.
@@ -124,6 +127,7 @@ class PlanRunner:
         - If not, and the request may have run at a later revision in the recording, the request is postponed.
         - Otherwise, the request is not sent, and the report counts it as "undecided".
         """
+        self._candidate.last_failure = ""
         if self._requests.prepare(exchange):
             if exchange.rpc == "KV.Compact" and exchange.request.revision > self._state.compacted:
                 self._watches.catch_up()
@@ -131,6 +135,7 @@ class PlanRunner:
         elif self._requests.can_postpone(exchange):
             self._postponed.append(exchange)
         else:
+            self._report_failure()
             reason = RACED_WITH_WRITE if exchange.rpc in infer_cluster_state.WAITING_RPCS else RACED_WITH_LEASE
             self._results.resolve_pending(exchange.call.origin, exchange.rpc, reason)
 
@@ -156,11 +161,39 @@ class PlanRunner:
         while self._state.revision < revision:
             events = self._index.events(self._state.revision + 1)
             self._results.has_unchecked_puts |= any(event.type == event.PUT for event in events)
-            rebuild(events, self._candidate, self._leases, self._state)
+            if not self._expire(self._state.revision + 1):
+                rebuild(events, self._candidate, self._leases, self._state)
             self._results.rebuilt += 1
             self._on_revision_reached(self._state.revision + 1)
             if self._results.rebuilt % DRAIN_INTERVAL == 0:
                 self._watches.drain()
+
+    def _expire(self, revision: int) -> bool:
+        """Create ``revision`` by revoking a lease, if it deletes exactly the lease's keys. Return whether it did.
+
+        A client may have deleted the keys without the lease expiring. Revoking the lease is harmless even then, because
+        the replay grants the lease again as soon as the recording shows that the lease still exists.
+        """
+        lease = self._leases.owner_of_deleted_keys(revision)
+        if not lease or (attached := self._leases.keys(lease)) is None:
+            return False
+        deleted = self._index.deleted_keys(revision)
+        if not set(deleted) <= set(attached):
+            name, found = "Lease.LeaseTimeToLive", Difference("keys", "the lease has the key", "the key is missing")
+        elif attached != deleted or not self._leases.revoke(lease):
+            return False
+        elif self._candidate.revision() >= revision:
+            return True
+        else:
+            name, found = "Lease.LeaseRevoke", Difference("keys", "the lease's keys are deleted", "the keys remain")
+        self._results.add_differences(ClientIdentity("(lease expiry)"), name, [found], revision, deleted[0])
+        return False
+
+    def _report_failure(self) -> None:
+        """Mark the replay as incomplete if the server under test has rejected a request that prepares a comparison."""
+        problem = f"Some requests could not be compared, because {self._candidate.last_failure}."
+        if self._candidate.last_failure and problem not in self._results.problems:
+            self._results.problems.append(problem)
 
     def _on_revision_reached(self, revision: int) -> None:
         self._state.revision = revision
@@ -173,12 +206,17 @@ class PlanRunner:
             self._watches.catch_up()
             if self._candidate.send_as_root("KV.Compact", rpc.CompactionRequest(revision=revision)) is not None:
                 self._state.compacted = revision
+            else:
+                self._report_failure()
 
     def _check_hash(self, recorded: FinalHash) -> None:
         """Compare the HashKV result of the server under test with the hash from the end of the recording.
 
         The hash covers the entire history, so it also detects differences in values that no request has read.
         """
+        if self._candidate.translation is not None:
+            self._results.notes.append("The final hashes were not compared, because the server has its own storage.")
+            return
         self._compact(recorded.compacted)
         actual = self._candidate.send_as_root("Maintenance.HashKV", rpc.HashKVRequest(revision=recorded.revision))
         if actual is None or max(0, actual.compact_revision) != recorded.compacted or self._state.has_lost_values:

@@ -30,6 +30,7 @@ class ReplayState:
         show_values: Whether the report of a difference may show the values of keys.
         has_lost_values: Whether some keys have empty values instead of their recorded values. The replay writes empty
             values when the server under test rejects a write with the recorded values.
+        needs_fragments: Whether fragments kept all recorded watch responses within gRPC's default size limit.
         recorded_version: The etcd version of the recorded server.
         new_fields: The fields that the server under test has sent, and that the recorded version did not have.
     """
@@ -41,6 +42,7 @@ class ReplayState:
     has_lost_values: bool = False
     recorded_version: str = ""
     new_fields: set[str] = field(default_factory=set)
+    needs_fragments: bool = False
 
     def filter_differences(self, differences: list[Difference]) -> list[Difference] | Undecided:
         """Return ``differences``, leaving out those that the replay itself has caused.

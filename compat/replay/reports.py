@@ -64,6 +64,7 @@ class ReplayReport(NamedTuple):
         reasons = [(*label, count) for label, count in sorted(self.results.reasons.items())]
         return [
             *(Section(f"Requests of {each}", ("RPC", *map(str.capitalize, VERDICTS)), rows[each]) for each in rows),
+            Section("Accepted differences", ("RPC", "Field", "Actual"), list(self.results.baseline.accepted)),
             Section("Requests that were not compared", ("Verdict", "RPC", "Reason", "Requests"), reasons),
         ]
 
@@ -106,6 +107,7 @@ def write_json(report: ReplayReport) -> str:
         "rebuilt_revisions": results.rebuilt,
         "verdict": report.verdict(),
         "accepted": results.baseline.accepted_count,
+        "accepted_differences": [entry._asdict() for entry in results.baseline.accepted],
         "fixed": [entry._asdict() for entry in results.fixed()],
         "differences": [
             {
@@ -134,7 +136,8 @@ def write_html(report: ReplayReport) -> str:
     rows = [(str(client), name, field, each.count, *each.example) for (client, name, field), each in report.groups()]
     parts = html_parts([*report.summary(), report.verdict()], [Section("Differences", columns, rows), *report.tables()])
     status = report.results.exit_status()
-    return render_page("Replay on", report.name, HEADLINES[status], not status, parts)
+    headline = "Only accepted differences" if report.results.baseline.accepted and not status else HEADLINES[status]
+    return render_page("Replay on", report.name, headline, not status, parts)
 
 
 def write_junit(report: ReplayReport) -> str:

@@ -146,6 +146,8 @@ class RequestReplayer:
                 return status_differences(OK, outcome.status)
             self._grants[kind] = outcome.response
             self._leases.revoke(outcome.response.ID)
+            if exchange.request.ID not in (0, outcome.response.ID):
+                return [Difference("ID", str(exchange.request.ID), str(outcome.response.ID))]
         granted, ttl = self._grants[kind], exchange.response.TTL
         if not granted.ID:
             return [Difference("ID", str(exchange.response.ID), "0")]

@@ -18,6 +18,7 @@ from .plan.steps import EndWatcher, Undecided
 from .replay_state import ReplayState
 from .verdict_counts import Verdict
 
+CLIENT_LIMIT = 4 << 20  # By default, a gRPC client rejects larger messages.
 OVERTAKEN = Undecided("a compaction ran while the watcher was catching up")
 PREV_KV_COMPACTED = Undecided(
     "a compaction removed a key's previous value (prev_kv) from either the recorded event or the replayed event"
@@ -103,6 +104,8 @@ class WatchComparison:
             if not (response.canceled or response.compact_revision):
                 self._complete_through = revision
             return
+        if self.request.fragment and self._state.needs_fragments and (size := response.ByteSize()) > CLIENT_LIMIT:
+            self.add([Difference("fragment", "fragments of at most 4 MiB", f"one response of {size} bytes")])
         last = events[-1].kv.mod_revision
         if revision < last:
             self.add([Difference("header.revision", f"at least {last}", str(revision))])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from copy import deepcopy
 from dataclasses import dataclass, field
 
 from pyetcd.conformance.case_format.case import Status
@@ -20,6 +21,7 @@ from .plan.watch_ordering import ALL_WATCHERS
 from .replay_state import AUTH_UNKNOWN, ReplayState
 from .server_under_test.connection import Candidate, user_of
 from .server_under_test.http2_client import Call
+from .server_under_test.own_storage import Translation
 from .verdict_counts import Results, Verdict
 from .watch_comparison import WatchComparison
 
@@ -48,6 +50,7 @@ class _Stream:
     token: str
     origin: Origin
     has_identity: bool  # whether the stream was opened as its recorded user
+    translation: Translation | None = None
     watchers: dict[int, _Watcher] = field(default_factory=dict)  # by the number in the plan
     by_id: dict[int, _Watcher] = field(default_factory=dict)  # by the candidate's watch ID
     creating: _Watcher | None = None
@@ -58,6 +61,8 @@ class _Stream:
     def receive(self, body: bytes) -> bool:
         """Process an encoded WatchResponse, and return whether the response contains events."""
         response = decode(rpc.WatchResponse, body) or rpc.WatchResponse()
+        if self.translation:
+            self.translation.to_recording(response)
         if response.created and self.creating:
             if not response.canceled:
                 self.by_id[response.watch_id] = self.creating
@@ -87,6 +92,9 @@ class _Stream:
             self.receive(self.call.messages.popleft())
 
     def send(self, request: rpc.WatchRequest) -> None:
+        if self.translation:
+            request = deepcopy(request)
+            self.translation.to_server(request)
         self.call.send(request.SerializeToString())
 
     def missing_response(self) -> list[Difference]:
@@ -165,7 +173,9 @@ class WatchReplayer:
         if action.stream not in self._streams:
             user = user_of(call.origin)
             has_identity = not user or (self._candidate.has_auth and self._candidate.can_act_as(user))
-            self._streams[action.stream] = _Stream(*self._candidate.open_watch(user), call.origin, has_identity)
+            self._streams[action.stream] = _Stream(
+                *self._candidate.open_watch(user), call.origin, has_identity, self._candidate.translation
+            )
         stream, recorded = self._streams[action.stream], rpc.WatchResponse.FromString(call.response)
         request = rpc.WatchRequest.FromString(call.request)
         create, events = request.create_request, self._plan.recorded_events(action.stream, action.watcher)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, pairwise
 
+from pyetcd.conformance.case_format.requests import compare_and_swap_txn
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
 
@@ -27,8 +28,6 @@ def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state
     If the server rejects the write, the function retries with empty values. Raises ReplayStopped if the retry also
     fails.
     """
-    if _expire(events, candidate, leases):
-        return
     leases.ensure({event.kv.lease for event in events} - {0})
 
     def count(key: bytes, end: bytes) -> int:
@@ -57,23 +56,16 @@ def _write(operations: list[rpc.RequestOp], candidate: Candidate) -> Outcome:
     A single put is sent without a transaction, because the transaction's overhead could exceed the request size limit.
     """
     if len(operations) == 1 and operations[0].HasField("request_put"):
-        return candidate.send("KV.Put", operations[0].request_put.SerializeToString(), ROOT)
-    return candidate.send("KV.Txn", rpc.TxnRequest(success=operations).SerializeToString(), ROOT)
-
-
-def _expire(events: Sequence[Event], candidate: Candidate, leases: Leases) -> bool:
-    """If ``events`` look like a lease expiry, revoke that lease on the server under test.
-
-    The events look like an expiry if they delete all keys of one lease and no other keys. Return whether a lease was
-    revoked.
-    """
-    if not leases.ttls or any(event.type != Event.DELETE for event in events):
-        return False
-    found = candidate.send_as_root("KV.Range", rpc.RangeRequest(key=events[0].kv.key))
-    lease = found.kvs[0].lease if found is not None and found.kvs else 0
-    # A client may have deleted the keys without the lease expiring. Revoking the lease is harmless even then, because
-    # the replay grants the lease again as soon as the recording shows that the lease still exists.
-    return bool(lease) and leases.keys(lease) == [event.kv.key for event in events] and leases.revoke(lease)
+        outcome = candidate.send("KV.Put", operations[0].request_put.SerializeToString(), ROOT)
+    else:
+        outcome = candidate.send("KV.Txn", rpc.TxnRequest(success=operations).SerializeToString(), ROOT)
+    if outcome.response is None and candidate.translation and len(operations) == 1:
+        # A server for Kubernetes may accept only compare-and-swap transactions.
+        key = operations[0].request_put.key or operations[0].request_delete_range.key
+        if found := candidate.send_as_root("KV.Range", rpc.RangeRequest(key=key)):
+            txn = compare_and_swap_txn(key, found.kvs[0].mod_revision if found.kvs else 0, operations[0])
+            return candidate.send("KV.Txn", txn.SerializeToString(), ROOT)
+    return outcome
 
 
 def operations_for(events: Sequence[Event], count: CountKeys) -> list[rpc.RequestOp]:

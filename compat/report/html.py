@@ -23,8 +23,8 @@ def write_html(report: Report) -> str:
         worst.value,
         None if worst is Verdict.NOT_RUN else worst is Verdict.SAME,
         [
-            f"<p>This report compares etcd {escape(report.upstream_version)} with pyetcd (version "
-            f"{escape(report.tested_version)}). "
+            f"<p>This report compares etcd {escape(report.upstream_version)} with {escape(report.tested_name)} "
+            f"(version {escape(report.tested_version)}). "
             f"{escape(report.summary())}. Each cell shows the number of lines that were compared, or the number of "
             "differing lines after ≠.</p>",
             _matrix(report),
@@ -78,7 +78,7 @@ def _lines(cell: Cell) -> str:
         f"<tr{'' if left == right else ' class=different'}>{_line(left)}{_line(right)}</tr>"
         for left, right in side_by_side(cell)
     )
-    return f"<table class=lines><tr><th>etcd</th><th>pyetcd</th></tr>{rows}</table>"
+    return f"<table class=lines><tr><th>etcd</th><th>Server under test</th></tr>{rows}</table>"
 
 
 def _line(text: str | None) -> str:
@@ -98,7 +98,7 @@ def _measures(report: Report) -> str:
         for row in report.rows
         for name, (official, ours) in row.measures.items()
     ]
-    return "<h2>Measurements</h2>" + table(("Client", "Measurement", "etcd", "pyetcd"), rows) if rows else ""
+    return "<h2>Measurements</h2>" + table(("Client", "Measurement", "etcd", "Server under test"), rows) if rows else ""
 
 
 def _all_observations(row: Row) -> str:

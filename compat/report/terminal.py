@@ -23,14 +23,15 @@ def show(report: Report, console: Console) -> None:
     console.print(_matrix(report))
     for cell in report.cells:
         if cell.verdict is Verdict.DIFFERENT:
-            _difference(cell, console)
+            _difference(cell, report.tested_name, console)
     for client, reason in _reasons(report):
         console.print(f"{client}: not run: {reason}")
     for row in report.rows:
         for name, (official, ours) in row.measures.items():
-            console.print(f"{row.client}: {name}: etcd {official:g}, pyetcd {ours:g}")
+            console.print(f"{row.client}: {name}: etcd {official:g}, {report.tested_name} {ours:g}")
     console.print(
-        f"etcd {report.upstream_version} compared with pyetcd (version {report.tested_version}): {report.summary()}"
+        f"etcd {report.upstream_version} compared with {report.tested_name} (version {report.tested_version}): "
+        f"{report.summary()}"
     )
 
 
@@ -48,11 +49,11 @@ def _features(row: Row, verdict: Verdict) -> Text:
     return Text(" ".join(names), style=MARKS[verdict].style)
 
 
-def _difference(cell: Cell, console: Console) -> None:
+def _difference(cell: Cell, name: str, console: Console) -> None:
     console.print(f"{cell.client}, {cell.feature}: different{': ' + cell.note if cell.note else ''}")
     for official, ours in differing(cell)[:SHOWN_MAX]:
         console.print(f"    etcd: {'(no line)' if official is None else official}")
-        console.print(f"  pyetcd: {'(no line)' if ours is None else ours}")
+        console.print(f"  {name:>6}: {'(no line)' if ours is None else ours}")
 
 
 def _reasons(report: Report) -> dict[tuple[str, str], None]:

@@ -18,6 +18,7 @@ class Report:
     upstream_version: str
     tested_version: str
     rows: tuple[Row, ...]
+    tested_name: str = "pyetcd"
 
     @property
     def cells(self) -> list[Cell]:

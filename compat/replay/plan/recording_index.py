@@ -29,6 +29,7 @@ CREATE TABLE seen (time REAL PRIMARY KEY, revision INTEGER) WITHOUT ROWID;
 CREATE TABLE compactions (target INTEGER PRIMARY KEY, revision INTEGER, time REAL);
 CREATE TABLE compaction_places (target INTEGER PRIMARY KEY, revision INTEGER, time REAL);
 CREATE TABLE leases (id INTEGER PRIMARY KEY, ttl INTEGER);
+CREATE TABLE puts (key BLOB, revision INTEGER, lease INTEGER, PRIMARY KEY (key, revision)) WITHOUT ROWID;
 CREATE TABLE auth_changes (began REAL, ended REAL, member TEXT);
 CREATE INDEX auth_changes_by_end ON auth_changes (ended);
 """
@@ -54,6 +55,9 @@ class RecordingIndex:
     Attributes:
         last_compaction: The highest known compact revision.
         final_hash: The hash of the cluster's data at the end of the recording, or None if no hash was recorded.
+        is_quota_uncertain: Whether the recorded cluster reached its quota or was defragmented.
+        has_fragments: Whether a recorded watch response is a fragment.
+        largest_watch_response: The size of the largest recorded watch response, in bytes.
         users: The users who sent a recorded request.
         failure: The reason why the recording is incomplete, or "" if the recording is complete.
     """
@@ -63,6 +67,8 @@ class RecordingIndex:
         self.compacted = self.last_compaction = compacted
         self.final_hash: FinalHash | None = None
         self.failure = ""
+        self.is_quota_uncertain = self.has_fragments = self._has_leased_keys = False
+        self.largest_watch_response = 0
         self._database = database
         self._last_report = (-math.inf, first)
         self._previous_poll: Poll | None = None
@@ -85,6 +91,8 @@ class RecordingIndex:
                 if isinstance(message, StreamMessage) and message.is_response:
                     response = decode(rpc.WatchResponse, message.body)
                     self._record_revision(message.time, 0 if response is None else response.header.revision)
+                    self.has_fragments |= response is not None and response.fragment
+                    self.largest_watch_response = max(self.largest_watch_response, len(message.body))
             elif isinstance(record, End) and not record.complete:
                 self.failure = record.reason
         self._database.execute(
@@ -97,6 +105,10 @@ class RecordingIndex:
             events = rpc.WatchResponse(events=change.events).SerializeToString()
             self._database.execute("INSERT INTO revisions VALUES (?, ?)", (change.revision, events))
             self._record_revision(change.time, change.revision)
+            self._has_leased_keys = self._has_leased_keys or any(event.kv.lease for event in change.events)
+            if self._has_leased_keys:
+                puts = ((event.kv.key, change.revision, event.kv.lease) for event in change.events)
+                self._database.executemany("INSERT OR REPLACE INTO puts VALUES (?, ?, ?)", puts)
         elif isinstance(change, Poll):
             self._database.executemany("INSERT OR REPLACE INTO leases VALUES (?, ?)", change.granted.items())
         elif isinstance(change, FinalHash):
@@ -105,6 +117,8 @@ class RecordingIndex:
             self.failure = change.reason
 
     def _read_exchange(self, exchange: DecodedCall) -> None:
+        if exchange.rpc == "Maintenance.Defragment" or infer_cluster_state.NO_SPACE in exchange.call.error:
+            self.is_quota_uncertain = True
         if exchange.response is None:
             return
         call, execute = exchange.call, self._database.execute
@@ -190,6 +204,12 @@ class RecordingIndex:
     def deleted_keys(self, revision: int) -> list[bytes]:
         events = self.events(revision)
         return [event.kv.key for event in events] if all(event.type == Event.DELETE for event in events) else []
+
+    def lease_before(self, key: bytes, revision: int) -> int | None:
+        """Return the lease that ``key`` had before ``revision``, or None if the index does not know it."""
+        query = "SELECT lease FROM puts WHERE key = ? AND revision < ? ORDER BY revision DESC LIMIT 1"
+        lease: int | None = self._value(query, key, revision)
+        return lease
 
     def compaction_position(self, revision: int) -> ReplayPosition | None:
         query = "SELECT revision, time FROM compaction_places WHERE target >= ? ORDER BY target LIMIT 1"

@@ -12,10 +12,11 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.traffic_recording.records import Origin
 
 from ...traffic_analysis.decoded_call import decode_response
-from ..comparison import OK, display_text
-from ..infer_cluster_state import STALE_TOKEN
+from ..comparison import EXTRA_TTL, OK, display_text
+from ..infer_cluster_state import NO_SPACE, STALE_TOKEN
 from ..replay_state import ReplayStopped
 from .http2_client import Call, Connection
+from .own_storage import MAX_INITIAL_REVISION, Translation
 from .process import CandidateProcess
 
 RESPONSE_SECONDS = 60.0
@@ -43,6 +44,9 @@ class Candidate:
 
     def __init__(self, process: CandidateProcess, has_auth: bool) -> None:
         self.has_auth = has_auth
+        self.translation: Translation | None = None
+        self.is_quota_uncertain = False
+        self.last_failure = ""  # of a request that does not come from the recording
         self.password = process.password
         self._process = process
         self.changed_passwords: dict[str, str] = {}
@@ -70,15 +74,39 @@ class Candidate:
         response = self.send_as_root("KV.Range", rpc.RangeRequest(key=b"\0", count_only=True))
         return response is not None and response.header.cluster_id == self._process.cluster_id
 
+    def adopt_own_storage(self) -> bool:
+        """Accept a server that has created a new store in its own format. Return False for any other server."""
+        if self._process.has_own_files() and (revision := self.revision()) <= MAX_INITIAL_REVISION:
+            self.translation = Translation(revision - 1)
+        return self.translation is not None
+
     def send(self, name: str, request: bytes, user: str) -> Outcome:
         """Send a request to the server under test, authenticated as ``user``.
 
         If ``user`` is empty or cannot log in, the request is sent without an auth token.
         """
+        if self.translation is None:
+            return self._send_as(name, request, user)
+        message: Any = RPCS[name].request.FromString(request)
+        lease = message.ID if name == "Lease.LeaseGrant" else 0
+        self.translation.to_server(message)
+        outcome = self._send_as(name, message.SerializeToString(), user)
+        if outcome.response is not None:
+            if lease and message.TTL >= EXTRA_TTL:  # The replay has chosen this ID, so the server may ignore it.
+                self.translation.add_lease(lease, outcome.response.ID)
+            self.translation.to_recording(outcome.response)
+        return outcome
+
+    def _send_as(self, name: str, request: bytes, user: str) -> Outcome:
         outcome = self._send(name, request, self._token(user))
         if outcome.response is None and any(text in (outcome.status.text or "") for text in STALE_TOKEN):
             self._tokens.clear()
             outcome = self._send(name, request, self._token(user))
+        if self.is_quota_uncertain and NO_SPACE in (outcome.status.text or ""):
+            raise ReplayStopped(
+                "the server under test reached its quota. The recorded server also reached its quota or was "
+                "defragmented, so the database sizes cannot be compared. Replay with a larger --quota-backend-bytes"
+            )
         return outcome
 
     def send_as_root(self, name: str, request: Any) -> Any:
@@ -86,7 +114,10 @@ class Candidate:
 
         The replay tool uses this method for requests that do not come from the recording.
         """
-        return self.send(name, request.SerializeToString(), ROOT).response
+        status, response = self.send(name, request.SerializeToString(), ROOT)
+        if response is None:
+            self.last_failure = f"{name} failed with {display_text(status.text or status.code)}"
+        return response
 
     def revision(self) -> int:
         outcome = self.send("KV.Range", rpc.RangeRequest(key=b"\0", count_only=True).SerializeToString(), ROOT)

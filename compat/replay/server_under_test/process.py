@@ -38,6 +38,10 @@ class Snapshot(NamedTuple):
     has_auth: bool
     leases: Sequence[Sequence[int]]
 
+    @property
+    def is_empty(self) -> bool:
+        return self.revision == 1 and not (self.has_auth or self.leases)
+
 
 def parse_command(command: str | None) -> Sequence[str]:
     """Split the ``--server`` command into arguments.
@@ -89,6 +93,7 @@ class CandidateProcess(ServerProcess):
         self.password = secrets.token_hex(16)
         self.name = "pyetcd" if self.command == PYETCD else Path(self.command[0]).name
         self.start_seconds = START_SECONDS
+        self._restored_files: set[Path] = set()
 
     def restore(self, snapshot: Path) -> Snapshot:
         """Create the data directory from the file ``snapshot``, and return a summary of the restored data.
@@ -114,7 +119,15 @@ class CandidateProcess(ServerProcess):
                 f"cannot restore the recording's snapshot: {problem}. Check that the recording is intact and that "
                 "TMPDIR has enough free space"
             )
+        self._restored_files = self._files()
         return Snapshot(**json.loads(done.stdout))
+
+    def has_own_files(self) -> bool:
+        """Return whether the server has created files under its data path, which a proxy to another server does not."""
+        return bool(self._files() - self._restored_files)
+
+    def _files(self) -> set[Path]:
+        return {each for each in self.folder.rglob("*") if str(each).startswith(str(self.data_dir)) and each.is_file()}
 
     def arguments(self) -> list[str]:
         """Return the command line that starts the server.

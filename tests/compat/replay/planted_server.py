@@ -34,6 +34,7 @@ def without_event(key: bytes) -> Callable[[bytes], bytes]:
 CHANGES = {
     "lost-event": {"Watch.Watch": without_event(b"/shop/large")},
     "lost-last-event": {"Watch.Watch": without_event(b"/shop/last")},
+    "detached-keys": {"Lease.LeaseTimeToLive": lambda _: b""},
     "crash": {"KV.DeleteRange": lambda _: os._exit(3)},
 }
 
