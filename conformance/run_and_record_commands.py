@@ -107,11 +107,15 @@ def _run_all(
     arguments: argparse.Namespace, cases: list[Case], target: Target, sequences: SequenceRunner
 ) -> list[CaseResult]:
     """Run all cases. Raises CannotTest if the server stops responding."""
+    is_recorded_only = is_old_baseline(arguments.baseline) and not arguments.write_baseline
+    for each in cases:
+        if isinstance(each, GeneratedCase) and not is_recorded_only:
+            sequences.prepare(each)
 
     def run_one(case: Case) -> CaseResult:
-        if not _is_unrecorded(case) or (arguments.kubernetes and not case.kubernetes_effect):
+        if not _is_unrecorded(case):
             return run_case(case, target, kubernetes=arguments.kubernetes)
-        if is_old_baseline(arguments.baseline) and not arguments.write_baseline:
+        if is_recorded_only:
             return CaseResult(case, skip_reason=OLD_BASELINE)
         if isinstance(case, GeneratedCase):
             return sequences.run(case)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Container
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
 from importlib.util import find_spec
@@ -18,14 +19,14 @@ from ..differential.shrink import Blocks, shrink
 from ..execution.runner import CaseResult, run_case
 from ..execution.step_runner import StepResult, shorten
 from ..report.causes import by_cause
-from ..skip_reasons import NEEDS_MANAGED_SERVER, NEEDS_REFERENCE
+from ..skip_reasons import NEEDS_MANAGED_SERVER, NEEDS_REFERENCE, NOT_USED_BY_KUBERNETES
 from ..targets.target import ManagedTarget, RemoteTarget, Target
 from ..wire.client import describe_error
 from ..wire.probe_endpoint import CannotTest
 from .reference import ReusedServer, record_sequence
 from .sequences import GeneratedCase
 
-SHRINK_ATTEMPTS, SHRINK_SECONDS = 150, 30.0
+SHRINK_ATTEMPTS, SHRINK_SECONDS = 150, 20.0
 MAX_DIFFERENCES = 20  # for each step, because one missing key shifts an entire list
 
 
@@ -36,23 +37,37 @@ class SequenceRunner:
         self._target, self._kubernetes = target, kubernetes
         self._reference = ReusedServer()
         self._origins: dict[str, list[int]] = {}
+        self._recorder = ThreadPoolExecutor(1)  # Only this thread uses the reference server.
+        self._prepared: dict[str, Future[tuple[GeneratedCase, list[int]]]] = {}
 
     def close(self) -> None:
-        self._reference.close()
+        with closing(self._reference):
+            self._recorder.shutdown(cancel_futures=True)
+
+    def prepare(self, case: GeneratedCase) -> None:
+        """Start to get the expected responses in the background, while other cases run."""
+        if not self._skip_reason(case):
+            self._prepared[case.name] = self._recorder.submit(record_sequence, case, self._reference)
 
     def run(self, case: GeneratedCase) -> CaseResult:
-        if "managed" in case.needs and not self._target.managed:
-            return CaseResult(case, skip_reason=NEEDS_MANAGED_SERVER)
-        if find_spec("rocksdict") is None:
-            return CaseResult(case, skip_reason=NEEDS_REFERENCE)
+        if reason := self._skip_reason(case):
+            return CaseResult(case, skip_reason=reason)
         result, self._origins[case.name] = self._run_on(self._target, case)
         return result
+
+    def _skip_reason(self, case: GeneratedCase) -> str:
+        if self._kubernetes and not case.kubernetes_effect:
+            return NOT_USED_BY_KUBERNETES
+        if "managed" in case.needs and not self._target.managed:
+            return NEEDS_MANAGED_SERVER
+        return "" if find_spec("rocksdict") else NEEDS_REFERENCE
 
     def _run_on(
         self, target: Target, case: GeneratedCase, omitted: Container[int] = ()
     ) -> tuple[CaseResult, list[int]]:
+        recording = self._prepared.pop(case.name, None) or self._recorder.submit(record_sequence, case, self._reference)
         try:
-            case, origins = record_sequence(case, self._reference)
+            case, origins = recording.result()
         except (NotReady, grpc.RpcError) as error:
             reason = error.sentence if isinstance(error, NotReady) else describe_error(error)
             raise CannotTest(

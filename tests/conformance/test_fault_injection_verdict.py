@@ -163,6 +163,7 @@ def test_typo_in_known_violations_file_is_reported_with_line_number(tmp_path: Pa
 
 def test_guide_documents_every_fault_and_guarantee() -> None:
     manual = (ROOT / "docs/guides/conformance/fault-injection.md").read_text("utf-8")
+    manual += (ROOT / "docs/reference/faults.md").read_text("utf-8")
     assert [name for name in [*FAULTS, *DESCRIPTIONS] if f"`{name}`" not in manual] == []
 
 
