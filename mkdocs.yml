@@ -103,6 +103,7 @@ nav:
       - reference/cli.md
       - reference/server-flags.md
       - reference/json-output.md
+      - reference/faults.md
       - reference/backup.md
       - reference/mirror.md
       - reference/metrics.md

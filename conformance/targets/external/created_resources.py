@@ -74,8 +74,8 @@ class CreatedResources:
         if step.kind is StepKind.CALL and step.method == "Lease.LeaseGrant" and outcome.responses:
             _, request = decode_request(step)
             with suppress(DecodeError):
-                self.leases.add(LeaseGrantResponse.FromString(outcome.responses[0].body or b"").ID)
-                if isinstance(request, LeaseGrantRequest):
+                self.leases.add(lease := LeaseGrantResponse.FromString(outcome.responses[0].body or b"").ID)
+                if lease and isinstance(request, LeaseGrantRequest):
                     self.unnamed_leases[request.TTL] -= not request.ID
 
     def has(self, key: bytes) -> bool:
