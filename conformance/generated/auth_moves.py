@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from . import full_moves as full
-from .boundary_values import BoundaryValues
+from .boundary_values import LEASE_IDS, BoundaryValues
 from .kubernetes_moves import Move, Steps
 
 PASSWORD = "p"
@@ -42,14 +42,15 @@ def change_permission(v: BoundaryValues) -> Steps:
 
 
 def request(v: BoundaryValues) -> Steps:
-    moves = (full.put, full.delete, full.read_again, full.guarded_txn, full.attach, full.revoke, _lease_keys)
+    moves = (full.put, full.delete, full.read_again, full.guarded_txn, full.attach, full.revoke)
     user = "user" if v.chance(0.85) else "root"
     for line in v.random.choice(moves)(v) if v.model.auth else ():
         yield line.replace(" ", f" [token=${user}] ", 1)
 
 
-def _lease_keys(v: BoundaryValues) -> Steps:
-    yield f"Lease.LeaseTimeToLive ID: {v.lease()}{v.flag('keys', 0.8)}"
+def read_leases(v: BoundaryValues) -> Steps:
+    for lease in LEASE_IDS if v.model.auth else ():
+        yield f"Lease.LeaseTimeToLive [token=$user] ID: {lease}{v.flag('keys', 0.8)}"
 
 
-MOVES: list[Move] = [enable, *[change_permission, *[request] * 6] * 25]
+MOVES: list[Move] = [enable, *[read_leases, change_permission, *[request] * 6] * 25]

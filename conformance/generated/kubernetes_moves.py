@@ -155,6 +155,18 @@ def watch(v: BoundaryValues) -> Steps:
     yield "w cancel"
 
 
+def idle_progress(v: BoundaryValues) -> Steps:
+    """Request progress for a watcher without any event, as a consistent list of an unused resource does."""
+    yield from _open_watch(_span(b"/registry/secrets/"), v.model.revision + 1)
+    for _ in range(2):
+        yield _save(v, v.choose_key())
+        yield "sleep 0.5"  # A server that polls its database may ignore the request until it has caught up.
+        yield "w send progress_request {}"
+        yield "w expect"
+        yield from compact(v)
+    yield "w cancel"
+
+
 def grant(v: BoundaryValues) -> Steps:
     name = f"L{len(v.model.leases)}"
     yield f"Lease.LeaseGrant TTL: {3660 + len(v.model.leases)}\n  capture {name} = ID"

@@ -49,7 +49,7 @@ def generated_cases(seed: int) -> list[GeneratedCase]:
             audit,
             10,
         ),
-        _case(seed, "kubernetes_expiry", objects, kubernetes.expiry),
+        _case(seed, "kubernetes_idle", objects, kubernetes.idle_progress, kubernetes.expiry),
         _case(seed, "history", values.FEW_KEYS, 250),
         _case(seed, "patterns", values.PATTERN_KEYS, 250),
         _case(seed, "binary", values.BINARY_KEYS, 250),
