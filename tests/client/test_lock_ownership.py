@@ -216,3 +216,13 @@ async def test_block_that_released_through_a_helper_leaves_another_tasks_acquisi
         await steps.wait()
     assert lock.locked()
     await asyncio.gather(steps.wait(), worker)
+
+
+@pytest.mark.asyncio
+async def test_block_exited_by_another_task_releases_the_lock_although_an_older_block_is_open(new_lock):
+    async with new_lock() as lock:
+        await lock.release()
+        stack = AsyncExitStack()
+        await asyncio.create_task(stack.enter_async_context(lock))
+        await asyncio.create_task(stack.aclose())
+        assert not lock.locked()

@@ -88,6 +88,8 @@ class Ownership:
         """Return the caller's innermost block.
 
         A fixture or an exit stack can leave a block that another thread or task entered. Such a caller gets the oldest
-        block. The result is None after ``ExitStack.push``, which exits without entering.
+        block, preferably one whose own caller has ended. The result is None after ``ExitStack.push``, which exits
+        without entering.
         """
-        return next(iter(self.blocks_of(caller)[-1:] or self.blocks), None)
+        abandoned = [each for each in self.blocks if each.owner is None]
+        return next(iter(self.blocks_of(caller)[-1:] or abandoned or self.blocks), None)
