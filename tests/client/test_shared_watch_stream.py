@@ -1,6 +1,7 @@
 """The watches of a client share one stream without affecting each other or lease renewals."""
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
 
 import pytest
@@ -50,11 +51,12 @@ def test_unread_watch_has_a_bounded_backlog_and_misses_nothing(client, monkeypat
         assert [change.revision for change in islice(slow, 30)] == revisions
 
 
-def test_refused_watch_on_an_open_stream_fails_and_the_other_watch_resumes():
+@pytest.mark.parametrize("method", ["Watch", ""])
+def test_refused_watch_on_an_open_stream_fails_and_the_other_watch_resumes(method):
     with Etcd() as server:
         client = server.client(timeout=TIMEOUT)
         changes = client.watch("a")
-        server.faults.refuse(TooManyRequests(), "Watch")
+        server.faults.refuse(TooManyRequests(), method)
         with pytest.raises(TooManyRequests):
             client.watch("b")
         revision = client.put("a", "1")
@@ -70,3 +72,27 @@ async def test_refused_async_watch_raises_the_error_of_the_server():
                 server.faults.refuse(TooManyRequests(), "Watch")
                 with pytest.raises(TooManyRequests):
                     await client.watch("a")
+
+
+def test_generator_that_holds_a_watch_is_finalized_while_another_thread_uses_the_stream():
+    def follow(client):
+        with client.watch("a") as changes:
+            yield changes
+
+    with Etcd() as server, ThreadPoolExecutor(1) as pool:
+        client = server.client(timeout=TIMEOUT)
+        generator = follow(client)
+        changes = next(generator)
+        with client._space.session.transport._watches.guard:
+            pool.submit(generator.close).result(TIMEOUT)
+        assert list(changes) == []
+        eventually(lambda: watchers(server) == 0)
+
+
+@pytest.mark.asyncio
+async def test_mappings_that_are_opened_with_gather_follow_their_own_prefixes(etcd):
+    async with AsyncClient(etcd.endpoint, prefix="gathered/", timeout=TIMEOUT) as client:
+        first, second = await asyncio.gather(client.mapping("a/"), client.mapping("b/"))
+        await client.put("b/key", "1")
+        assert await second.wait_for(lambda: second == {"key": "1"}, TIMEOUT)
+        assert first == {}

@@ -545,6 +545,9 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
         self._make = partial(PrefixCache[V], space, prefix, require_sync_function(load, "load"), on_change, notify)
         self._has_user_callbacks = has_user_callbacks(load, on_change)
 
+    def __hash__(self) -> int:
+        return id(self)  # ``asyncio.gather`` uses its arguments as dictionary keys
+
     async def _start(self) -> None:
         cache = self._make()
         await cache.open()

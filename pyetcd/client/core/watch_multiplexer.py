@@ -9,7 +9,6 @@ from math import inf
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .failures import KNOWN, TOKEN_ERRORS, watch_rejection
 from .rpc_methods import WATCH
 from .transport import CANCELLED, DEADLINE_EXCEEDED, CallFailed, Target, Transport
 
@@ -17,6 +16,7 @@ MAX_UNREAD_BYTES = 4 << 20
 """A watch with a larger backlog is canceled on the server. It resumes when its consumer has caught up."""
 MAX_STREAMS = 8
 """A stream keeps its auth token, so each new token needs a new stream. Beyond this limit, the oldest watches move."""
+MAX_BATCH = 256  # the number of watches that are created in one round trip
 CANCELED = CallFailed(CANCELLED, "the watch was canceled")
 
 
@@ -56,10 +56,12 @@ class Subscription:
         self.unread_bytes = 0
         self._owner, self._stream, self._target = owner, stream, target
         self._inbox = owner.transport.new_queue()
+        self._schedule = owner.transport.scheduler()
 
     def deliver(self, response: bytes) -> None:
-        self.unread_bytes += len(response)
-        self._inbox.put(response)
+        if self.failure is None:
+            self.unread_bytes += len(response)
+            self._inbox.put(response)
 
     def end(self, failure: CallFailed) -> None:
         """Make ``read`` raise ``failure`` after the responses that were already delivered."""
@@ -77,19 +79,27 @@ class Subscription:
         return response
 
     async def _first_response(self) -> bytes | None:
-        """Wait for the watch to be created. The timeout starts again whenever the member creates an earlier watch."""
+        """Wait for the watch to be created. A background watch waits for as long as the member creates others."""
         left = timeout = inf if self._target.timeout is None else self._target.timeout
-        while left > 0:
+        while True:
             with suppress(TimeoutError):
                 return await self._inbox.get(left)
-            left = self._stream.last_request_at + timeout - self._owner.transport.now()
-        with self._owner.guard:
-            if self.id is None:
-                text = f"{self._target.endpoint} did not respond before the timeout"
-                self._stream.end(CallFailed(DEADLINE_EXCEEDED, text))
-        return await self._inbox.get(inf)
+            failure = CallFailed(DEADLINE_EXCEEDED, f"{self._target.endpoint} did not respond before the timeout")
+            with self._owner.guard:
+                left = self._stream.last_progress_at + timeout - self._owner.transport.now()
+                if self.id is None and left <= 0:
+                    self._stream.end(failure)
+                elif self.id is None and not self._target.background:
+                    self.end(failure)
+                left = max(0.0, left)
 
     def cancel(self) -> None:
+        """End the watch without taking a lock, because garbage collection can exit a generator's ``with`` block."""
+        self.end(CANCELED)
+        with suppress(RuntimeError):  # the event loop is already closed
+            self._schedule(self._leave_stream)
+
+    def _leave_stream(self) -> None:
         with self._owner.guard:
             self._stream.remove(self)
 
@@ -97,32 +107,35 @@ class Subscription:
 class SharedStream:
     """One Watch RPC, which ends with its last watch. Callers hold the multiplexer's guard.
 
-    Watches are created one at a time, because a rejection names no watch, and ``etcd grpc-proxy`` answers concurrent
-    requests out of order.
+    Watches are created in batches. ``etcd grpc-proxy`` ignores a requested watch ID and responds out of order, but like
+    etcd it assigns increasing IDs in the order of the requests. A rejection has no ID, so a batch with different
+    outcomes is canceled and repeated in smaller parts.
     """
 
     def __init__(self, owner: WatchMultiplexer, target: Target, path: str) -> None:
-        self.last_request_at = 0.0
+        self.last_progress_at = 0.0
         self._owner, self._key = owner, (target.endpoint, target.token)
         self._subscriptions: set[Subscription] = set()
-        self._creating: deque[Subscription] = deque()  # only the first request has been sent
+        self._queued: deque[Subscription] = deque()
+        self._batch: list[Subscription] = []
+        self._batch_limit = MAX_BATCH
+        self._outcomes: list[rpc.WatchResponse] = []  # the first responses for the batch
+        self._early: dict[int, list[bytes]] = {}  # later responses by watch ID, until the batch is complete
         self._by_id: dict[int | None, Subscription] = {}
         self._call = owner.transport.open_duplex(replace(target, timeout=None), path)
         owner.transport.start(self._receive())
 
     def add(self, subscription: Subscription) -> None:
         self._subscriptions.add(subscription)
-        self._creating.append(subscription)
-        if len(self._creating) == 1:
-            self._create_next()
+        self._queued.append(subscription)
+        self._send_batch()
 
     def remove(self, subscription: Subscription) -> None:
         subscription.end(CANCELED)
         self._subscriptions.discard(subscription)
         if self._by_id.get(subscription.id) is subscription:
             del self._by_id[subscription.id]
-            cancel = rpc.WatchCancelRequest(watch_id=subscription.id)
-            self._call.send(rpc.WatchRequest(cancel_request=cancel).SerializeToString())
+            self._send_cancel(subscription.id)
         if not self._subscriptions:
             self.end(CANCELED)
 
@@ -131,16 +144,25 @@ class SharedStream:
             del self._owner.streams[self._key]
         while self._subscriptions:
             self._subscriptions.pop().end(failure)
-        self._creating.clear()
+        self._queued.clear()
+        self._batch.clear()
+        self._early.clear()
         self._by_id.clear()
         self._call.cancel()
 
-    def _create_next(self) -> None:
-        while self._creating and self._creating[0].failure:
-            self._creating.popleft()
-        if self._creating:
-            self.last_request_at = self._owner.transport.now()
-            self._call.send(self._creating[0].request)
+    def _send_cancel(self, watch_id: int | None) -> None:
+        cancel = rpc.WatchCancelRequest(watch_id=watch_id)
+        self._call.send(rpc.WatchRequest(cancel_request=cancel).SerializeToString())
+
+    def _send_batch(self) -> None:
+        if self._batch:
+            return
+        self.last_progress_at = self._owner.transport.now()
+        while self._queued and len(self._batch) < self._batch_limit:
+            subscription = self._queued.popleft()
+            if not subscription.failure:
+                self._batch.append(subscription)
+                self._call.send(subscription.request)
 
     async def _receive(self) -> None:
         failure = CANCELED
@@ -157,22 +179,41 @@ class SharedStream:
 
     def _dispatch(self, body: bytes) -> None:
         response = WATCH.parse(body)
-        if response.created and self._creating:
-            self._finish_creation(response, body)
+        if response.created and self._batch:
+            self.last_progress_at = self._owner.transport.now()
+            self._outcomes.append(response)
+            if not response.canceled:
+                self._early[response.watch_id] = []
+            if len(self._outcomes) == len(self._batch):
+                self._finish_batch()
+        elif response.watch_id in self._early:
+            self._early[response.watch_id].append(body)
         elif subscription := self._by_id.get(response.watch_id):
             is_lagging = subscription.unread_bytes > MAX_UNREAD_BYTES
             subscription.deliver(body)
             if response.canceled or is_lagging:
                 self.remove(subscription)
 
-    def _finish_creation(self, response: rpc.WatchResponse, body: bytes) -> None:
-        # An expired token would fail every queued request in the same way.
-        token_expired = KNOWN.get(watch_rejection(response.cancel_reason).text) in TOKEN_ERRORS
-        for subscription in [self._creating.popleft() for _ in range(len(self._creating) if token_expired else 1)]:
-            if not response.canceled:
-                subscription.id = response.watch_id
-                self._by_id[subscription.id] = subscription
-            subscription.deliver(body)
-            if response.canceled or subscription.failure:
-                self.remove(subscription)
-        self._create_next()
+    def _finish_batch(self) -> None:
+        batch, outcomes, early = self._batch, sorted(self._outcomes, key=lambda each: each.watch_id), self._early
+        self._batch, self._outcomes, self._early = [], [], {}
+        if len({(each.canceled, each.cancel_reason) for each in outcomes}) == 1:
+            self._batch_limit = min(2 * self._batch_limit, MAX_BATCH)
+            for subscription, response in zip(batch, outcomes, strict=True):
+                self._finish_creation(subscription, response)
+                for body in early.get(response.watch_id, ()):
+                    self._dispatch(body)
+        else:
+            self._batch_limit = len(batch) // 2
+            self._queued.extendleft(reversed(batch))
+            for watch_id in early:
+                self._send_cancel(watch_id)
+        self._send_batch()
+
+    def _finish_creation(self, subscription: Subscription, response: rpc.WatchResponse) -> None:
+        if not response.canceled:
+            subscription.id = response.watch_id
+            self._by_id[subscription.id] = subscription
+        subscription.deliver(response.SerializeToString())
+        if response.canceled or subscription.failure:
+            self.remove(subscription)

@@ -2,7 +2,7 @@
 
 Each LiveMapping (a local copy of the keys under a prefix, which a watch keeps up to date) has one task. So does each
 lease that is being kept alive, including the lease of a lock. One task reads the stream that all watches share, and one
-closes the objects that were garbage-collected.
+cancels the watches that were closed or garbage-collected.
 """
 
 from __future__ import annotations

@@ -46,7 +46,7 @@ class Faults:
 
     ``lose_answer`` and ``refuse`` skip the requests that ``pyetcd.client`` sends in the background, such as key checks,
     unless the fault names "LeaseKeepAlive", "LeaseGrant", "Watch" or "Authenticate". A watch that joins an open stream
-    gets only a fault that names "Watch".
+    counts as a background request if it has a start revision.
     """
 
     def __init__(self, run: Run) -> None:

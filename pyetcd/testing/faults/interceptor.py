@@ -47,7 +47,7 @@ class FaultInterceptor:
         return partial(self._start, method.path.rpartition(b"/")[2].decode(), start)
 
     def _start(self, name: str, start: Start, call: Call, *message: bytes) -> Any:
-        act = self._next_for(name, call) if self.scheduled or self.random_fault else None
+        act = self.next_for(name, call.metadata.get(b"pyetcd-background") is not None) if self.has_faults else None
         if act is None and name == "Txn":
             act = self.on_txn
         if name == "Watch":
@@ -55,14 +55,19 @@ class FaultInterceptor:
             return session and _WatchStream(self, call, session, act)
         return start(call, *message) if act is None else act(start, call, message)
 
-    def _next_for(self, name: str, call: Call) -> RequestFault | None:
-        if call.metadata.get(b"pyetcd-background") is None:
-            fault = self.take("", name)
-        else:
-            fault = self.take(name) if name in BACKGROUND_RPCS else None
+    @property
+    def has_faults(self) -> bool:
+        return bool(self.scheduled or self.random_fault)
+
+    def next_for(self, name: str, is_background: bool) -> RequestFault | None:
+        fault = None
+        if not is_background:
+            fault = self._take("", name)
+        elif name in BACKGROUND_RPCS:
+            fault = self._take(name)
         return fault or (self.random_fault(name) if self.random_fault else None)
 
-    def take(self, *methods: str) -> RequestFault | None:
+    def _take(self, *methods: str) -> RequestFault | None:
         """Remove and return the first fault that is scheduled for one of ``methods``."""
         for at, planned in enumerate(self.scheduled):
             if planned.method in methods:
@@ -71,7 +76,7 @@ class FaultInterceptor:
 
 
 class _WatchStream:
-    """Applies ``first_fault`` to a stream's first request, and "Watch" faults to the watches that are added later.
+    """Applies ``first_fault`` to a stream's first request, and further faults to the watches that are added later.
 
     If the stream failed before its first request, grpcio's asyncio client could lose the error.
     """
@@ -80,14 +85,23 @@ class _WatchStream:
         self, interceptor: FaultInterceptor, call: Call, session: Inbound, first_fault: RequestFault | None
     ) -> None:
         self._interceptor, self._call, self._session = interceptor, call, session
-        self._first_fault = first_fault
+        self._first_fault, self._is_first = first_fault, True
         self.half_close = session.half_close
 
-    def message(self, body: bytes) -> None:
-        act, self._first_fault = self._first_fault, None
+    def _fault_for(self, body: bytes) -> RequestFault | None:
+        if self._is_first:
+            self._is_first = False
+            return self._first_fault
         with suppress(DecodeError):  # the session reports the malformed message
-            if not act and self._interceptor.scheduled and rpc.WatchRequest.FromString(body).HasField("create_request"):
-                act = self._interceptor.take("Watch")
+            if self._interceptor.has_faults and (request := rpc.WatchRequest.FromString(body)).HasField(
+                "create_request"
+            ):
+                # The stream's headers describe only its first watch. Every background watch has a start revision.
+                return self._interceptor.next_for("Watch", request.create_request.start_revision != 0)
+        return None
+
+    def message(self, body: bytes) -> None:
+        act = self._fault_for(body)
         if act is None:
             self._session.message(body)
             return
