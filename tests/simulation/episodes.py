@@ -55,6 +55,12 @@ class Episodes:
         is_failover = self._size > 1 and "failovers" in self._features and self._chance(0.55)
         return [*(self._failover() if is_failover else self._overlap()), *self._repair()]
 
+    def read_errors(self) -> list[str]:
+        """Return an episode in which one member cannot read its database while it applies entries or compacts."""
+        steps = ["send 1 fill on=leader", "wait 0.1", "target any", f"break-reads {self._pick(0.5, 1)} on=target"]
+        requests = self._pick(*["send 2 history-txn"] * 3, "send 1 compact")
+        return [*steps, f"{requests} on=leader", "wait 0.3", *self._repair()]
+
     def grow(self) -> list[str]:
         """Return an episode in which a busy single node switches its Raft engine, and gains one or two members."""
         steps = ["target leader", *self._begin(self._pick(*LOCAL[:5], "sliced-apply")), *self._requests()]

@@ -314,6 +314,8 @@ class History:
         return self._state_by_index[index].revision < self.model.compacted
 
     def hashed(self, node: Node, revision: int, compacted: int, value: int) -> None:
+        if compacted > 0 and self.model.states.get(revision) == {}:
+            return  # As in etcd, the hash of an empty store includes the rows that a compaction has yet to delete.
         if (first := self._hashes.setdefault((revision, compacted), value)) != value:
             self.report(f"member {node.name} has the hash {value} at revision {revision}, expected {first}")
 

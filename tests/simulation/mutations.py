@@ -2,7 +2,6 @@
 
 Each mutation replaces methods of the server's code for as long as it is active, so it needs the pure-Python build.
 The Raft core is written in Rust.  Its bugs are planted by changing the messages that enter and leave the core.
-The first ten mutations are bugs that pyetcd had.  The other ten are classic bugs of Raft and of leases.
 """
 
 from __future__ import annotations
@@ -14,18 +13,23 @@ from math import inf
 from typing import Any
 from unittest.mock import patch
 
+from pyetcd.api.http.peer_port import PeerHandlers
+from pyetcd.api.rpc.lease import KeepAliveSession
 from pyetcd.api.rpc.lease_renewal import Renewal
 from pyetcd.consensus.raft import Ready
 from pyetcd.consensus.raft.cluster_engine import ClusterEngine
 from pyetcd.consensus.raft.engine import Role
 from pyetcd.consensus.raft.in_flight_requests import ReadIndexBatcher
 from pyetcd.consensus.raft.wal_records import decode_entry
+from pyetcd.errors import DamagedState
 from pyetcd.member.leadership import Leadership
 from pyetcd.member.linearizable_reads import PendingReads
 from pyetcd.member.member import Member
 from pyetcd.member.pending_proposals import PendingProposals
 from pyetcd.pb import raft_pb2 as raftpb
+from pyetcd.state.apply.state_machine import StateMachine
 from pyetcd.state.lease.lessor import Lessor
+from pyetcd.state.watch.history_scan import HistoryScan
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.storage.wal import WriteAheadLog
 from pyetcd.storage.wal_reader import LogReplay
@@ -279,3 +283,50 @@ def snapshot_keeps_old_leases() -> list[Change]:
             original(lessor, *arguments)
 
     return [(Lessor, "load", load)]
+
+
+# -- bugs in queues, batches and error paths ------------------------------------------------------------------------
+
+
+@mutation
+def renewals_wait_in_turn() -> list[Change]:
+    """Each renewal of a stream waits for its own round trip, while the leases of the queued renewals expire."""
+
+    def renew(session: KeepAliveSession, original: Any, id: int, prefix: bytes, arrived: float) -> None:
+        original(session, id, prefix, session._member.now())
+
+    return [
+        (KeepAliveSession, "_may_start", lambda session, original: not session._started),
+        (KeepAliveSession, "_renew", renew),
+        _returns(Lessor, "postpone_expiry"),
+    ]
+
+
+@mutation
+def batch_answers_in_wrong_order() -> list[Change]:
+    """A leader answers a batch of renewals in the order of the lease IDs."""
+    return [(PeerHandlers, "_respond_batch", lambda peer, original, ids, *rest: original(peer, sorted(ids), *rest))]
+
+
+@mutation
+def read_error_becomes_result() -> list[Change]:
+    """A member that cannot read its database fails the request and goes on, while the other members apply it."""
+
+    def apply(machine: StateMachine, original: Any, *arguments: Any) -> Any:
+        try:
+            return original(machine, *arguments)
+        except DamagedState as error:
+            return error
+
+    return [(StateMachine, "apply", apply)]
+
+
+@mutation
+def scan_omits_previous_values() -> list[Change]:
+    """A history scan reads previous values only if all of its watchers need them."""
+
+    def step(scan: HistoryScan, original: Any) -> bool:
+        scan._with_prev = all(watcher.prev_kv for watcher in scan)
+        return original(scan)
+
+    return [(HistoryScan, "step", step)]

@@ -57,9 +57,11 @@ def swarm_script(seed: int, shapes: Sequence[int] = SHAPES, required: Collection
     growth = random.choice((0, 1, 2)) if size == 1 else None
     for number in range(EPISODES):
         steps += episodes.grow() if number == growth else episodes.next()
+    if "read-errors" in features:
+        steps += episodes.read_errors()
     if size and "slow-round-trips" in features:
         steps += [
-            f"slow-round-trips 12 {random.choice(('disk', 'network'))} on={random.choice(('leader', 'follower'))}"
+            f"slow-round-trips 24 {random.choice(('disk', 'network'))} on={random.choice(('leader', 'follower'))}"
         ]
     return [*steps, *["settle"] * (random.random() < 0.5)]
 

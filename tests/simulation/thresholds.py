@@ -50,7 +50,7 @@ CONSTANTS = {
     "api.rpc.kv": {"LAZY_REPLY_BYTES": (1, 200)},
     "api.rpc.lease": {
         **dict.fromkeys(("MAX_CACHED_REQUESTS", "SHARED_ON_LEADER", "_RENEWALS_PER_ITERATION"), FEW),
-        **dict.fromkeys(("FORWARDED_PER_STREAM", "SHARED_FORWARDED"), (12, 20)),
+        **dict.fromkeys(("FORWARDED_PER_STREAM", "SHARED_FORWARDED"), (24, 40)),
     },
     "consensus.rafthttp.lease_batch": {"MAX_REQUESTS": FEW},
     "api.rpc.range_stream": {"FIRST_CHUNK": FEW},

@@ -9,7 +9,7 @@ from tests.model import Put
 
 SLOW_SECONDS = 0.3
 TTL = 4
-ROUNDS, WRITES_PER_ROUND = 5, 4  # A round lasts a third of the TTL.
+ROUNDS, WRITES_PER_ROUND = 5, 6  # A round lasts a third of the TTL.
 
 
 def check_timely_renewals(world, client, ids, slow_part):

@@ -84,6 +84,9 @@ class Watcher:
     def reconnect(self, start: int | None = None, options: Collection[str] | None = None) -> None:
         """Open a new stream, which continues after the last event or begins at the revision ``start``."""
         if self.call is not None:
+            if options is not None and self.call.session is not None:  # also exercises the cancellation of a watch
+                self.call.on_response = bool
+                self.call.session.message(rpc.WatchRequest(cancel_request={}).SerializeToString())
             self.call.cancel()
             self.call = None
             self._next = self._next if start is None else start

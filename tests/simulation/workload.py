@@ -112,6 +112,8 @@ class Workload:
             stream = self._as_any_user(client).keep(first)
             for id in others:
                 stream.renew(id)
+            if self._chance(0.3):
+                client.node.loop.later(self._random.choice((0.001, 0.05)), stream.cancel)
         else:
             for id in ids:
                 client.time_to_live(id, keys=self._chance(0.5))
@@ -229,6 +231,8 @@ class Workload:
     def _range(self) -> Range:
         read = Range(*self._interval(0.7), revision=self._revision() if self._chance(0.4) else 0)
         options = ({"limit": 3}, {"order": 2}, {"keys_only": True}, {"count_only": True}, {"min_mod": self._revision()})
+        # These keys have unique values. The model does not order ties as Go does.
+        options += ({"key": b"a", "end": b"i", "target": 4, "order": self._random.choice((1, 2))},)
         return replace(read, **self._random.choice(options)) if self._chance(0.4) else read
 
     def _compare(self) -> Compare:
