@@ -314,10 +314,14 @@ class History:
         return self._state_by_index[index].revision < self.model.compacted
 
     def hashed(self, node: Node, revision: int, compacted: int, value: int) -> None:
-        if compacted > 0 and self.model.states.get(revision) == {}:
-            return  # As in etcd, the hash of an empty store includes the rows that a compaction has yet to delete.
-        if (first := self._hashes.setdefault((revision, compacted), value)) != value:
+        first = self._hashes.setdefault((revision, compacted), value)
+        # As in etcd, the hash of an empty store includes the rows that a compaction has yet to delete.
+        if first != value and not (compacted > 0 and self._was_empty(revision)):
             self.report(f"member {node.name} has the hash {value} at revision {revision}, expected {first}")
+
+    def _was_empty(self, revision: int) -> bool:
+        events = (event for at in range(revision + 1) for event in self.events.get(at, ()))
+        return all({event.kv.key: event.deleted for event in events}.values())
 
     def wrote(self, request: Request, actual: Outcome, earlier: int) -> None:
         """Check that the response to a write matches the model's result for the same entry.
