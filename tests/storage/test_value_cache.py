@@ -162,6 +162,11 @@ def test_list_reads_few_values_per_step_if_the_disk_is_slow(store, begin):
     assert counts[-1] > 1000 and max(b - a for a, b in itertools.pairwise(counts)) <= 4
 
 
+def test_transaction_with_many_large_ranges_reads_no_value_in_its_first_step(machine, store):
+    assert next(machine.read_txn(rpc.TxnRequest(success=[{"request_range": RANGE}] * 100))) is None
+    assert store.values.misses == 0
+
+
 def test_missing_row_is_reported_as_corruption_before_a_response_begins(machine, store, without_read_ahead):
     lose(store, KEYS[700])
     for read in (

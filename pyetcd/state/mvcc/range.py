@@ -118,11 +118,15 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
         # Between the steps, a write can add the first reference, and a snapshot can remove the last.
         if (had_references or values.has_references) and not q.keys_only:
             result.kvs = yield from _read_ahead(index, reader, q, result.kvs)
+        elif revision == current and not q.keys_only:
+            values.hits += result.returned
     yield result
 
 
 def _read_ahead(index: Index, reader: ValueReader, q: Query, kvs: Rope) -> Generator[None, None, Rope]:
-    return reader.read_ahead(kvs, index.values.record_list(q.key, q.end, kvs.size))
+    if kvs.size > ENTRY_BYTES:  # A transaction runs the first steps of all its ranges in one event loop iteration.
+        yield
+    return (yield from reader.read_ahead(kvs, index.values.record_list(q.key, q.end, kvs.size)))
 
 
 def _count(index: Index, q: Query, revision: int, current: int) -> Generator[None, None, int]:
