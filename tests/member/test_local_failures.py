@@ -48,6 +48,10 @@ def world():
     ids=["transaction", "large transaction", "compaction"],
 )
 def test_read_error_stops_the_member_before_the_applied_index_advances(world, monkeypatch, field, message):
+    world.put(b"k")
+    world.settle()
+    values = world.member.store.values
+    values.replace_contents(values)  # drops the overwritten values, so that the old revision needs the database
     applied = world.member.applied_index
     with monkeypatch.context() as patch:
         patch.setattr(type(world.backend), "get", failing(DamagedState()))
