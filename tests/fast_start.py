@@ -3,8 +3,8 @@
 A fork server (fork_server.py) imports the modules once, and forks for each start. The new process is an ordinary child
 of the test process, with its own PID, signal handlers, files and exit status.
 
-If ``PYETCD_UNDER_TEST`` is the ``pyetcd`` of another virtual environment, such as the mypyc build, it gets a second fork
-server. Other programs start normally, and so does ``pyetcd`` with different Python environment variables.
+If ``PYETCD_UNDER_TEST`` is the ``pyetcd`` of another virtual environment, such as the mypyc build, it gets a second
+fork server. Other programs start normally, and so does ``pyetcd`` with different Python environment variables.
 """
 
 from __future__ import annotations
