@@ -46,7 +46,8 @@ class SequenceRunner:
 
     def prepare(self, case: GeneratedCase) -> None:
         """Start to get the expected responses in the background, while other cases run."""
-        if not self._skip_reason(case):
+        # During a restart, the server of another case could take the reference server's ports.
+        if not (self._skip_reason(case) or "managed" in case.needs):
             self._prepared[case.name] = self._recorder.submit(record_sequence, case, self._reference)
 
     def run(self, case: GeneratedCase) -> CaseResult:
@@ -90,7 +91,7 @@ class SequenceRunner:
         """Give a reproduction to one failed sequence for each cause, while most of SHRINK_SECONDS is left."""
         deadline = time.monotonic() + SHRINK_SECONDS
         for cause, failures in by_cause([each for each in results if each.case.name in self._origins]).items():
-            result, failed = min(failures, key=lambda failure: failure[1].step.line)
+            result, failed = min(failures, key=lambda failure: _requests_until(*failure))
             if not result.reproduction and time.monotonic() < deadline - SHRINK_SECONDS * 0.75:
                 assert isinstance(result.case, GeneratedCase)
                 moves = result.case.moves[: self._origins[result.case.name][failed.step.line - 1] + 1]
@@ -125,6 +126,10 @@ class SequenceRunner:
         command = self._target.command if isinstance(self._target, ManagedTarget) else ""
         with closing(ReusedServer(command)) as reused:
             return select(shrink([[str(index)] for index in range(len(case.moves))], differs, SHRINK_ATTEMPTS))
+
+
+def _requests_until(result: CaseResult, failed: StepResult) -> int:
+    return sum(len(step.numbers) or 1 for step in result.case.steps[: failed.step.line])
 
 
 def _is_unrelated_read(step: Step, failed: Step) -> bool:
