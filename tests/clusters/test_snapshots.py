@@ -7,7 +7,7 @@ import os
 import re
 import signal
 import subprocess
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import pytest
@@ -51,8 +51,9 @@ RECEIVER_LINES = {
 }
 
 
-def check_lines(members: Iterable[Server], expected: Mapping[str, Sequence[str]]) -> None:
+def check_lines(members: Sequence[Server], expected: Mapping[str, Sequence[str]]) -> None:
     """Check that some member has logged each message with the same fields, in the same order, as etcd."""
+    eventually(lambda: all(any(text in member.log_text() for member in members) for text in expected))
     lines = [json.loads(line) for member in members for line in member.log.read_text().splitlines()]
     found = {line["msg"]: [name for name in line if name not in ("level", "ts", "caller", "msg")] for line in lines}
     assert {text: found.get(text) for text in expected} == {text: [*names] for text, names in expected.items()}
@@ -123,7 +124,7 @@ def test_watchers_miss_no_events_when_member_installs_snapshot(tmp_path: Path) -
         finally:
             watching.kill()
             watching.wait()
-        assert "applied snapshot" in member.log.read_text()
+        assert eventually(lambda: "applied snapshot" in member.log.read_text())
         values = seen.read_text().split("\n")[2::3]
         assert values == ["first", *map(str, range(MANY)), "last"]
         assert eventually(cluster.in_step)

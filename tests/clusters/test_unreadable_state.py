@@ -46,7 +46,7 @@ def test_leader_sends_the_snapshot_again_after_it_fails_to_read_the_snapshot_fro
     with cluster:
         cluster.ask("a", "put", "key", "value")
         cluster.add("b", new, learner=True)
-        assert "bad sector" in cluster.members["a"].log_text()
+        assert eventually(lambda: "bad sector" in cluster.members["a"].log_text())
 
 
 @pytest.mark.all
@@ -69,4 +69,4 @@ def test_new_member_rejects_a_corrupt_snapshot_and_names_the_sender(leader_kind,
         new.launch()
         eventually(lambda: new.log_text().count(blame) > 1)
         assert new.process.poll() is None
-        assert leader_kind == "o" or blame in leader.log_text()
+        assert leader_kind == "o" or eventually(lambda: blame in leader.log_text())

@@ -171,7 +171,7 @@ def test_next_migrate_command_makes_the_source_cluster_writable_again_after_a_cr
     gate.closed.touch()
     mirror.start()
     assert until(lambda: not gate.closed.exists() and mirror.status()["state"] == "following")
-    assert "an interrupted cutover or rollback at 20" in mirror.log.read_text()[mirror.log_start :]
+    assert until(lambda: "an interrupted cutover or rollback at 20" in mirror.log.read_text()[mirror.log_start :])
 
 
 @pytest.mark.all

@@ -53,7 +53,7 @@ def test_start_and_status_report_missing_mutual_tls_until_the_flags_are_added(tm
     assert read_tls_flags(secured.endpoint, [], AccessSettings("", "", *secured.files.values()))["trusted-ca-file"]
     with Mirror([secured.endpoint], tmp_path / "mirror", *secured.flags()) as mirror:
         (warning,) = mirror.status()["warnings"]
-        assert "--client-cert-auth" in warning and "--client-cert-auth" in mirror.log_text()
+        assert "--client-cert-auth" in warning and until(lambda: "--client-cert-auth" in mirror.log_text())
         mirror.kill()
         assert run_subcommand("status", mirror.data_dir)["warnings"] == [warning]
         files = [each for each in secured.server.flags if "-file=" in each]
