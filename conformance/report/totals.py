@@ -71,6 +71,8 @@ class Report:
         share = 100.0 * equal / len(steps) if steps else 0.0
         matching = "match or have accepted differences" if self.accepted else f"match ({share:.2f}%)"
         text = f"{self.name} ({self.version}): {equal} of {len(steps)} steps {matching}"
+        if self.is_checked and not steps:
+            text = f"{self.name} ({self.version}): {pluralize(sum(self.is_checked.values()), 'guarantee')} checked"
         text += f" in {pluralize(len(self.ran), 'case')}"
         if self.skipped:
             text += f", {pluralize(len(self.skipped), 'case')} skipped"
