@@ -8,9 +8,9 @@ from html import escape
 
 from tests.bench import table
 
-WIDTH, LABELS, PARITY, TOP, ROW = 860, 400, 680, 72, 30
-DOUBLING = 46  # pixels; on a logarithmic axis, a win and a loss by the same factor have the same length
-TICKS = (1 / 32, 1 / 16, 1 / 8, 1 / 4, 1 / 2, 1, 2, 4, 8)
+WIDTH, LABELS, PARITY, TOP, ROW = 860, 390, 720, 72, 38
+DOUBLING = 33  # pixels; on a logarithmic axis, a win and a loss by the same factor have the same length
+TICKS = (1 / 256, 1 / 64, 1 / 16, 1 / 4, 1, 4, 16)
 COLORS = {"ours": "#123c69", table.COMPILED: "#e08e2b"}
 
 
@@ -23,7 +23,7 @@ def ratio_chart(lines: Sequence[table.Line]) -> str:
     bottom = TOP + ROW * len(lines)
     elements = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {bottom + 10}" width="{WIDTH}" '
-        f'height="{bottom + 10}" font-family="sans-serif" font-size="13" fill="#222">',
+        f'height="{bottom + 10}" font-family="sans-serif" font-size="14" fill="#222">',
         f'<rect width="{WIDTH}" height="{bottom + 10}" fill="white"/>',
         '<text x="12" y="24" font-weight="bold">CPU time of pyetcd, divided by that of etcd</text>',
         f'<text x="{PARITY - 10}" y="40" text-anchor="end">← pyetcd uses less</text>',
@@ -42,11 +42,11 @@ def ratio_chart(lines: Sequence[table.Line]) -> str:
 
 
 def _bars(line: table.Line, top: int) -> Iterator[str]:
-    yield f'<text x="{LABELS}" y="{top + 17}" text-anchor="end">{escape(line.title.replace("`", ""))}</text>'
+    yield f'<text x="{LABELS}" y="{top + 19}" text-anchor="end">{escape(line.title.replace("`", ""))}</text>'
     for number, (side, color) in enumerate(COLORS.items()):
         ratio = table.ratio(line.samples, line.field, side)
         if ratio is not None:
-            y = top + 7 + 11 * number
+            y = top + 7 + 15 * number
             position = 'dx="4"' if ratio > 1 else 'dx="-4" text-anchor="end"'
-            yield f'<path d="M{PARITY} {y}H{_x(ratio)}" stroke="{color}" stroke-width="10"/>'
-            yield f'<text x="{_x(ratio)}" y="{y + 4}" {position} font-size="11">{table.figure(ratio)}</text>'
+            yield f'<path d="M{PARITY} {y}H{_x(ratio)}" stroke="{color}" stroke-width="13"/>'
+            yield f'<text x="{_x(ratio)}" y="{y + 5}" {position}>{table.figure(ratio)}</text>'

@@ -46,7 +46,7 @@ def _once(by_side: dict[str, Any]) -> dict[str, list[Any]]:
 
 def sections(results: dict[str, Any]) -> dict[str, str]:
     """Return the Markdown of each section that has results."""
-    stalls = [Line(title, results["latency"], name) for name, title, _ in million_keys.STALLS]
+    stalls = [Line(title, results["latency"], name, is_noisy=True) for name, title, _ in million_keys.STALLS]
     tables = {
         "requests": [comparison("CPU time per request (µs)", _requests(results, "cpu_us"))],
         "operations": [comparison("CPU time of the workload (ms)", _operations(results))],

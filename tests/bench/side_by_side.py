@@ -26,6 +26,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import Any
 
+from pyetcd.cli.build_info import find_commit
 from tests.bench import everyday, large_database, million_keys, page, table
 from tests.bench.loads import MILLION_ROWS, SETTINGS, Row, Setting
 from tests.bench.measure import Meter, anonymous_bytes, machine, wait_for_idle_machine
@@ -203,7 +204,7 @@ def format_sample(fields: dict[str, float | None]) -> str:
 
 
 def version(side: str, command: tuple[str, ...]) -> str:
-    """Describe a server's version. pyetcd's --version emulates etcd, so use its package version."""
+    """Describe a server's version. pyetcd's --version emulates etcd, so use the Git commit."""
     try:
         output = subprocess.run([*command, "--version"], capture_output=True, text=True, timeout=30).stdout
     except OSError:
@@ -211,7 +212,7 @@ def version(side: str, command: tuple[str, ...]) -> str:
     first = output.splitlines()[0] if output else "unknown version"
     if side == "official":
         return first.replace(" Version:", "")
-    return f"pyetcd {metadata.version('pyetcd-server')}"
+    return f"pyetcd {find_commit()[:8] or metadata.version('pyetcd-server')}"
 
 
 METHOD = """\

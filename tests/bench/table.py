@@ -105,9 +105,12 @@ class Line(NamedTuple):
     samples: Mapping[str, Sequence[Sample]]
     field: str
     scale: float = 1
+    is_noisy: bool = False  # shows only one significant digit
 
     def cell(self, side: str) -> str:
         value = median_value(self.samples.get(side, ()), self.field)
+        if self.is_noisy and value is not None:
+            return f"{float(f'{value * self.scale:.1g}'):,g}"
         return figure(None if value is None else value * self.scale)
 
 
