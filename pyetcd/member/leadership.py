@@ -99,6 +99,7 @@ class Leadership:
         is_primary: True if this member is the primary lessor, which is the member that renews and expires leases. A
             leader becomes the primary lessor when it has applied an entry of its own term.
         confirmed_until: Renewals that arrived before this event loop time need no further confirmation by a quorum.
+        caught_up_until: Every entry that was committed before this event loop time has been applied.
         awaits_applier: True while a new leader or a lease request is waiting for log entries to be applied. While it is
             True, the member must call ``Leadership.applied`` each time it has processed Raft's output.
         on_promoted: A callback that runs once per term, when this member becomes the primary lessor.
@@ -116,7 +117,7 @@ class Leadership:
     ) -> None:
         self.term = 0
         self.is_primary = False
-        self.confirmed_until = -inf
+        self.confirmed_until = self.caught_up_until = -inf
         self.awaits_applier = False
         self.on_promoted: Callable[[], object] | None = None
         self._consensus = consensus
@@ -377,6 +378,8 @@ class Leadership:
     def _serve_waiters(self) -> None:
         applied = self._consensus.engine.applied_index
         for waiter in [waiter for waiter in self._waiters if waiter.is_ready(applied, self.confirmed_until)]:
+            if waiter.needs_state:
+                self.caught_up_until = max(self.caught_up_until, waiter.since)
             self._finish(waiter, None)
 
     def _drop_canceled(self) -> None:

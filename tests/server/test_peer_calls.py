@@ -158,3 +158,15 @@ def test_queries_to_a_distant_leader_without_batch_support_use_spare_connections
         forwarder.post("/leases/internal", b"", forwarder.results.append)
     forwarder.clock.pump([0.1] * 6)
     assert len(forwarder.sent) == 102
+
+
+def test_many_renewals_of_missing_leases_are_answered_by_one_batch_of_queries():
+    forwarder = Forwarder(1)
+    forwarder.renew(*range(1, 101))
+    forwarder.respond(200, lease_batch.encode([0] * 100))
+    queries = lease_batch.encode([number for id in range(25, 101) for number in (id, 0)])
+    _, response = forwarder.attempts[forwarder.sent.index((lease_batch.TIME_TO_LIVE_PATH, queries))]
+    response.callback(HTTPResponse(200, {}, lease_batch.encode_responses([b""] * 75 + [b"found"])))
+    forwarder.clock.pump([0.1] * 2)
+    assert forwarder.results == [Reply(404, b"")] * 75
+    assert forwarder.sent[-1] == ("/leases", rpc.LeaseKeepAliveRequest(ID=100).SerializeToString())

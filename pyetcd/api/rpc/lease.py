@@ -317,7 +317,7 @@ class KeepAliveSession:
             self._track(id, response_prefix).result = error
         else:
             if not ttl:
-                self._start(self._track(id, response_prefix))
+                self._start(self._track(id, response_prefix), arrived)
             elif self._started:
                 self._track(id, response_prefix).result = ttl
             else:
@@ -325,13 +325,13 @@ class KeepAliveSession:
                 return
         self._send_results()
 
-    def _start(self, renewal: _StartedRenewal) -> None:
+    def _start(self, renewal: _StartedRenewal, arrived: float) -> None:
         if self._is_follower():
             self._forward(renewal)
             return
         done, permit = partial(self._renewed_here, renewal), partial(self._permit, renewal.id)
         try:
-            ttl = Renewal(self._member, renewal.id, done, self.call, permit).start()
+            ttl = Renewal(self._member, renewal.id, done, self.call, permit, arrived).start()
             renewal.result = None if ttl == LATER else ttl
         except EtcdError as error:
             renewal.result = error

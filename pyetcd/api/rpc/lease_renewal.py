@@ -41,6 +41,7 @@ class Renewal:
             must send the renewal to the new leader.
         authorize: A function that raises an EtcdError if the client may not renew the lease. The renewal calls this
             function after every wait, because permissions may have changed.
+        arrived: The arrival time of a request that has waited in a queue. The default is the current time.
     """
 
     def __init__(
@@ -50,13 +51,14 @@ class Renewal:
         done: Renewed,
         call: WaitingCall | None,
         authorize: Callable[[], object] | None = None,
+        arrived: float | None = None,
     ) -> None:
         self._member = member
         self._id = id
         self._done = done
         self._call = call
         self._authorize = authorize
-        self._arrived = member.now()
+        self._arrived = member.now() if arrived is None else arrived
         self._is_caught_up = False  # the state has all entries that were committed when the request arrived
 
     def start(self) -> int:
@@ -107,7 +109,8 @@ class Renewal:
         This is safe only after all committed entries have been applied, because an unapplied entry could grant the
         lease.
         """
-        return self._is_caught_up or self._member.leadership.is_caught_up()
+        leadership = self._member.leadership
+        return self._is_caught_up or self._arrived < leadership.caught_up_until or leadership.is_caught_up()
 
     def _clear_checkpoint(self) -> None:
         """Propose a log entry that clears the lease's checkpoint on every member.

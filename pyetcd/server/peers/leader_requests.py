@@ -77,6 +77,22 @@ class _QueryBatch:
         return [None if each is None else Reply(200 if each else 404, each) for each in responses]
 
 
+class _MissingLeaseBatch:
+    """Answers the renewals of missing leases with a batch of queries, and skips all other renewals."""
+
+    path = lease_batch.TIME_TO_LIVE_PATH
+
+    def __init__(self, bodies: list[bytes]) -> None:
+        self.numbers = [number for id in _RenewalBatch(bodies).numbers for number in (id, 0)]
+
+    def replies(self, body: bytes) -> list[Reply | None]:
+        responses = lease_batch.decode_responses(body, len(self.numbers) // 2)
+        return [Reply(404, b"") if each == b"" else None for each in responses]
+
+
+_Batch = _RenewalBatch | _QueryBatch | _MissingLeaseBatch
+
+
 class LeaderRequests:
     """Retries each request until the leader gives a final response, the request times out, or the caller cancels it.
 
@@ -95,11 +111,14 @@ class LeaderRequests:
         self._unbatched: set[str] = set()  # the paths for which the current leader accepts no batches
         # Without spare workers, a slow round trip would limit the throughput. A leader also holds the renewal of an
         # expired lease until the lease is revoked, which would block the queue until the other leases had expired.
-        spare, size = SpareWorkers(196), lease_batch.MAX_REQUESTS
-        self._batches = {
-            _RENEW: WorkerQueue(reactor, self._send_batch, spare, 4, size, spare_workers=32),
-            _TIME_TO_LIVE: WorkerQueue(reactor, self._send_batch, spare, 4, size, spare_workers=16),
-        }
+        spare = SpareWorkers(188)
+
+        def batches(kind: type[_Batch], workers: int, spare_workers: int) -> WorkerQueue[_Request]:
+            process = partial(self._send_batch, kind)
+            return WorkerQueue(reactor, process, spare, workers, lease_batch.MAX_REQUESTS, spare_workers)
+
+        self._batches = {_RENEW: batches(_RenewalBatch, 4, 32), _TIME_TO_LIVE: batches(_QueryBatch, 4, 16)}
+        self._skipped_renewals = batches(_MissingLeaseBatch, 8, 16)
         self._singles = {
             _RENEW: WorkerQueue(reactor, self._send_single, spare, 24, spare_workers=spare.limit),
             _TIME_TO_LIVE: WorkerQueue(reactor, self._send_single, spare, 24, spare_workers=128),
@@ -131,7 +150,7 @@ class LeaderRequests:
         """
         if self._member.leader:
             self._unbatched.clear()
-            for queue in (*self._batches.values(), *self._singles.values()):
+            for queue in (*self._batches.values(), *self._singles.values(), self._skipped_renewals):
                 queue.clear()
             for request in self._pending:
                 if request.path in (_RENEW, _TIME_TO_LIVE):
@@ -180,19 +199,22 @@ class LeaderRequests:
         else:
             await self._retry(requests)
 
-    async def _send_batch(self, requests: list[_Request]) -> None:
-        path = requests[0].path
-        batch = (_RenewalBatch if path == _RENEW else _QueryBatch)([request.body for request in requests])
+    async def _send_batch(self, kind: type[_Batch], requests: list[_Request]) -> None:
+        batch = kind([request.body for request in requests])
         response = await self._try_leader(batch.path, lease_batch.encode(batch.numbers))
         if response is _NO_RESPONSE or response.status >= 500 or response.status == 408:
             await self._retry(requests)
             return
         replies = batch.replies(response.body) if response.status == 200 else []
         if not replies:  # etcd and earlier versions of pyetcd respond with 404.
-            self._unbatched.add(path)
+            self._unbatched.add(_RENEW if kind is _RenewalBatch else _TIME_TO_LIVE)
         for request, reply in zip_longest(requests, replies):
             if reply is not None:
                 self._finish(request, reply)
+            elif kind is _RenewalBatch and not self._unbatched and self._singles[_RENEW].is_busy:
+                # Each renewal of a missing lease would occupy a connection until a quorum has confirmed the leader.
+                if request in self._pending:
+                    self._skipped_renewals.add(request)
             else:
                 self._enqueue(request, may_batch=False)
 

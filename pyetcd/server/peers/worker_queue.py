@@ -52,6 +52,11 @@ class WorkerQueue(Generic[T]):
         self._running = 0
         self._is_starting = False
 
+    @property
+    def is_busy(self) -> bool:
+        """True if the regular workers cannot take another item now."""
+        return self._running + len(self._items) // self._batch_size >= self._workers
+
     def add(self, item: T) -> None:
         self._items[item] = None
         self._start_worker()

@@ -276,3 +276,13 @@ def test_batch_of_queries_skips_further_key_lists_once_its_response_is_large(mon
     cluster.first.peer_port.time_to_live_batch(Request("POST", "", body=body), responses.append)
     single = outcome(post(cluster.first, "/leases/internal", TIME_TO_LIVE))[1]
     assert lease_batch.decode_responses(outcome(responses)[1], 3) == [single, None, b""]
+
+
+def test_queued_renewals_of_missing_leases_share_one_wait_for_a_quorum(monkeypatch):
+    monkeypatch.setattr("pyetcd.api.rpc.lease.SHARED_ON_LEADER", 1)
+    cluster = SteppedCluster()
+    cluster.grant(LEASE, 60)
+    cluster.delay = 0.15
+    call = cluster.first.renew(*range(100, 120), LEASE)
+    cluster.run(2)
+    assert ttls(call) == [0] * 20 + [60]
