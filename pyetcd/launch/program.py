@@ -124,14 +124,16 @@ class Program:
                 raise NotReady(f"{shlex.join(self.command)} {problem}", self.log_text(self.log_start))
             time.sleep(self.pause)
         seconds = time.perf_counter() - started
-        self._find_descendants()
+        self._remember_descendants(watchdog.with_descendants(self._own_process()))
         return seconds
 
-    def _find_descendants(self) -> None:
+    def _own_process(self) -> set[watchdog.Process]:
+        return set(watchdog.running(self.pid)) if self.process is not None and self.process.poll() is None else set()
+
+    def _remember_descendants(self, processes: list[watchdog.Process]) -> None:
         """Remember the descendants, which cannot be found once their parent has exited."""
-        if self.process is not None and self.process.poll() is None:
-            own = set(watchdog.running(self.pid))
-            for process in set(watchdog.with_descendants(own)) - own - self._descendants:
+        for process in processes:
+            if process[0] != self.pid and process not in self._descendants:
                 self._descendants.add(process)
                 WATCHDOG.watch(process[0], None)
 
@@ -194,8 +196,9 @@ class Program:
         if self.process is None:
             return 0
         deadline = time.monotonic() + timeout
-        self._find_descendants()
-        self._terminate()
+        with watchdog.paused(self._own_process()) as processes:
+            self._remember_descendants(processes)
+            self._terminate()
         with suppress(subprocess.TimeoutExpired):  # A second SIGTERM would cut some servers' shutdown short.
             self.process.wait(min(timeout / 2, FORWARD_SECONDS))
         self._signal_descendants(signal.SIGTERM)
@@ -218,9 +221,10 @@ class Program:
         """
         if self.process is None:
             return 0
-        self._find_descendants()
-        self.process.kill()
-        self._signal_descendants(signal.SIGKILL)
+        with watchdog.paused(self._own_process()) as processes:
+            self._remember_descendants(processes)
+            self.process.kill()
+            self._signal_descendants(signal.SIGKILL)
         self._descendants = watchdog.wait(self._descendants, STOP_SECONDS)
         return self._ended()
 

@@ -18,7 +18,8 @@ import signal
 import subprocess
 import sys
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 GRACE_SECONDS = 2.0
 
@@ -70,13 +71,31 @@ def end(processes: set[Process]) -> None:
 
 def send(processes: set[Process], number: int) -> set[Process]:
     """Send a signal to the processes and their descendants, and return the processes that received the signal."""
-    received = set()
-    # A parent comes first, so that a wrapper cannot restart its server.
-    for process in with_descendants(processes):
-        with suppress(OSError):
-            os.kill(process[0], number)
-            received.add(process)
-    return received
+    with paused(processes) as found:
+        return {process for process in found if _signal(process, number)}
+
+
+@contextmanager
+def paused(processes: set[Process]) -> Iterator[list[Process]]:
+    """Pause the processes and their descendants, and yield them. A running wrapper could start a server unnoticed."""
+    stopped: list[Process] = []
+    found = [each for each in sorted(processes) if each in running(each[0])]
+    try:
+        while added := [each for each in found if each not in stopped and _signal(each, signal.SIGSTOP)]:
+            stopped += added
+            found = with_descendants(processes)
+        yield found if stopped else with_descendants(processes)
+    finally:
+        for process in reversed(stopped):
+            _signal(process, signal.SIGCONT)
+
+
+def _signal(process: Process, number: int) -> bool:
+    try:
+        os.kill(process[0], number)
+    except OSError:
+        return False
+    return True
 
 
 def wait(processes: set[Process], seconds: float) -> set[Process]:
