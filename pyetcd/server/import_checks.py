@@ -75,4 +75,5 @@ def _peer_problems(config: Config, own_id: int, members: Mapping[int, MemberInfo
     # A member that rejects a certificate closes the connection, but so does a proxy in front of a stopped member.
     connected = (each for each in errors if not isinstance(each, ConnectionRefusedError))
     was_closed = any(isinstance(each, ConnectionError | ssl.SSLError) for each in connected)
-    return [each.text for each in own] if was_closed and not responses else []
+    is_suspect = was_closed or not config.peer_tls.trusted_ca_file
+    return [each.text for each in own] if is_suspect and not responses else []

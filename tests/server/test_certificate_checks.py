@@ -6,10 +6,12 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from pyetcd.cli.migrate.certificate_findings import certificate_findings
 from pyetcd.errors import ConfigError
 from pyetcd.launch.certificates import CLIENT, SERVER, Authority
+from pyetcd.launch.ports import free_port
 from pyetcd.log_interface import NO_LOG
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.config import build_config
@@ -23,6 +25,7 @@ from tests.clusters.cluster import Cluster
 from tests.servers import UPSTREAM_ETCD, NotReady, command_under_test
 
 LOCAL = {"ips": ["127.0.0.1"]}
+ANY_USAGE = x509.ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE
 PATIENT = "--election-timeout=30000"  # also limits the wait for a handshake
 URLS = ("--listen-client-urls", "--listen-peer-urls", "--initial-advertise-peer-urls")
 
@@ -98,6 +101,39 @@ def test_separate_cas_and_single_purpose_certificates_have_no_problems(ca, tmp_p
 
 def test_plan_checks_the_certificate_of_its_own_client(ca):
     assert "blocker" in findings(*flags(ca.server(), ca, ""), login=ca.issue("client", "ca"))
+
+
+@pytest.mark.parametrize("suites", [[], ["--cipher-suites=TLS_AES_128_GCM_SHA256"]])
+def test_rsa_keys_of_1024_bits_are_accepted_as_in_etcd(suites, tmp_path, monkeypatch):
+    monkeypatch.setattr(ec, "generate_private_key", lambda _: rsa.generate_private_key(65537, 1024))
+    ca = Authority(tmp_path)
+    assert not findings(*flags(ca.server(), ca), *suites)
+
+
+def test_server_certificate_that_only_etcd_accepts_from_clients_causes_a_warning(ca):
+    key_encipherment = raw_extension("2.5.29.15", "03020520")
+    for pair in (ca.issue("m", "m", usages=[ANY_USAGE]), ca.issue_with(key_encipherment)):
+        assert findings(*flags(pair, ca, "")).startswith("warning: clients cannot share")
+
+
+def test_only_client_ca_with_any_extended_key_usage_blocks_a_plan(ca, tmp_path):
+    odd = OddAuthority(tmp_path, lambda builder: builder.add_extension(x509.ExtendedKeyUsage([ANY_USAGE]), False))
+    assert findings(*flags(ca.server(), odd, "")).startswith("blocker: the CA 'ca'")
+
+
+def test_subject_outside_the_name_constraints_gets_its_own_remedy(ca, tmp_path):
+    constraints = x509.NameConstraints([x509.DirectoryName(ca._name)], None)
+    odd = OddAuthority(tmp_path, lambda builder: builder.add_extension(constraints, False))
+    assert "name constraints permit" in findings(*flags(odd.server(), odd))
+
+
+def test_missing_peer_ca_flag_prevents_an_import_unless_the_system_trusts_the_ca(ca, monkeypatch):
+    config = configured(*flags(ca.server(), ca)[:2])
+    stopped = {id: MemberInfo(id, (f"https://127.0.0.1:{free_port()}",)) for id in (1, 2)}
+    with pytest.raises(ConfigError, match="Set --peer-trusted-ca-file"):
+        check_can_start(config, 1, stopped)
+    monkeypatch.setenv("SSL_CERT_FILE", ca.file)
+    check_can_start(config, 1, stopped)
 
 
 def test_two_cas_with_one_name_cause_a_warning(ca, tmp_path):

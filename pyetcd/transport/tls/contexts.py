@@ -69,8 +69,8 @@ class ServerContexts:
     def _new_context(self) -> ssl.SSLContext:
         info = self.info
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        choose_suites(context, info)  # This also sets the security level, which decides which keys can be loaded.
         load_pair(context, info.cert_file, info.key_file)
-        choose_suites(context, info)
         context.set_alpn_protocols(["h2"])
         context.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
         # As in Go, prefer the cipher that is fastest for the client.
@@ -143,9 +143,10 @@ def choose_suites(context: ssl.SSLContext, info: TLSInfo) -> None:
     context.minimum_version = _VERSIONS[info.min_version or "TLS1.2"]
     context.maximum_version = _VERSIONS[info.max_version]
     names = openssl_names(info.cipher_suites) if info.cipher_suites else list(DEFAULT_SUITES)
+    context.set_ciphers(f"{':'.join(names or DEFAULT_SUITES)}:{_SECURITY_LEVEL}")
     if names:
-        context.set_ciphers(f"{':'.join(names)}:{_SECURITY_LEVEL}")
-    elif info.max_version != "TLS1.2":
+        return
+    if info.max_version != "TLS1.2":
         context.minimum_version = ssl.TLSVersion.TLSv1_3
     else:
         raise TLSError(

@@ -20,8 +20,9 @@ from pyetcd.transport.tls.contexts import ServerContexts, require_trusted_cert
 from pyetcd.transport.tls.settings import TLSInfo
 from pyetcd.transport.tls.verify_client import check_allowed, check_revoked
 
-_OUT_OF_DATE, _WRONG_PURPOSE = (9, 10), 26  # X509_V_ERR codes
+_OUT_OF_DATE, _WRONG_PURPOSE, _NAME_CONSTRAINTS = (9, 10), 26, (47, 48)  # X509_V_ERR codes
 _EXTENDED_KEY_USAGE, _CLIENT_AUTH = b"\x55\x1d\x25", bytes.fromhex("06082b06010505070302")
+_ANY_USAGE = bytes.fromhex("0604551d2500")
 
 
 class Problem(NamedTuple):
@@ -35,11 +36,14 @@ def client_problems(info: TLSInfo) -> Iterator[Problem]:
     """Check the settings of the client port. Raises TLSError, OSError or ValueError if a file is unusable."""
     yield from _listener_problems(info)
     error = _verify_as_server(info)
+    # A certificate that is also valid for clients is often shared with them.
+    usages = _usages(_chain(info.cert_file)[0])
     # Only the clients decide whether the purpose is right.
     if error is not None and _code(error) != _WRONG_PURPOSE:
-        # A certificate that is also valid for clients is often shared with them.
-        usages = read_fields(_chain(info.cert_file)[0]).extensions.get(_EXTENDED_KEY_USAGE, _CLIENT_AUTH)
         yield Problem(_describe(info.cert_file, error), _CLIENT_AUTH in usages or _code(error) in (0, *_OUT_OF_DATE))
+    elif _CLIENT_AUTH in usages or _ANY_USAGE in usages:
+        for problem in login_problems(info, info.cert_file, info.key_file):
+            yield Problem(f"clients cannot share the server's certificate, because {problem.text}", is_serious=False)
 
 
 def peer_problems(info: TLSInfo, hosts: Sequence[str]) -> Iterator[Problem]:
@@ -64,6 +68,9 @@ def peer_problems(info: TLSInfo, hosts: Sequence[str]) -> Iterator[Problem]:
         except TLSError as reason:
             text = f"members with the same peer flags will reject {cert_file}: {reason}. Check the peer TLS flags"
             yield Problem(text, is_serious=False)
+    elif _code(_handshake(ClientContexts(info, match_common_name=False).current(), info)):
+        text = f"the system's CAs do not accept the peer certificate {info.cert_file}. Set --peer-trusted-ca-file"
+        yield Problem(text, is_serious=False)
 
 
 def login_problems(info: TLSInfo, cert_file: str, key_file: str) -> Iterator[Problem]:
@@ -79,7 +86,9 @@ def remedy(error: OSError) -> str:
     if not _code(error):
         return "Check the certificate, the allowed names, --cipher-suites and the TLS versions"
     if _code(error) in _OUT_OF_DATE:
-        return "Check the clock, and renew the certificate or its CA"
+        return "Check the clock, renew the certificate or its CA, and remove expired CAs from the trusted CA file"
+    if _code(error) in _NAME_CONSTRAINTS:
+        return "Reissue the certificate with a subject and names that the CA's name constraints permit"
     if _code(error) == _WRONG_PURPOSE:
         return "Reissue the certificate with the usages digitalSignature, serverAuth and clientAuth, and no nsCertType"
     return (
@@ -92,8 +101,16 @@ def _listener_problems(info: TLSInfo) -> Iterator[Problem]:
     if info.crl_file and info.demands_certificate:
         check_revoked(info.crl_file, ())
     keys: dict[bytes, bytes] = {}
-    for authority in _authorities(info):
-        fields = read_fields(authority)
+    authorities = _authorities(info)
+    for authority in authorities:
+        fields, usages = read_fields(authority), _usages(authority)
+        if _ANY_USAGE in usages and _CLIENT_AUTH not in usages:
+            yield Problem(
+                f"the CA {read_certificate(authority).common_name!r} in {info.trusted_ca_file} has anyExtendedKeyUsage "
+                "without clientAuth. Unlike etcd, pyetcd rejects the clients of such a CA. Reissue the CA certificate "
+                "with the same key and without extended key usages",
+                is_serious=len(authorities) == 1,
+            )
         if keys.setdefault(fields.subject, fields.public_key) != fields.public_key:
             yield Problem(
                 f"{info.trusted_ca_file} has several CAs named {read_certificate(authority).common_name!r}. Unlike "
@@ -134,6 +151,10 @@ def _describe(cert_file: str, error: ssl.SSLError) -> str:
 
 def _code(error: OSError | None) -> int:
     return getattr(error, "verify_code", 0)
+
+
+def _usages(certificate: bytes) -> bytes:
+    return read_fields(certificate).extensions.get(_EXTENDED_KEY_USAGE, _CLIENT_AUTH)
 
 
 def _chain(cert_file: str) -> list[bytes]:
