@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 import time
 from collections.abc import Callable, Iterable
 from typing import NamedTuple, Protocol
@@ -140,7 +139,7 @@ def _router(services: Iterable[Service], absent: Iterable[bytes], has_leader: Ca
     """
     methods = [method for service in services for method in service.methods() if method.path not in absent]
     if http2_header_log.is_enabled(os.environ):
-        return http2_header_log.HeaderLoggingRouter(methods, has_leader, sys.stderr.write)
+        return http2_header_log.HeaderLoggingRouter(methods, has_leader, http2_header_log.standard_error().write)
     return ServiceRouter(methods, has_leader)
 
 

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import grpc
 import pytest
 
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.operations.debug.profiles import Profiler
+from tests.clusters.cluster import eventually
 from tests.servers import Server, command_under_test, etcdctl
 from tests.upstream_tools import require_tool
 
@@ -80,7 +83,20 @@ def test_godebug_variable_makes_the_server_log_http2_headers_as_etcd_does(server
     require_tool("etcdctl")
     assert etcdctl(server.endpoint, "get", "a").returncode == 0
     line = f'http2: decoded hpack field header field ":authority" = "{server.endpoint}"\n'
-    assert line in server.log.read_text()
+    assert eventually(lambda: line in server.log.read_text())
+
+
+def test_unread_header_log_does_not_block_requests(tmp_path):
+    server = Server(command_under_test(), tmp_path, ["--log-outputs=stdout"], environment={"GODEBUG": "http2debug=2"})
+    os.mkfifo(pipe := tmp_path / "pipe")
+    server.command = ("sh", "-c", f'exec "$@" 2<> {pipe}', "sh", *server.command)
+    server.start()
+    try:
+        with grpc.insecure_channel(server.endpoint, [("grpc.enable_http_proxy", 0)]) as channel:
+            status = channel.unary_unary("/etcdserverpb.Maintenance/Status")
+            assert all(status(b"", timeout=60, metadata=[("filler", f"{n:02000}")]) for n in range(60))
+    finally:
+        server.kill()
 
 
 def test_log_line_about_skipped_startup_defragmentation_matches_etcd(server: Server, tmp_path: Path) -> None:

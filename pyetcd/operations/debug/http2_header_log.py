@@ -10,15 +10,25 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Mapping
+from functools import cache
 
 from pyetcd.api.rpc.authorization import TOKEN_HEADERS
 from pyetcd.api.rpc.router import ServiceRouter
 from pyetcd.go_compat.quote import quoted
+from pyetcd.operations.logs.logger import LogOutput
 from pyetcd.transport.http2.grpc_method import Metadata, Method
 
 
 def is_enabled(environment: Mapping[str, str]) -> bool:
     return "http2debug=2" in environment.get("GODEBUG", "").split(",")
+
+
+@cache
+def standard_error() -> LogOutput:
+    """Return a non-blocking output for the headers. Go prints them to standard error regardless of --log-outputs."""
+    output = LogOutput([2])
+    output.start_threads()
+    return output
 
 
 class HeaderLoggingRouter(ServiceRouter):
@@ -37,5 +47,5 @@ class HeaderLoggingRouter(ServiceRouter):
         now = time.strftime("%Y/%m/%d %H:%M:%S")
         for name, value in [(b":path", metadata.path), *metadata.items()]:
             logged_value = b"(hidden)" if name.endswith(TOKEN_HEADERS) else value
-            self._write(f"{now} http2: decoded hpack field header field {quoted(name)} = {quoted(logged_value)}\n")
+            self._write(f"{now} http2: decoded hpack field header field {quoted(name)} = {quoted(logged_value)}")
         return super().admit(metadata, method)
