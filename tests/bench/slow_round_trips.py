@@ -25,9 +25,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import grpc
+from google.protobuf.message_factory import GetMessageClass
 from pyetcd.conformance.fault_injection.sandbox.disk_stall import SYNC_CALLS
 
 from pyetcd.launch.ports import free_port
+from pyetcd.pb import election_pb2, lock_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import Cluster
 
@@ -36,7 +38,8 @@ LEASE, MISSING_LEASE = 1, 2
 SESSIONS, SESSION_TTL = 100, 10
 KINDS_AT_ONCE = 4
 NO_PROXY = [("grpc.enable_http_proxy", 0)]
-METHODS = {each.name: each for service in rpc.DESCRIPTOR.services_by_name.values() for each in service.methods}
+SERVICES = [each for module in (rpc, lock_pb2, election_pb2) for each in module.DESCRIPTOR.services_by_name.values()]
+METHODS = {each.name: each for service in SERVICES for each in service.methods}
 BIDIRECTIONAL, STREAMED = ("Watch", "LeaseKeepAlive"), ("RangeStream", "Snapshot")
 numbers = count(1000)
 relays = set()  # asyncio keeps only weak references to tasks.
@@ -50,8 +53,8 @@ class Client:
 
     def start(self, method, requests, timeout):
         found = METHODS[method]
-        request, response = getattr(rpc, found.input_type.name), getattr(rpc, found.output_type.name)
-        path = f"/etcdserverpb.{found.containing_service.name}/{method}"
+        request, response = GetMessageClass(found.input_type), GetMessageClass(found.output_type)
+        path = f"/{found.containing_service.full_name}/{method}"
         kind = "stream_stream" if method in BIDIRECTIONAL else "unary_stream" if method in STREAMED else "unary_unary"
         stub = getattr(self.channel, kind)(path, lambda each: request(**each).SerializeToString(), response.FromString)
         return stub(requests, timeout=timeout)
@@ -82,6 +85,27 @@ async def add_and_delete_role(send):
     await send("RoleDelete", role=name)
 
 
+async def lock_and_unlock(send):
+    await send("Unlock", key=(await send("Lock", name=b"lock%d" % next(numbers), lease=LEASE)).key)
+
+
+async def campaign_and_resign(send):
+    leader = (await send("Campaign", name=b"election%d" % next(numbers), lease=LEASE)).leader
+    await send("Proclaim", leader=leader, value=b"a")
+    await send("Leader", name=leader.name)
+    await send("Resign", leader=leader)
+
+
+async def add_and_remove_learner(send):
+    urls = [f"http://127.0.0.1:{free_port()}"]
+    id = (await send("MemberAdd", peerURLs=urls, isLearner=True)).member.ID
+    await send("MemberRemove", ID=id)
+
+
+async def move_leader(target, send):
+    await send("MoveLeader", targetID=(await target("Status")).header.member_id)
+
+
 def request(method, /, **fields):
     return lambda send: send(method, **fields)
 
@@ -100,6 +124,8 @@ FREQUENT = {
     "LeaseTimeToLive": request("LeaseTimeToLive", ID=LEASE),
     "LeaseTimeToLive with keys": request("LeaseTimeToLive", ID=LEASE, keys=True),
     "LeaseLeases": request("LeaseLeases"),
+    "Lock and Unlock": lock_and_unlock,
+    "Campaign, Proclaim, Leader and Resign": campaign_and_resign,
     "MemberList": request("MemberList", linearizable=True),
     "Status": request("Status"),
     "Alarm": request("Alarm"),
@@ -113,6 +139,8 @@ RARE = {
     "Compact": lambda send: send("Compact", revision=next(send.revisions)),
     "RoleAdd and RoleDelete": add_and_delete_role,
     "Defragment": request("Defragment"),
+    "Downgrade, validation": request("Downgrade", version="3.6"),
+    "MemberAdd and MemberRemove": add_and_remove_learner,
 }
 """Administrative requests, which are sent once and one at a time."""
 
@@ -248,6 +276,8 @@ async def measure(kinds, condition, options):
         for name, kind in RARE.items():
             for role, send in clients.items():
                 results[name, role] = await offer(kind, send)
+        for role, target in (("leader", "follower"), ("follower", "leader")):  # The second move undoes the first.
+            results["MoveLeader", role] = await offer(partial(move_leader, clients[target]), clients[role])
         await offer(request("AuthEnable"), clients["leader"])
         await run(
             "Authenticate", partial(offer, request("Authenticate", name="root", password="root"), options=options)
