@@ -8,7 +8,7 @@ from html import escape
 
 from tests.bench import table
 
-WIDTH, LABELS, PARITY, TOP, ROW = 860, 390, 720, 72, 38
+WIDTH, LABELS, PARITY, TOP, ROW = 880, 390, 720, 72, 38
 DOUBLING = 33  # pixels; on a logarithmic axis, a win and a loss by the same factor have the same length
 TICKS = (1 / 256, 1 / 64, 1 / 16, 1 / 4, 1, 4, 16)
 COLORS = {"ours": "#123c69", table.COMPILED: "#e08e2b"}
