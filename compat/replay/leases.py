@@ -47,11 +47,11 @@ class Leases:
     def owner_of_deleted_keys(self, revision: int) -> int:
         """Return the lease of all keys that the next revision ``revision`` deletes, or 0 if they share no lease."""
         keys = self._index.deleted_keys(revision) if self.ttls else []
-        leases = (self._lease_before(key, revision) for key in keys)
+        leases = (self.lease_before(key, revision) for key in keys)
         first = next(leases, 0)
         return first if first and all(lease == first for lease in leases) else 0
 
-    def _lease_before(self, key: bytes, revision: int) -> int:
+    def lease_before(self, key: bytes, revision: int) -> int:
         if (lease := self._index.lease_before(key, revision)) is not None:
             return lease
         found = self._candidate.send_as_root("KV.Range", rpc.RangeRequest(key=key))  # The snapshot has the lease.

@@ -48,6 +48,8 @@ class PlanRunner:
         self._state.recorded_version = recorded_version
         self._state.needs_fragments = plan.index.has_fragments and plan.index.largest_watch_response <= CLIENT_LIMIT
         candidate.is_quota_uncertain = plan.index.is_quota_uncertain
+        if candidate.translation:
+            candidate.translation.lease_before = plan.index.lease_before
         self._leases = Leases(candidate, plan.index, snapshot.leases)
         self._requests = RequestReplayer(candidate, self._leases, plan.index, self._state)
         self._watches = WatchReplayer(candidate, plan, self._state, results, self._requests.is_auth_certain)
@@ -70,6 +72,11 @@ class PlanRunner:
             self._results.notes.append(
                 f"The server under test sends fields that did not exist in etcd {self._state.recorded_version}: "
                 f"{', '.join(sorted(self._state.new_fields))}. Clients of that version ignore these fields."
+            )
+        if self._state.split_revisions:
+            self._results.notes.append(
+                "The server under test cannot delete several keys in one revision, as etcd does when a lease expires. "
+                "The replay deleted those keys one at a time."
             )
         if problem:
             self._results.stop(problem)
@@ -175,12 +182,26 @@ class PlanRunner:
         the replay grants the lease again as soon as the recording shows that the lease still exists.
         """
         lease = self._leases.owner_of_deleted_keys(revision)
-        if not lease or (attached := self._leases.keys(lease)) is None:
+        if not lease:
             return False
-        deleted = self._index.deleted_keys(revision)
+        deleted, attached = self._index.deleted_keys(revision), self._leases.keys(lease)
+        if attached is None:
+            note = f"Lease expiry was not checked, because {self._candidate.last_failure}."
+            if note not in self._results.notes:
+                self._results.notes.append(note)
+            return False
+        name = "Lease.LeaseTimeToLive"
         if not set(deleted) <= set(attached):
-            name, found = "Lease.LeaseTimeToLive", Difference("keys", "the lease has the key", "the key is missing")
-        elif attached != deleted or not self._leases.revoke(lease):
+            found = Difference("keys", "the lease has the key", "the key is missing")
+        elif remaining := set(attached) - set(deleted):
+            if any(self._leases.lease_before(key, revision) == lease for key in remaining):
+                return False
+            found = Difference("keys", "the lease has no further keys", "the lease has further keys")
+        elif attached != deleted:  # An expiry deletes keys in ascending order.
+            return False
+        elif not self._leases.revoke(lease):
+            if not self._candidate.translation:  # Kubernetes never revokes a lease.
+                self._report_failure()
             return False
         elif self._candidate.revision() >= revision:
             return True

@@ -43,6 +43,7 @@ class ReplayState:
     recorded_version: str = ""
     new_fields: set[str] = field(default_factory=set)
     needs_fragments: bool = False
+    split_revisions: set[int] = field(default_factory=set)  # The replay deleted their keys one at a time.
 
     def filter_differences(self, differences: list[Difference]) -> list[Difference] | Undecided:
         """Return ``differences``, leaving out those that the replay itself has caused.

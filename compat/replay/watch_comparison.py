@@ -109,7 +109,8 @@ class WatchComparison:
         last = events[-1].kv.mod_revision
         if revision < last:
             self.add([Difference("header.revision", f"at least {last}", str(revision))])
-        if events[0].kv.mod_revision <= self._complete_through:
+        first = events[0].kv.mod_revision
+        if first + (first in self._state.split_revisions) <= self._complete_through:
             expected = "no event after the response or progress notification that completed its revision"
             self.add([Difference("events (late)", expected, _describe(events[0]))])
         if not (response.fragment and self.request.fragment):

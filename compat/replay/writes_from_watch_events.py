@@ -38,7 +38,7 @@ def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state
     outcome = _write(operations, candidate)
     # The values may exceed a size limit. Skipping the revision instead would make all later revision numbers differ
     # from the recording.
-    if outcome.response is None:
+    if outcome.response is None and not _write_as_kubernetes(events, candidate, state):
         for operation in operations:
             if operation.HasField("request_put"):
                 operation.request_put.value = b""
@@ -56,16 +56,24 @@ def _write(operations: list[rpc.RequestOp], candidate: Candidate) -> Outcome:
     A single put is sent without a transaction, because the transaction's overhead could exceed the request size limit.
     """
     if len(operations) == 1 and operations[0].HasField("request_put"):
-        outcome = candidate.send("KV.Put", operations[0].request_put.SerializeToString(), ROOT)
-    else:
-        outcome = candidate.send("KV.Txn", rpc.TxnRequest(success=operations).SerializeToString(), ROOT)
-    if outcome.response is None and candidate.translation and len(operations) == 1:
-        # A server for Kubernetes may accept only compare-and-swap transactions.
-        key = operations[0].request_put.key or operations[0].request_delete_range.key
-        if found := candidate.send_as_root("KV.Range", rpc.RangeRequest(key=key)):
-            txn = compare_and_swap_txn(key, found.kvs[0].mod_revision if found.kvs else 0, operations[0])
-            return candidate.send("KV.Txn", txn.SerializeToString(), ROOT)
-    return outcome
+        return candidate.send("KV.Put", operations[0].request_put.SerializeToString(), ROOT)
+    return candidate.send("KV.Txn", rpc.TxnRequest(success=operations).SerializeToString(), ROOT)
+
+
+def _write_as_kubernetes(events: Sequence[Event], candidate: Candidate, state: ReplayState) -> bool:
+    """Write each key with a compare-and-swap transaction, which may be all that a server for Kubernetes accepts."""
+    if not candidate.translation or (len(events) > 1 and any(event.type != Event.DELETE for event in events)):
+        return False
+    for number, event in enumerate(events):
+        (operation,) = operations_for([event], lambda key, end: 1)
+        found = candidate.send_as_root("KV.Range", rpc.RangeRequest(key=event.kv.key))
+        txn = compare_and_swap_txn(event.kv.key, found.kvs[0].mod_revision if found and found.kvs else 0, operation)
+        if not ((response := candidate.send_as_root("KV.Txn", txn)) and response.succeeded):
+            return False
+        if number:
+            candidate.translation.add_revision(state.revision + 1)
+            state.split_revisions.add(state.revision + 1)
+    return True
 
 
 def operations_for(events: Sequence[Event], count: CountKeys) -> list[rpc.RequestOp]:

@@ -35,6 +35,9 @@ CHANGES = {
     "lost-event": {"Watch.Watch": without_event(b"/shop/large")},
     "lost-last-event": {"Watch.Watch": without_event(b"/shop/last")},
     "detached-keys": {"Lease.LeaseTimeToLive": lambda _: b""},
+    "extra-lease-key": {
+        "Lease.LeaseTimeToLive": lambda body: body + rpc.LeaseTimeToLiveResponse(keys=[b"/pods/a"]).SerializeToString()
+    },
     "crash": {"KV.DeleteRange": lambda _: os._exit(3)},
 }
 

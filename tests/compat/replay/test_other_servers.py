@@ -36,6 +36,9 @@ def recording(tmp_path_factory):
         stream.create(**PODS, start_revision=2, prev_kv=True)
         first, lease = save(client, b"/pods/a", 0), client("Lease.LeaseGrant", TTL=600).ID
         save(client, b"/pods/b", 0, lease=lease)
+        save(client, b"/pods/c", 0, lease=client("Lease.LeaseGrant", TTL=600).ID)  # kine gives both leases one ID.
+        save(client, b"/pods/d", 0, lease=lease)
+        client("KV.Range", **PODS)
         direct("Lease.LeaseRevoke", ID=lease)
         stream.receive_through(save(client, b"/pods/a", first))
         client("KV.Range", **PODS, revision=first + 1)
@@ -46,14 +49,21 @@ def recording(tmp_path_factory):
 
 def test_replay_on_kine_completes_with_matching_revisions_and_leases(recording):
     _, report = replay(recording, f"--server={kine_command()}")
-    assert report["complete"] and report["watch_events"] == 4
+    assert report["complete"] and report["watch_events"] == 7
+    assert any("Lease expiry was not checked" in note for note in report["notes"])
     unread = ("_id", ".version", "events.kv.create_revision", "prev_kv.lease", "LeaseGrant header.revision")
     assert [each for each in differing_fields(report) if not each.endswith(unread)] == []
 
 
-def test_replay_reports_a_lease_without_its_keys_instead_of_deleting_them_silently(recording):
-    status, report = replay(recording, planted("detached-keys"))
+@pytest.mark.parametrize("fault", ["detached-keys", "extra-lease-key"])
+def test_replay_reports_a_lease_with_wrong_keys_instead_of_deleting_the_right_keys_silently(recording, fault):
+    status, report = replay(recording, planted(fault))
     assert (status, differing_fields(report)) == (1, {"Lease.LeaseTimeToLive keys"})
+
+
+def test_replay_is_incomplete_if_the_server_cannot_end_an_expired_lease(recording):
+    status, report = replay(recording, planted("without:Lease.LeaseRevoke"))
+    assert status == 2 and "Lease.LeaseRevoke failed" in report["problems"][0]
 
 
 @pytest.mark.all
