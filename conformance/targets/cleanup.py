@@ -28,6 +28,20 @@ def disable_auth(channel: grpc.Channel, passwords: list[str]) -> None:
         call_rpc(channel, "Auth/AuthDisable", rpc.AuthDisableRequest(), rpc.AuthDisableResponse, token=token)
 
 
+def can_disable_auth(channel: grpc.Channel) -> bool:
+    """Return whether the server implements the requests of ``disable_auth``. Authentication must be disabled."""
+    for path, request, response in (
+        ("Auth/Authenticate", rpc.AuthenticateRequest(name="root"), rpc.AuthenticateResponse),
+        ("Auth/AuthDisable", rpc.AuthDisableRequest(), rpc.AuthDisableResponse),
+    ):
+        try:
+            call_rpc(channel, path, request, response)
+        except grpc.RpcError as error:
+            if is_unimplemented(error):
+                return False
+    return True
+
+
 def root_token(channel: grpc.Channel, passwords: list[str]) -> str:
     """Try each of ``passwords`` and return a token for root, or an empty string if authentication is disabled.
 

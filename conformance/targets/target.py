@@ -153,6 +153,8 @@ class RemoteSession:
         """
         if reason := skip_reason(self.external.preflight, step):
             raise CannotTest(f"{step.method} was not sent because {reason}")
+        if step.method == "Auth.AuthEnable":
+            self.external.check_auth_is_reversible()
         if advice := self.external.track_step(step):
             terminal().print(advice)
         if self.external.created.deletes_range:

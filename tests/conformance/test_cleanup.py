@@ -1,5 +1,6 @@
 """The cleanup of a running server deletes only what the run created, even if the server is wrong or old."""
 
+import grpc
 import pytest
 from pyetcd.conformance.case_format.parse import parse_step
 from pyetcd.conformance.cli import main
@@ -9,13 +10,13 @@ from pyetcd.conformance.targets.cleanup import list_keys, list_leases
 from pyetcd.conformance.targets.external.created_resources import CreatedResources
 from pyetcd.conformance.targets.target import RemoteTarget
 from pyetcd.conformance.wire.client import connect
-from pyetcd.conformance.wire.probe_endpoint import ServerInUse, call_rpc
+from pyetcd.conformance.wire.probe_endpoint import CannotTest, ServerInUse, call_rpc
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd
 from tests.backup.programs import source_program
-from tests.conformance.tampering_proxy import Bug, tampering_proxy
+from tests.conformance.tampering_proxy import PATHS, Bug, tampering_proxy
 from tests.servers import LOW_BCRYPT_COST
 
 CASE = script_case("cleanup")
@@ -82,8 +83,27 @@ def test_cleanup_keeps_the_lease_of_another_client_even_if_its_ttl_is_the_same(s
 
 @pytest.mark.parametrize("name", ["etcd-3.4", "etcd-3.5", "etcd-3.6"])
 def test_old_etcd_keeps_running_and_ends_with_authentication_disabled(name, capsys):
-    cases = "auth/tokens", "kv/range_sort", "txn/validation", "auth/undecodable"
+    cases = "auth/permissions_txn", "kv/range_sort", "txn/validation", "auth/undecodable"
     with EtcdProcess([str(source_program(name))], flags=[LOW_BCRYPT_COST]) as etcd, connect(etcd.endpoint) as channel:
         main(["run", f"--endpoint={etcd.url}", "--any-release", *(f"--only={each}" for each in cases)])
-        assert "are unchanged, and the store is empty" in capsys.readouterr().err
+        output = capsys.readouterr().err
+        assert "auth disable" in output and "are unchanged, and the store is empty" in output
         put(channel, b"anonymous")
+
+
+def test_range_delete_is_not_sent_when_the_check_for_other_keys_fails(server, other):
+    failure = []
+    with tampering_proxy(server.endpoint, bugs=[Bug("KV.Range", response=lambda *_: failure or None)]) as url:
+        session = RemoteTarget(url.removeprefix("http://")).session(CASE)
+        put(other, b"data")
+        failure.append(grpc.StatusCode.INTERNAL)
+        with pytest.raises(CannotTest, match="a planted failure"):
+            session.before_step(parse_step('KV.DeleteRange key: "a" range_end: "z"'), "a")
+
+
+@pytest.mark.parametrize("name", ["Authenticate", "AuthDisable"])
+def test_authentication_stays_disabled_when_the_server_could_not_disable_it_again(server, other, name, monkeypatch):
+    monkeypatch.delitem(PATHS, f"/etcdserverpb.Auth/{name}")
+    with tampering_proxy(server.endpoint) as url:
+        assert main(["run", f"--endpoint={url}", "--only=auth/permissions_txn"]) != 0
+    put(other, b"anonymous")

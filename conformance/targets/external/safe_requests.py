@@ -78,7 +78,11 @@ def _toggle_auth(preflight: Preflight, request: Message | None) -> str:
     - The test connects with a client certificate. With authentication enabled, the server would take the user name from
       the certificate, and its responses would differ from the recordings.
     """
-    return "" if preflight.unused and not preflight.credentials.certificate else skip_reasons.LOCKED_OUT
+    return "" if may_toggle_auth(preflight) else skip_reasons.LOCKED_OUT
+
+
+def may_toggle_auth(preflight: Preflight) -> bool:
+    return preflight.unused and not preflight.credentials.certificate
 
 
 def _sorting(preflight: Preflight, request: Message | None) -> str:

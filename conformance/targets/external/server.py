@@ -6,7 +6,6 @@ import shlex
 import time
 from collections import Counter
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import replace
 from typing import TypeVar
 
@@ -17,10 +16,11 @@ from ...case_format.case import Step
 from ...case_format.id_mapping import IdMapping
 from ...case_format.requests import decode_request
 from ...wire.client import connect, describe_error
-from ...wire.probe_endpoint import CannotTest, ServerInUse, probe
+from ...wire.probe_endpoint import AUTH_ERRORS, CannotTest, ServerInUse, probe
 from ..cleanup import (
     ROOT_PASSWORD,
     SEPARATOR,
+    can_disable_auth,
     delete_keys,
     delete_users,
     disable_auth,
@@ -37,6 +37,7 @@ from ..cleanup import (
 from .created_resources import CreatedResources
 from .initial_state import describe_changes, read_baseline, read_store
 from .preflight import Preflight
+from .safe_requests import may_toggle_auth
 
 RESTART_SECONDS, POLL_SECONDS = 30.0, 0.2
 """How long to wait for an unresponsive server to come back, and the polling interval."""
@@ -62,7 +63,7 @@ class ExternalServer:
         self.created = CreatedResources()
         self._last_undo_commands: dict[str, str] = {}  # by RPC
         self._needs_cleanup = False  # the store may contain data from a case
-        self._begun = self._unreachable = False
+        self._begun = self._unreachable = self._can_disable_auth = False
 
     def begin(self) -> IdMapping:
         """Empty the store for the next test case.
@@ -96,6 +97,8 @@ class ExternalServer:
                 f"cannot confirm that the store at {self.preflight.address} is empty: after one put, the server listed "
                 f"{_format_keys(listed) or 'no keys'}. Use --server, or pass --allow-dirty if all keys may be deleted"
             )
+        if not self._begun and may_toggle_auth(self.preflight):
+            self._can_disable_auth = can_disable_auth(channel)
         self._begun = True
         return probe(channel).mapping
 
@@ -184,10 +187,27 @@ class ExternalServer:
 
     def check_no_other_keys(self) -> None:
         """Raise ServerInUse if the store has a key that the current case did not create."""
-        # The list is denied while the case has enabled authentication, and so are the writes of other clients.
-        with connect(self.preflight.address, self.preflight.credentials) as channel, suppress(grpc.RpcError):
-            if other_keys := [key for key in list_keys(channel) if not self.created.has(key)]:
-                raise self._in_use(other_keys)
+        with connect(self.preflight.address, self.preflight.credentials) as channel:
+            try:
+                keys = list_keys(channel)
+            except grpc.RpcError as error:
+                # While the case has enabled authentication, the writes of other clients are denied too.
+                if "root" in self.created.users or any(text in describe_error(error) for text in AUTH_ERRORS):
+                    return
+                raise CannotTest(
+                    "a range was not deleted, because the check for other clients' keys failed with "
+                    f"{describe_error(error)}. Test this server with --server"
+                ) from None
+        if other_keys := [key for key in keys if not self.created.has(key)]:
+            raise self._in_use(other_keys)
+
+    def check_auth_is_reversible(self) -> None:
+        """Raise CannotTest if AuthEnable could succeed on a server that cannot disable authentication again."""
+        if not self._can_disable_auth and "root" in self._with_retries(list_users):
+            raise CannotTest(
+                "Auth.AuthEnable was not sent, because the server does not implement Authenticate or AuthDisable. "
+                "Test this server with --server"
+            )
 
     def _in_use(self, other_keys: list[bytes]) -> ServerInUse:
         return ServerInUse(
