@@ -11,6 +11,7 @@ from .boundary_values import LARGE_SIZES, BoundaryValues, prefix_end, quote
 
 Steps = Iterator[str]
 Move = Callable[[BoundaryValues], Steps]
+MANY_WATCHERS = 130
 MANY_OBJECTS = 1100  # This exceeds two pages of a list, and etcd's batch of 1,000 revisions for a watch.
 
 
@@ -229,6 +230,49 @@ def read_everything(v: BoundaryValues) -> Steps:
     yield from _open_watch(span, oldest)
     yield from _read_events(v, v.keys[0])
     yield "w cancel"
+
+
+def long_history(v: BoundaryValues) -> Steps:
+    """Let a running watcher receive many revisions, and then compact more revisions than fit into one batch."""
+    span = _span(b"/registry/pods/")
+    yield from _open_watch(span, v.model.revision + 1)
+    yield from many_objects(v)
+    yield from _read_events(v, v.keys[0])
+    yield f"KV.Compact revision: {v.model.revision - 1}"
+    v.model.compacted = v.model.revision - 1
+    yield from _read_events(v, v.keys[1])
+    yield "w cancel"
+    yield f"KV.Range {span} revision: {v.model.compacted}"
+
+
+def shared_stream(v: BoundaryValues) -> Steps:
+    """Run many watchers on one stream, and cancel one of them, which must not affect the others."""
+    key, span = v.choose_key(), _span(b"/registry/pods/")
+    yield from _open_watch(span, v.model.revision + 1)
+    for _ in range(MANY_WATCHERS - 1):
+        yield f"w send {_create_watcher(span, v.model.revision + 1)}"
+        yield "w expect"
+    yield f"w send {_create_watcher(span, v.model.revision + 1)}"
+    yield "w expect\n  capture watcher = watch_id"
+    yield from _read_events(v, key, MANY_WATCHERS + 1)
+    yield "w send cancel_request { watch_id: $watcher }"
+    yield f"w events {v.model.revision + 1}"
+    yield from _read_events(v, key, MANY_WATCHERS)
+    yield "w cancel"
+
+
+def expiry_after_restart(v: BoundaryValues) -> Steps:
+    """Let a lease expire whose object was written before a compaction and a restart."""
+    key, other, span = v.keys[0], v.keys[1], _span(b"/registry/pods/")
+    yield "Lease.LeaseGrant TTL: 8\n  capture short = ID"
+    yield _txn(key, v.model.pair(key).mod_revision, f'request_put {{ key: {quote(key)} value: "v" lease: $short }}')
+    yield _save(v, other)
+    yield from _remove(v, other)
+    yield f"KV.Compact revision: {v.model.revision}"
+    yield "restart"
+    yield from _open_watch(span, v.model.revision + 1)
+    yield f"w events {v.model.revision + 1}"
+    yield f"KV.Range {span}"
 
 
 def restart_after_delete(v: BoundaryValues) -> Steps:

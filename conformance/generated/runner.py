@@ -27,6 +27,7 @@ from .reference import ReusedServer, record_sequence
 from .sequences import GeneratedCase
 
 SHRINK_ATTEMPTS, SHRINK_SECONDS = 150, 20.0
+READS = ("KV.Range", "Lease.LeaseLeases", "Lease.LeaseTimeToLive", "Lease.LeaseKeepAlive")
 MAX_DIFFERENCES = 20  # for each step, because one missing key shifts an entire list
 
 
@@ -133,7 +134,7 @@ def _requests_until(result: CaseResult, failed: StepResult) -> int:
 
 
 def _is_unrelated_read(step: Step, failed: Step) -> bool:
-    return step is not failed and (step.method.startswith("KV.Range") or bool(step.name and not failed.name))
+    return step is not failed and (step.method.startswith(READS) or bool(step.name and not failed.name))
 
 
 def _linearizable(step: Step) -> Step:

@@ -57,6 +57,15 @@ def generated_cases(seed: int) -> list[GeneratedCase]:
         _case(seed, "permissions", values.FEW_KEYS, *[full.attach] * 4, *auth_moves.MOVES),
         _case(seed, "large", values.FEW_KEYS, full.large_put, full.large_revisions),
         _case(seed, "restart", values.PATTERN_KEYS, 60, *[full.attach] * 4, 10, restart, full.read_leases, 60),
+        _case(
+            seed,
+            "kubernetes_load",
+            objects,
+            *[kubernetes.write] * 20,
+            kubernetes.shared_stream,
+            kubernetes.long_history,
+        ),
+        _case(seed, "kubernetes_expiry", objects, kubernetes.expiry_after_restart),
     ]
 
 
@@ -67,6 +76,7 @@ def _case(seed: int, name: str, keys: Sequence[bytes], *parts: Move | int) -> Ge
     moves: list[Move] = []
     for part in parts:
         moves += random.choices(list(weights), list(weights.values()), k=part) if isinstance(part, int) else [part]
-    headers = {"kubernetes": EFFECT * is_kubernetes, "needs": "managed" * (kubernetes.restart in moves)}
+    restarts = kubernetes.restart in moves or kubernetes.expiry_after_restart in moves
+    headers = {"kubernetes": EFFECT * is_kubernetes, "needs": "managed" * restarts}
     seeded = [(move, random.getrandbits(32)) for move in moves]
     return GeneratedCase(Path(name), name, "A generated request sequence", headers, [], [], [], keys, seeded)
