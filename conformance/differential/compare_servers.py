@@ -71,7 +71,7 @@ class SideBySideRunner:
             if found.same
             else Divergence(index, step, left.method, outcome, found.normalized or right.actual, found)
         )
-        if found.same and (status := outcome.status) and _is_server_failure(step, status):
+        if found.same and (status := outcome.status) and _is_server_failure(step, left.method, status):
             self._shared_failure = (
                 f"{left.method} failed on both servers with {status.code} {status.text or ''}".strip()
             )
@@ -126,12 +126,14 @@ class SideBySideRunner:
         self._pool.shutdown()
 
 
-def _is_server_failure(step: Step, status: Status) -> bool:
-    """Return whether a well-formed key-value request got an error that does not come from etcd's API."""
-    is_key_value = step.method in ("KV.Range", "KV.Put", "KV.DeleteRange", "KV.Txn")
+def _is_server_failure(step: Step, method: str, status: Status) -> bool:
+    """Return whether a well-formed request got an error that does not come from etcd's API."""
+    is_key_value = method in ("KV.Range", "KV.Put", "KV.DeleteRange", "KV.Txn")
+    # Streams also end normally, or because the script cancels them or stops their member.
+    is_broken = method.startswith(("Lease.", "Watch.", "KV.Compact")) and status.code in ("Internal", "Unimplemented")
     is_api_error = (status.text or "").startswith(("etcdserver:", "auth:"))
     is_expected = step.outcome is not None and step.outcome.status is not None
-    return is_key_value and not (is_api_error or is_expected or step.request.startswith("raw"))
+    return (is_key_value or is_broken) and not (is_api_error or is_expected or step.request.startswith("raw"))
 
 
 def _copy(step: Step) -> Step:

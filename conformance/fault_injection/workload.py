@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from random import Random
@@ -23,6 +24,13 @@ from .sandbox.node import Node
 WATCH_DRAIN_SECONDS = 60.0  # the wait for watchers to receive all events
 RETRY_SECONDS = 0.05  # the delay after a failed request
 TRANSIENT = re.compile("unavailable|deadline|cancel|too many requests|proposal dropped", re.IGNORECASE)
+ENOUGH_RESPONSES = 200  # With this many responses, a healthy server has answered every kind of request.
+
+
+def unexcused(errors: list[str], answered: Counter[str]) -> list[str]:
+    """Return the errors that are not transient, or whose kind of request never succeeded while other kinds did."""
+    is_serving = answered.total() >= ENOUGH_RESPONSES
+    return [text for text in errors if not TRANSIENT.search(text) or (is_serving and not answered[text.split()[0]])]
 
 
 class Workload:
@@ -105,7 +113,8 @@ class Workload:
 
     def unexpected_errors(self) -> list[str]:
         """Return the clients' errors so far, except those that the load or an election can cause."""
-        return [text for client in self._clients for text in list(client.errors) if not TRANSIENT.search(text)]
+        errors = [text for client in self._clients for text in list(client.errors)]
+        return unexcused(errors, sum((client.answered.copy() for client in self._clients), Counter[str]()))
 
     def latest_revision_seen(self) -> int:
         """Return the latest revision that any client has observed."""

@@ -25,6 +25,7 @@ from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, serves_only_kuber
 from .history import Operation, WatchHistory, transaction_keys
 from .kubernetes_workload import KubernetesClient, kubernetes_watchers
 from .linearizability import find_violation
+from .paging import PagingClient
 from .races import MAX_ROUNDS, ROUNDS_PER_SECOND, Races, WrongRaceResult
 from .watch_checker import GUARANTEES, RevisionLog, check_watch, find_log_inconsistency
 from .workload import CALL_SECONDS, FailoverClient, TransactionClient, Watcher, WorkloadConfig, read_log
@@ -77,8 +78,12 @@ def check_concurrency(
     created.keys.add(load.marker_key)
     run, violations = Run(0, kubernetes=load.kubernetes), {}
     try:
-        run = run_workload(addresses, session.credentials, load, lambda: time.sleep(seconds))
+        with closing(PagingClient(load.clients, FailoverClient(addresses, session.credentials), load)) as pager:
+            run = run_workload(addresses, session.credentials, load, lambda: pager.run_for(seconds))
+        run.errors += pager.errors
         violations = find_violations(run)
+        if pager.mismatch:
+            violations.setdefault("linearizable", []).append(pager.mismatch)
         with closing(Races(addresses, session.credentials, load, created)) as races:
             for _ in range(min(MAX_ROUNDS, ceil(seconds * ROUNDS_PER_SECOND)) if load.clients > 1 else 0):
                 races.run_round()

@@ -12,6 +12,7 @@ from random import Random
 from typing import Any, ClassVar
 
 import grpc
+from google.protobuf.message import DecodeError
 from pyetcd.pb import kv_pb2, rpc_pb2
 
 from ..wire.client import Credentials, close_channel, connect, describe_error
@@ -54,6 +55,16 @@ class WorkloadConfig:
         return self.prefix[:-1] + b"-over"
 
 
+class InvalidResponse(grpc.RpcError):  # type: ignore[misc]
+    """A response that cannot be decoded, which fails the request as it does in any gRPC client."""
+
+    def code(self) -> grpc.StatusCode:
+        return grpc.StatusCode.INTERNAL
+
+    def details(self) -> str:
+        return "the response is not a valid protobuf message"
+
+
 class FailoverClient:
     """A client for the endpoints of one cluster. Requests go to one endpoint until that endpoint fails."""
 
@@ -77,7 +88,10 @@ class FailoverClient:
         Raises grpc.RpcError if the request fails.
         """
         call = self.channel.unary_unary("/etcdserverpb." + path)
-        return response_type.FromString(call(request.SerializeToString(), timeout=timeout))
+        try:
+            return response_type.FromString(call(request.SerializeToString(), timeout=timeout))
+        except DecodeError:
+            raise InvalidResponse from None
 
     def close(self) -> None:
         close_channel(self.channel)
@@ -102,6 +116,7 @@ class Client:
         self.number = number
         self.history: list[Operation] = []
         self.errors: Counter[str] = Counter()
+        self.answered: Counter[str] = Counter()  # by kind
         self._random = Random(load.seed * 1000 + number)
         self._load = load
         self._keys = [load.prefix + b"%d" % key for key in range(load.keys)]
@@ -137,6 +152,7 @@ class Client:
         try:
             result = getattr(self, "_" + kind)(key, value, expected)
             end = time.monotonic()
+            self.answered[kind] += 1
         except grpc.RpcError as error:
             self.errors[f"{kind} failed with {describe_error(error)}"] += 1
             result, end = None, NEVER

@@ -2,11 +2,13 @@
 
 import json
 import subprocess
+from collections import Counter
 from contextlib import ExitStack, closing
 
 import grpc
 import pytest
 from pyetcd.conformance.cli import main
+from pyetcd.conformance.fault_injection.workload import unexcused
 from pyetcd.conformance.stress.command import Run, exercised_guarantees
 from pyetcd.conformance.stress.history import Operation
 from pyetcd.conformance.stress.races import Races, WrongRaceResult
@@ -14,6 +16,7 @@ from pyetcd.conformance.stress.workload import WorkloadConfig
 from pyetcd.conformance.targets.external.created_resources import CreatedResources
 
 from pyetcd.launch.etcd_process import PYETCD
+from pyetcd.pb.rpc_pb2 import RangeResponse
 from pyetcd.testing import Etcd
 from tests.compat.replay.replaying import differing_fields, planted, replay
 from tests.conformance.planted.bugs import BUGS
@@ -97,3 +100,35 @@ def test_baseline_from_an_earlier_version_skips_the_newer_tests_and_says_so(serv
     cases = "--only=kubernetes/create", "--only=generated", "--only=concurrent"
     assert main(["run", f"--endpoint={server_with(FAILING_LISTS)}", *cases, f"--baseline={tmp_path}/old"]) == 0
     assert "the baseline is older than this test" in capsys.readouterr().err
+
+
+def test_stress_fails_when_a_response_cannot_be_decoded(capsys):
+    def truncate_list(body):
+        pairs = RangeResponse.FromString(body).kvs
+        return body[:-1] if len(pairs) > 1 and pairs[-1].value else body
+
+    with Etcd() as etcd, tampering_proxy(etcd.endpoint, {"KV.Range": truncate_list}) as url:
+        assert main(["stress", f"--endpoint={url}", "--seconds=0.1", "--clients=1", "--keys=1000"]) == 1
+    assert "not a valid protobuf message" in capsys.readouterr().err
+
+
+def test_stress_fails_when_the_count_of_a_page_contradicts_its_revision(server_with, capsys):
+    def miscount(response, state):
+        response.count += state["request"].limit
+
+    url = server_with(Bug("KV.Range", response=miscount))
+    assert main(["stress", f"--endpoint={url}", "--seconds=0.1", "--clients=1"]) == 1
+    assert "a page at revision" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("answered", "count"), [({"put": 500}, 1), ({"put": 500, "list": 1}, 0), ({"put": 1}, 0)])
+def test_hunt_does_not_excuse_a_transient_error_of_a_request_that_never_succeeds(answered, count):
+    assert len(unexcused(["list failed with Unavailable"], Counter(answered))) == count
+
+
+@pytest.mark.parametrize("rpc", ["Lease.LeaseGrant", "Watch.Watch"])
+def test_duel_cannot_test_when_leases_or_watches_fail_on_both_servers(rpc, server_with, capsys):
+    urls = [server_with(Bug(rpc, response=lambda *_: [grpc.StatusCode.INTERNAL])) for _ in range(2)]
+    group = rpc.partition(".")[0].lower()
+    assert main(["duel", f"--only={group}", "--steps=30", f"--reference={urls[0]}", f"--endpoint={urls[1]}"]) == 2
+    assert "a planted failure" in capsys.readouterr().err
