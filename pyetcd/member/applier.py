@@ -98,6 +98,7 @@ class Applier:
         replaying: True from startup until there is a leader. During that time, the applier replays the WAL. It does not
             pause for other work, because no other work is waiting. A backend failure during the replay aborts startup.
         is_full: True while the entries that wait to be applied exceed MAX_BACKLOG_BYTES.
+        committed_bytes: The total size of the entries that the applier has received.
     """
 
     def __init__(
@@ -113,6 +114,7 @@ class Applier:
         self.term = 0
         self.replaying = True
         self.is_full = False
+        self.committed_bytes = 0
         self._machine = state.machine
         self._store = state.machine.store
         self._backend = state.backend
@@ -161,6 +163,8 @@ class Applier:
 
     def apply(self, entries: list[Entry]) -> None:
         """Apply committed entries now, or as soon as the earlier entries are applied."""
+        for entry in entries:
+            self.committed_bytes += len(entry.data)
         if self._slices is None and not self.replaying and self._backend.is_stalled():
             self._slices = iter(())
             self._member.schedule_work(self._next_slices)

@@ -48,3 +48,17 @@ def test_leader_keeps_log_entries_for_30_seconds_after_a_snapshot_transfer_if_th
     tail.snapshot_sent(2, True, 1.0)
     assert tail.next_truncation(2000, 30.0, lambda: {2: 3}) is None
     assert tail.next_truncation(2000, 31.0, lambda: {2: 3}) == 1990
+
+
+def test_large_entries_are_truncated_by_size_unless_a_connected_peer_needs_them() -> None:
+    matched = {2: 15, 3: 1}
+    tail = RaftLogRetention(5000, is_connected=lambda member: member == 2, kept_bytes=10_000)
+    for applied in range(1, 51):
+        tail.record_size(applied, 1000 * applied)
+    assert tail.next_truncation(50, 0.0, lambda: matched) == 15
+    assert tail.next_truncation(50, 0.0, lambda: matched) is None
+    matched[2] = 50
+    tail.snapshot_started(3, 0.0)
+    assert tail.next_truncation(50, 0.0, lambda: matched) is None
+    tail.snapshot_sent(3, False, 0.0)
+    assert tail.next_truncation(50, 0.0, lambda: matched) == 40

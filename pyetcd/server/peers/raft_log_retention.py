@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Mapping
 
 TRUNCATE_INTERVAL = 100
+MIN_KEPT_BYTES = 64 << 20  # the size limit of the log if the value cache is smaller
 _SENDING_SECONDS = 3600.0  # the maximum time that the log is kept while a snapshot is being sent
 _LOADING_SECONDS = 300.0  # the same, after the snapshot has arrived; the peer then needs a new snapshot
 _DISCONNECTED_SECONDS = 30.0  # the same, if the peer is not connected; etcd waits this long for every peer
@@ -26,11 +28,19 @@ class RaftLogRetention:
         kept_entries: The number of applied entries that a truncation keeps, for peers that lag slightly.
         every: The number of entries between truncations.
         is_connected: A function that takes a peer's member ID, and returns whether the peer is connected.
+        kept_bytes: The size above which fewer entries are kept, unless a connected peer needs them. 0 means no limit.
     """
 
     def __init__(
-        self, kept_entries: int, every: int = TRUNCATE_INTERVAL, is_connected: Callable[[int], bool] = lambda _: True
+        self,
+        kept_entries: int,
+        every: int = TRUNCATE_INTERVAL,
+        is_connected: Callable[[int], bool] = lambda _: True,
+        kept_bytes: int = 0,
     ) -> None:
+        self._kept_bytes = kept_bytes
+        self._sizes: deque[tuple[int, int]] = deque()  # recent pairs of an applied index and the total size up to it
+        self._excess = 0  # the index up to which the entries exceed kept_bytes
         self._is_connected = is_connected
         self._every = every
         self._kept_entries = kept_entries
@@ -57,6 +67,14 @@ class RaftLogRetention:
             self._waiting[member] = now + max(_LOADING_SECONDS, _LOADING_SHARE * took)
             self._arrived[member] = now
 
+    def record_size(self, applied: int, total_bytes: int) -> None:
+        """Record the total size of all entries up to the index ``applied``."""
+        sizes = self._sizes
+        if self._kept_bytes and (not sizes or total_bytes - sizes[-1][1] > self._kept_bytes // 64):
+            sizes.append((applied, total_bytes))
+            while total_bytes - sizes[0][1] >= self._kept_bytes:
+                self._excess = min(sizes.popleft()[0], applied - 1)
+
     def next_truncation(self, applied: int, now: float, matched: Callable[[], Mapping[int, int]]) -> int | None:
         """Return the index up to which to truncate the log, or None if no truncation is due yet.
 
@@ -64,6 +82,11 @@ class RaftLogRetention:
         """
         last = applied - self._kept_entries
         if last < self._truncated + self._every:
+            last = 0
+        if self._excess > self._truncated:
+            needed = [index for member, index in matched().items() if self._is_connected(member)]
+            last = max(last, min([self._excess, *needed]))
+        if last <= self._truncated:
             return None
         if self._waiting:
             match_indexes = matched()
