@@ -1,7 +1,9 @@
 """A store on RocksDB whose values do not fit in its cache."""
 
 import itertools
+import random
 import tracemalloc
+from contextlib import contextmanager
 
 import pytest
 
@@ -10,7 +12,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import SlicedWork
 from pyetcd.state.mvcc import Bucket, Query, Store, value_reader
 from pyetcd.state.mvcc.key_value_codec import value_of
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.revision import to_key
+from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.state.watch.stream import WatchStream
 from pyetcd.storage.rocksdb_backend import RocksBackend
@@ -57,6 +61,16 @@ def last(steps):
 def apply(machine, field, request):
     result = machine.apply(field, request, 0.0)
     return last(result.steps) if isinstance(result, SlicedWork) else result
+
+
+@contextmanager
+def bounded_memory():
+    tracemalloc.start()
+    try:
+        yield
+        assert tracemalloc.get_traced_memory()[1] < sum(map(len, VALUES)) // 2
+    finally:
+        tracemalloc.stop()
 
 
 def lose(store, key):
@@ -193,3 +207,63 @@ def test_unreadable_previous_value_cancels_only_the_watchers_that_need_it(store)
     hub.flush()
     found = [(each.watch_id, each.canceled, [event.prev_kv.value for event in each.events]) for each in sink.take()]
     assert found == [(0, False, [VALUES[700]]), (1, False, [b""]), (0, True, []), (1, False, [b""])]
+
+
+def test_list_of_deleted_keys_holds_few_values_and_survives_a_compaction(backend, without_read_ahead):
+    store = load_machine(backend).store
+    store.delete_range(b"k", b"l")
+    store.values = ValueCache(LIMIT)  # This cache has never made a reference.
+    with bounded_memory():
+        steps = store.range_steps(Query(b"k", b"l", revision=store.revision - 1))
+        next(steps)
+        store.compact(store.revision)
+        listed = last(steps)
+    run_compaction(store)
+    assert list(map(value_of, listed.kvs.entries())) == VALUES
+
+
+def test_write_transaction_that_lists_deleted_keys_holds_few_values(machine, store, without_read_ahead):
+    store.delete_range(b"k", b"l")
+    operations = [{"request_range": {**RANGE, "revision": store.revision - 1}}, {"request_put": {"key": b"z"}}]
+    with bounded_memory():
+        result = apply(machine, "txn", rpc.TxnRequest(success=operations))
+    kvs = rpc.TxnResponse.FromString(b"".join(result.pieces)).responses[0].response_range.kvs
+    assert [each.value for each in kvs] == VALUES
+
+
+def test_sort_by_value_holds_few_values(store, without_read_ahead):
+    with bounded_memory():
+        listed = last(store.range_steps(Query(b"k", b"l", order=2, target=4)))
+    assert list(map(value_of, listed.kvs.entries())) == VALUES[::-1]
+
+
+def test_order_of_similar_and_equal_values_does_not_depend_on_the_cache():
+    choose, stores = random.Random(1), [Store(MemoryBackend()), Store(MemoryBackend(), ValueCache(0))]
+    for key in KEYS[:500]:
+        value = b"".join(choose.choices([b"\0", b"\xff", b"a" * 31, b"a" * 32, b"b" * 70], k=choose.randrange(7)))
+        for store in stores:
+            store.put(key, value)
+    for order, limit in itertools.product((0, 1, 2), (0, 1)):
+        cached, uncached = (store.range(Query(b"k", b"l", limit, order=order, target=4)).kvs for store in stores)
+        assert uncached.entries() == cached.entries()
+
+
+@pytest.mark.parametrize("kind", ["read_only", "compare", "request_range", "request_put", "request_delete_range"])
+def test_transaction_on_many_large_keys_holds_few_values_and_reads_them_in_steps(
+    machine, store, without_read_ahead, kind
+):
+    keys, value = KEYS[-50:], b"v" * 120_000
+    for key in keys:
+        store.put(key, value)
+    if kind == "compare":
+        request = rpc.TxnRequest(compare=[{"target": "VALUE", "key": key, "value": value} for key in keys])
+    elif kind in ("read_only", "request_range"):
+        request = rpc.TxnRequest(success=[{"request_range": {"key": key}} for key in keys])
+    else:
+        request = rpc.TxnRequest(success=[{kind: {"key": key, "prev_kv": True}} for key in keys])
+    with bounded_memory():
+        steps = machine.read_txn(request) if kind == "read_only" else machine.apply("txn", request, 0.0).steps
+        *pauses, result = steps
+    body = result.body + b"".join(result.pieces)
+    assert len(pauses) >= len(keys) // 2
+    assert rpc.TxnResponse.FromString(body).succeeded and body.count(value) == len(request.success)

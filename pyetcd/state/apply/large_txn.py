@@ -26,6 +26,7 @@ from pyetcd.state.mvcc import bulk_delete
 from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.incremental_write import RevisionDraft, free_tree
 from pyetcd.state.mvcc.range import range_steps
+from pyetcd.state.mvcc.range_types import Query, RangeResult
 from pyetcd.state.mvcc.store import WriteTxn
 
 if TYPE_CHECKING:
@@ -128,7 +129,7 @@ def _check(applier: KVApplier, r: Txn, path: Iterator[bool]) -> Generator[None, 
     """
     remaining, at, reads = list(txn.next_branch(r, path))[::-1], 0, 0
     while remaining:
-        op = remaining.pop()
+        op, misses = remaining.pop(), applier.store.values.misses
         kind = op.WhichOneof("request")
         if kind == "request_range":
             txn.check_revision(applier.store, op.request_range.revision)
@@ -138,7 +139,7 @@ def _check(applier: KVApplier, r: Txn, path: Iterator[bool]) -> Generator[None, 
         elif kind == "request_txn":
             remaining += list(txn.next_branch(op.request_txn, path))[::-1]
         at += 1
-        if not at % txn.OPS_PER_SLICE:
+        if not at % txn.OPS_PER_SLICE or applier.store.values.misses > misses:
             yield
     return reads
 
@@ -172,7 +173,7 @@ class LargeTxnExecutor(txn.TxnExecutor):
         branches = [_begin_branch(r, next(path), body)]
         endings: list[Callable[[], None]] = []
         while branches:
-            op = next(branches[-1], None)
+            op, misses = next(branches[-1], None), self.draft.store.values.misses
             if op is None:
                 branches.pop()
                 if endings:
@@ -184,7 +185,7 @@ class LargeTxnExecutor(txn.TxnExecutor):
                 response = yield from self._execute_op_steps(op)
                 body.add_tagged(b"\x1a", response)
             at += 1
-            if not at % txn.OPS_PER_SLICE:
+            if not at % txn.OPS_PER_SLICE or self.draft.store.values.misses > misses:
                 yield
             while not self.draft.batch.write():
                 yield
@@ -196,17 +197,29 @@ class LargeTxnExecutor(txn.TxnExecutor):
         if kind == "request_range" and not self.applier.skips_ranges:
             response.add_tagged(b"\x0a", (yield from self._range(op.request_range)))
         elif kind == "request_put":
-            response.add_tagged(b"\x12", ChunkedBody(self.put(op.request_put)))
+            response.add_tagged(b"\x12", (yield from self._put(op.request_put)))
         elif kind == "request_delete_range":
             response.add_tagged(b"\x1a", (yield from self._delete_range(op.request_delete_range)))
         return response
 
-    def _range(self, r: rpc.RangeRequest) -> Generator[None, None, ChunkedBody]:
-        for result in range_steps(self.draft.store, to_query(r), self.txn.revision):
+    def _read(self, q: Query) -> Generator[None, None, RangeResult]:
+        for result in range_steps(self.draft.store, q, self.txn.revision):
             if result is not None:
                 break
             yield
         assert result is not None
+        return result
+
+    def _put(self, r: rpc.PutRequest) -> Generator[None, None, ChunkedBody]:
+        if not r.prev_kv or self.applier.skips_ranges:
+            return ChunkedBody(self.put(r))
+        previous = yield from self._read(Query(r.key))
+        body = ChunkedBody(self.put(r, with_prev=False))
+        body.add(previous.kvs.size, previous.kvs.pieces())
+        return body
+
+    def _range(self, r: rpc.RangeRequest) -> Generator[None, None, ChunkedBody]:
+        result = yield from self._read(to_query(r))
         self.operations.ranges += 1
         body = ChunkedBody(self.header())
         body.add(result.kvs.size, result.kvs.pieces())

@@ -28,7 +28,7 @@ from pyetcd.state.apply.operation_counters import OperationCounters
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.apply.result import ApplyResult, LargeApplyResult
 from pyetcd.state.mvcc import key_value_codec
-from pyetcd.state.mvcc.range import range_cost
+from pyetcd.state.mvcc.range import range_cost, value_cost
 from pyetcd.state.mvcc.range_types import Change, Query, RangeResult
 from pyetcd.state.mvcc.response_chunks import Rope
 from pyetcd.state.mvcc.store import Store, WriteTxn
@@ -62,6 +62,8 @@ MAX_SINGLE_STEP_COST: Final = 1000
 """The maximum number of keys and operations in a write transaction that runs in one step."""
 _NESTED_TXN_COST: Final = 10
 """The cost of a nested transaction. It limits the recursion in this module, and large_txn.py does not recurse."""
+_OLD_VALUE_COST: Final = 100
+"""The cost of reading one key at an old revision, whose size is unknown before the read."""
 COMPARED_KEYS_PER_SLICE: Final = 500
 """The number of keys that one time slice compares."""
 OPS_PER_SLICE: Final = 100
@@ -107,9 +109,12 @@ class TxnBudget:
     def add_range(self, store: Store, r: rpc.RangeRequest | rpc.DeleteRangeRequest | rpc.Compare) -> None:
         """Add the number of keys in the range of the request ``r`` to the transaction's estimated work.
 
-        The request must have a range_end. Raises NeedsSlices if the transaction is now too large to apply in one step.
+        Raises NeedsSlices if the transaction is now too large to apply in one step.
         """
-        self.add(range_cost(store, r.key, r.range_end, self.left))
+        if r.range_end:
+            self.add(range_cost(store, r.key, r.range_end, self.left))
+        elif store.values.has_references:
+            self.add(value_cost(store, r.key))
 
 
 # -- compares ---------------------------------------------------------------------------------------------------
@@ -148,11 +153,11 @@ def compare(store: Store, c: rpc.Compare, budget: TxnBudget | None = None) -> bo
 
     If ``c`` has a ``range_end``, the condition must be true for every key in the range.
     """
+    if budget is not None and (c.range_end or c.target == VALUE):
+        budget.add_range(store, c)
     if not c.range_end:
         newest = store.get(c.key) if c.target == VALUE else store.live.get(c.key)
         return compare_missing_key(c) if newest is None else compare_all(c, (newest,))
-    if budget is not None:
-        budget.add_range(store, c)
     found = compared_entries(store, c)
     return all(compare_all(c, chunk) for chunk in found.complete_chunks()) if found.size else compare_missing_key(c)
 
@@ -341,6 +346,8 @@ def write(applier: KVApplier, r: Txn) -> ApplyResult:
     branch = r.success if succeeded else r.failure
     txn = store.begin()
     if len(branch) <= budget.left and (rows := plain_puts(branch)):
+        if store.values.has_references:  # Watchers may need the previous values.
+            budget.add(sum([value_cost(store, row[0]) for row in rows]))
         put_all(applier, txn, rows)
         response = tagged(b"\x1a", tagged(b"\x12", encode_header(txn.revision)))
         body = (b"\x10\x01" if succeeded else b"") + response * len(rows)
@@ -376,15 +383,17 @@ def check(applier: KVApplier, r: Txn, path: Path, budget: TxnBudget) -> None:
         if kind == "request_range":
             request = op.request_range
             check_revision(store, request.revision)
-            if request.range_end:
-                budget.add_range(store, request)
+            budget.add_range(store, request)
+            if 0 < request.revision < store.revision:  # The current keys say nothing about the size of an old range.
+                budget.add(MAX_SINGLE_STEP_COST if request.range_end else _OLD_VALUE_COST)
         elif kind == "request_put":
             put = op.request_put
+            budget.add(value_cost(store, put.key))
             applier.put_operands(put)
             budget.reads += reads_previous(put)
         elif kind == "request_txn":
             check(applier, op.request_txn, path, budget)
-        elif kind == "request_delete_range" and op.request_delete_range.range_end:
+        elif kind == "request_delete_range":
             budget.add_range(store, op.request_delete_range)
 
 
@@ -447,10 +456,10 @@ class TxnExecutor:
         self.operations.ranges += 1
         return self.header() + result.kvs.join() + range_tail(result)
 
-    def put(self, r: Put) -> bytes:
+    def put(self, r: Put, with_prev: bool = True) -> bytes:
         value, lease = r.value, r.lease
         prev: bytes | None = None
-        returns_prev = r.prev_kv and not self.applier.skips_ranges
+        returns_prev = with_prev and r.prev_kv and not self.applier.skips_ranges
         if reads_previous(r):
             self.operations.ranges += 1
             prev = self.txn.entry(r.key, returns_prev or r.ignore_value)

@@ -27,12 +27,14 @@ from pyetcd.state.mvcc.range_types import TARGET_KEY, TARGET_VALUE, Query, Range
 from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
 from pyetcd.state.mvcc.revision import TOMBSTONE, packed_after
 from pyetcd.state.mvcc.value_reader import STEP_SECONDS, ValueReader
+from pyetcd.state.mvcc.value_sorting import value_sort_keys
 
 BATCH_KEYS: Final = 256  # the number of keys read per slice
 SLICE: Final = 400  # the number of entries processed per slice
 BATCH_OVERHEAD: Final = 50  # the work of reading an empty part, in entries
 ENTRY_BYTES: Final = 4096  # reading this many bytes from the backend is as much work as one entry
 REFERENCE_COST: Final = 8  # reading a value from the backend is as much work as this many entries
+MAX_DIRECT_COST: Final = 8  # a key with a higher value_cost is read like a range, because a transaction can read many
 
 Entry = bytes | int  # an entry of the key tree, or the packed revision of an older KeyValue
 
@@ -66,7 +68,7 @@ def _plain_range(index: Index, q: Query, current: int) -> RangeResult:
     The result refers to slices of the in-memory tree, so the entries do not have to be examined one by one.
     """
     live = index.live
-    start, stop = live.bounds(q.key, q.end)
+    start, stop = live.bounds(q.key, q.end or q.key + b"\0")
     count = live.count(start, stop)
     if q.count_only or not count:
         return RangeResult(EMPTY, 0, False, count, current)
@@ -88,6 +90,12 @@ def range_cost(index: Index, key: bytes, end: bytes, limit: int) -> int:
     return cost
 
 
+def value_cost(index: Index, key: bytes) -> int:
+    """Estimate the work that the size of a value on disk adds to an operation on ``key``, in entries."""
+    entry = index.live.get(key) if index.values.has_references else None
+    return full_size(entry) // ENTRY_BYTES if entry is not None and entry[0] == REFERENCE else 0
+
+
 def entries_cost(entries: Chunk) -> int:
     """Estimate the work of reading entries of the key tree. An entry whose value is in memory counts as 1."""
     return sum([REFERENCE_COST + full_size(each) // ENTRY_BYTES if each[0] == REFERENCE else 1 for each in entries])
@@ -103,7 +111,8 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
     revision = index.resolve(q.revision, current)
     values = index.values
     if q.plain and revision == current:
-        result = range_at(index, q, current)
+        is_direct = not q.end and value_cost(index, q.key) <= MAX_DIRECT_COST
+        result = range_at(index, q, current) if is_direct else _plain_range(index, q, current)
         if result.kvs.load is not None:
             result.kvs = yield from _read_ahead(index, ValueReader(index), q, result.kvs)
         elif q.end:
@@ -112,21 +121,22 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
         with index.readers.register():
             result = RangeResult(EMPTY, 0, False, (yield from _count(index, q, revision, current)), current)
     else:
-        reader, had_references = ValueReader(index), values.has_references
+        reader = ValueReader(index)
         with index.readers.register():
             result = yield from _collect(index, reader, q, revision, current)
-        # Between the steps, a write can add the first reference, and a snapshot can remove the last.
-        if (had_references or values.has_references) and not q.keys_only:
+        if reader.has_references and not q.keys_only:
             result.kvs = yield from _read_ahead(index, reader, q, result.kvs)
         elif revision == current and not q.keys_only:
             values.hits += result.returned
+        elif not q.keys_only:
+            result.kvs = reader.attach(result.kvs)  # The old values count as held until the response is sent.
     yield result
 
 
 def _read_ahead(index: Index, reader: ValueReader, q: Query, kvs: Rope) -> Generator[None, None, Rope]:
     if kvs.size > ENTRY_BYTES:  # A transaction runs the first steps of all its ranges in one event loop iteration.
         yield
-    return (yield from reader.read_ahead(kvs, index.values.record_list(q.key, q.end, kvs.size)))
+    return (yield from reader.read_ahead(kvs, not q.end or index.values.record_list(q.key, q.end, kvs.size)))
 
 
 def _count(index: Index, q: Query, revision: int, current: int) -> Generator[None, None, int]:
@@ -144,19 +154,18 @@ def _collect(
     # This reproduces a quirk of etcd. If a query has a sort target but no sort order and no filter, etcd reads only the
     # first limit + 1 keys, and then sorts only those keys.
     max_entries = 0 if q.explicit_order or q.filtered or q.limit <= 0 else q.limit + 1
+    # Current entries are in memory anyway, but old values would accumulate until the query ends.
+    drops_early = q.keys_only and revision != current and q.target != TARGET_VALUE
     if revision == current:
         count = index.live.count_between(key, end)
         source: Iterable[Chunk] = _current_chunks(index.live, key, end, min(max_entries or count, count))
     else:
         count = -1
-        source = _fetch_entries(
-            index, walk(index, key, end, revision, min(max_entries or BATCH_KEYS, BATCH_KEYS)), max_entries
-        )
+        batches = walk(index, key, end, revision, min(max_entries or BATCH_KEYS, BATCH_KEYS))
+        source = _fetch_entries(index, batches, max_entries, None if drops_early else reader)
     # etcd 3.7 serves a keys_only query from its index, which has no lease IDs. The response has lease IDs only if the
     # query is sorted by value, or if the emulated etcd version is older than 3.7.
     keep_lease = q.target == TARGET_VALUE or index.keys_only_shows_lease
-    # Current entries are in memory anyway, but old values would accumulate until the query ends.
-    drops_early = q.keys_only and revision != current and q.target != TARGET_VALUE
     entries, seen = yield from _gather(
         index, q, source, max_entries, is_fetched=revision != current, drops_values=drops_early, keep_lease=keep_lease
     )
@@ -164,9 +173,10 @@ def _collect(
         count = seen
         if max_entries and seen >= max_entries:
             count = yield from count_steps(index, key, end, revision, max(current, index.revision))
-    if q.target == TARGET_VALUE:
-        entries = yield from reader.load_steps([entries[at : at + SLICE] for at in range(0, len(entries), SLICE)])
-    if q.explicit_order or q.target != TARGET_KEY:
+    if q.target == TARGET_VALUE and reader.has_references:
+        by_key = yield from value_sort_keys(reader, entries)
+        entries = yield from sort_steps(q, entries, by_key)
+    elif q.explicit_order or q.target != TARGET_KEY:
         entries = yield from sort_steps(q, entries)
     returned = min(q.limit, len(entries)) if q.limit > 0 else len(entries)
     kvs = yield from _rope(entries, returned, drops_values=q.keys_only and not drops_early, keep_lease=keep_lease)
@@ -210,7 +220,7 @@ def _gather(
         entries += without_values(kept, keep_lease=keep_lease) if drops_values else kept
         if max_entries and seen >= max_entries:
             return entries[:max_entries], seen
-        work += len(part) + BATCH_OVERHEAD + (sum(map(len, part)) // ENTRY_BYTES if is_fetched else 0)
+        work += len(part) + BATCH_OVERHEAD + (total_size(part) // ENTRY_BYTES if is_fetched else 0)
         if work > SLICE or (is_fetched and index.values.now() > deadline):
             yield
             work, deadline = 0, index.values.now() + STEP_SECONDS
@@ -292,13 +302,16 @@ def _lookup_batch(index: Index, i: int, a: int, b: int, deleted_keys: list[bytes
     return [entry for entry in entries if entry]
 
 
-def _fetch_entries(index: Index, batches: Iterator[list[Entry]], max_entries: int) -> Iterator[list[bytes]]:
+def _fetch_entries(
+    index: Index, batches: Iterator[list[Entry]], max_entries: int, reader: ValueReader | None = None
+) -> Iterator[list[bytes]]:
     """Yield lists of encoded KeyValues for the entries in ``batches``, reading from the backend where necessary.
 
     An entry of type bytes is passed on, even a reference. An entry of type int is the revision under which the backend
     stores the KeyValue. Each yielded list contains at most about BATCH_BYTES of data from the backend.
 
-    The generator stops after ``max_entries`` KeyValues. Pass 0 for no limit.
+    The generator stops after ``max_entries`` KeyValues. Pass 0 for no limit. With a ``reader``, the values that the
+    response may not hold become references.
     """
     count = 0
     for entries in batches:
@@ -314,7 +327,7 @@ def _fetch_entries(index: Index, batches: Iterator[list[Entry]], max_entries: in
                 yield part
                 part, size, deadline = [], 0, index.values.now() + STEP_SECONDS
             framed = next(fetched)
-            part.append(framed)
+            part.append(framed if reader is None else reader.hold(framed, entry))
             size += len(framed)
         yield part
         count += len(entries)

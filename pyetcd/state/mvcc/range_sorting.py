@@ -47,12 +47,15 @@ def filter_by_revision(q: Query, entries: list[bytes]) -> list[bytes]:
     return entries
 
 
-def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[bytes]]:
+def sort_steps(
+    q: Query, entries: list[bytes], by_key: dict[bytes, bytes] | None = None
+) -> Generator[None, None, list[bytes]]:
     """Sort ``entries``, which are in key order, by the query's sort target. Yield periodically.
 
-    If the query's sort order is ``NONE``, the entries are sorted in ascending order.
+    If the query's sort order is ``NONE``, the entries are sorted in ascending order. ``by_key`` can supply the sort
+    key of each entry (value_sorting.py).
     """
-    sort_key = SORT_KEYS[q.target]
+    sort_key = SORT_KEYS[q.target] if by_key is None else _lookup_in(by_key)
     descending = q.order == ORDER_DESCEND
     if q.limit == 1:
         first = yield from _first_index(sort_key, entries, descending)
@@ -75,6 +78,10 @@ def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[byt
         result += part
         yield
     return result
+
+
+def _lookup_in(by_key: dict[bytes, bytes]) -> Callable[[bytes], Any]:
+    return lambda entry: by_key[key_of(entry)]
 
 
 def _first_index(

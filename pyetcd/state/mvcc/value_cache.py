@@ -33,9 +33,10 @@ TRACKED_LISTS: Final = 1024
 class PinnedRows:
     """Shared by the reads that began between two compactions. The second compaction sets ``view``."""
 
-    __slots__ = ("view",)
+    __slots__ = ("readers", "view")
 
     def __init__(self) -> None:
+        self.readers = 0
         self.view: RowSource | None = None
 
 
@@ -224,7 +225,7 @@ class ValueCache:
 
     def pin_rows(self, backend: Backend) -> None:
         """Give unfinished reads their own view of the backend. Call this before any revision is removed from it."""
-        if self.has_references:
+        if self.pinned.readers:
             self.pinned.view = backend.view()  # The view is freed with the last of those reads.
             self.pinned = PinnedRows()
 

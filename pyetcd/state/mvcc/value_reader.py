@@ -6,15 +6,16 @@ from collections.abc import Generator, Iterator, Sequence
 from typing import Final
 
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.key_value_codec import REFERENCE, any_reference, full_size, referenced_revision
+from pyetcd.state.mvcc.key_value_codec import REFERENCE, any_reference, full_size, referenced_revision, to_reference
 from pyetcd.state.mvcc.response_chunks import Chunk, Rope
+from pyetcd.state.mvcc.value_cache import SMALL_ENTRY
 
 READ_ROWS: Final = 32  # the maximum number of values in one backend read
 READ_BYTES: Final = 256 << 10  # the size at which one backend read ends
 STEP_SECONDS: Final = 0.002
 STEP_READS: Final = 32  # ends a step even if the clock stands still
 READ_AHEAD_BYTES: Final = 16 << 20
-"""The maximum size of the values that all unsent responses together keep from ``ValueReader.read_ahead``."""
+"""The size of the values that all unsent responses together may hold in addition to the cache's free space."""
 
 
 class ValueReader:
@@ -28,12 +29,37 @@ class ValueReader:
         self._cache = index.values
         self._index = index
         self._pinned = index.values.pinned
+        self._pinned.readers += 1
+        self._has_references = index.values.has_references
         self._rows = min(4, READ_ROWS)
         self._reads = 0
         self._deadline = index.values.now() + STEP_SECONDS
 
     def __del__(self) -> None:
         self._cache.response_bytes -= self._held
+        self._pinned.readers -= 1
+
+    @property
+    def has_references(self) -> bool:
+        """False if the response cannot contain a reference."""
+        # Between the steps, a write can add the cache's first reference, and a snapshot can remove the last.
+        return self._has_references or self._cache.has_references
+
+    def reserve(self, size: int) -> bool:
+        """Return whether the response may hold ``size`` more bytes of values. They count until the reader is freed."""
+        cache = self._cache
+        if not cache.has_room(cache.response_bytes + size - READ_AHEAD_BYTES):
+            return False
+        cache.response_bytes += size
+        self._held += size
+        return True
+
+    def hold(self, framed: bytes, rev: int) -> bytes:
+        """Return the KeyValue of the packed revision ``rev`` if the response may hold it, or else a reference."""
+        if len(framed) <= SMALL_ENTRY or self.reserve(len(framed)):
+            return framed
+        self._has_references = True
+        return to_reference(framed, rev)
 
     def attach(self, rope: Rope) -> Rope:
         """Return a Rope that reads the missing values of ``rope`` whenever its contents are requested."""
@@ -71,7 +97,7 @@ class ValueReader:
         for chunk in chunks:
             for part in self.load(chunk):
                 loaded += part
-                yield from self._pause_if_due()
+                yield from self.pause_if_due()
         return loaded
 
     def read_ahead(self, rope: Rope, may_evict: bool = False) -> Generator[None, None, Rope]:
@@ -88,7 +114,7 @@ class ValueReader:
                     self._cache.hits += len(chunk)
                 else:
                     kept += self._keep(chunk[len(kept) : len(kept) + len(part)], part, may_evict)
-                yield from self._pause_if_due()
+                yield from self.pause_if_due()
             chunks.append(kept or chunk)
         return Rope(rope.size, chunks, self.load)
 
@@ -101,13 +127,10 @@ class ValueReader:
         if may_evict or cache.has_room(size):
             for at in read:
                 self._index.offer(entries[at], loaded[at], may_evict)
-        if cache.response_bytes + size > READ_AHEAD_BYTES:
-            return entries
-        cache.response_bytes += size
-        self._held += size
-        return loaded
+        return loaded if self.reserve(size) else entries
 
-    def _pause_if_due(self) -> Iterator[None]:
+    def pause_if_due(self) -> Iterator[None]:
+        """Count one read, and yield if the current step has taken long enough."""
         self._reads += 1
         if self._reads >= STEP_READS or self._cache.now() > self._deadline:
             yield
