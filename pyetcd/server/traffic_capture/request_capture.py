@@ -121,6 +121,9 @@ class CapturedCall:
     def send_pieces(self, pieces: list[bytes]) -> None:
         self._call.send_pieces(pieces)
 
+    def send_lazily(self, size: int, pieces: Iterator[bytes]) -> None:
+        self.send_pieces(list(pieces))  # The recording needs the entire message.
+
     def send_headers(self) -> None:
         self._call.send_headers()
 

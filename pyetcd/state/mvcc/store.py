@@ -26,6 +26,7 @@ from pyetcd.state.mvcc.range import RangeStreamCursor, range_at, range_steps
 from pyetcd.state.mvcc.range_types import Change, Query, RangeResult
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, SUB_ZERO, to_key
 from pyetcd.state.mvcc.value_cache import ValueCache
+from pyetcd.state.mvcc.value_reader import ValueReader
 
 _KEY: Final = Bucket.KEY
 
@@ -129,6 +130,9 @@ class Store(Index):
         return watch_history.changes(
             self, start, end, limit_revisions, with_prev, sub, max_changes, select, limit_bytes
         )
+
+    def value_reader(self) -> ValueReader:
+        return ValueReader(self)
 
     # -- writing
 

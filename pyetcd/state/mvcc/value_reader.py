@@ -61,6 +61,10 @@ class ValueReader:
         self._has_references = True
         return to_reference(framed, rev)
 
+    def hold_previous(self, key: bytes, framed: bytes, revision: int) -> bytes:
+        """Return the result of ``hold`` for the KeyValue that ``key`` had before its change in ``revision``."""
+        return self.hold(framed, self._index.history.revision_at(key, revision - 1))
+
     def attach(self, rope: Rope) -> Rope:
         """Return a Rope that reads the missing values of ``rope`` whenever its contents are requested."""
         return Rope(rope.size, rope.chunks, self.load)

@@ -34,7 +34,9 @@ def notify_in_slices(registry: WatchRegistry, revision: int, changes: Sequence[C
     for wanted in _events_by_watcher(registry, revision, changes):
         for watcher, events in wanted.items():
             if revision >= watcher.next_revision and watcher.state is WatcherState.SYNCED:
-                large.setdefault(watcher, LargeResponse()).add(watcher, events)
+                if watcher not in large:
+                    large[watcher] = LargeResponse(reader=registry.store.value_reader())
+                large[watcher].add(watcher, revision, events)
         yield
     header = registry.header(revision)
     sent = 0

@@ -14,6 +14,7 @@ from typing import Final
 
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.range_types import Change
+from pyetcd.state.mvcc.value_reader import READ_ROWS, ValueReader
 
 STREAM_WIDE: Final = -1
 """The watch ID in responses to rejected create requests, and in progress notifications for the entire stream."""
@@ -96,34 +97,46 @@ def fragments(header_and_id: bytes, events: Sequence[bytes], limit: int) -> Iter
     has only one event is not split. An event is never split, so an event that exceeds the limit gets its own oversized
     fragment.
     """
-    return map(b"".join, fragment_pieces(header_and_id, events, list(accumulate(map(len, events))), limit))
+    ends = list(accumulate(map(len, events)))
+    for _, pieces in fragment_pieces(header_and_id, events, ends, ends, limit):
+        yield b"".join(pieces)
 
 
 def fragment_pieces(
-    header_and_id: bytes, pieces: Sequence[bytes], event_ends: Sequence[int], limit: int
-) -> Iterator[list[bytes]]:
-    """Yield the same messages as ``fragments``, each as a list of byte strings, without visiting every event.
+    header_and_id: bytes, pieces: Sequence[bytes], piece_ends: Sequence[int], event_ends: Sequence[int], limit: int
+) -> Iterator[tuple[int, list[bytes]]]:
+    """Yield the same messages as ``fragments``, each as its size and its pieces, without visiting every event.
 
-    Each of the ``pieces`` holds one or more events. ``event_ends`` has the offset at which each event ends.
+    ``piece_ends`` and ``event_ends`` have the offset at which each piece and each event ends. A piece is cut only
+    between two events. A ``limit`` of 0 means no limit.
     """
-    if len(event_ends) < 2 or len(header_and_id) + event_ends[-1] < limit:
-        yield [header_and_id, *pieces]
+    size = len(header_and_id) + (event_ends[-1] if event_ends else 0)
+    if not limit or len(event_ends) < 2 or size < limit:
+        yield size, [header_and_id, *pieces]
         return
     room = limit - len(header_and_id) - len(_FRAGMENT)
     sent = offset = 0  # the number of events in earlier fragments, and their size
-    at = piece_start = 0  # the index and the offset of the piece that contains ``offset``
     while sent < len(event_ends):
         sent = bisect_left(event_ends, offset + room, sent + 1)
         end = event_ends[sent - 1]
-        message = [header_and_id, _FRAGMENT] if sent < len(event_ends) else [header_and_id]
-        while offset < end:
-            piece = pieces[at]
-            part = piece[offset - piece_start : end - piece_start]
-            message.append(part)
-            offset += len(part)
-            if offset == piece_start + len(piece):
-                at, piece_start = at + 1, offset
-        yield message
+        first, last = bisect_left(piece_ends, offset + 1), bisect_left(piece_ends, end)
+        part = list(pieces[first : last + 1])
+        if end < piece_ends[last]:
+            part[-1] = part[-1][: end - piece_ends[last]]
+        part[0] = part[0][offset - (piece_ends[first - 1] if first else 0) :]
+        head = header_and_id + _FRAGMENT if sent < len(event_ends) else header_and_id
+        yield len(head) + end - offset, [head, *part]
+        offset = end
+
+
+def with_previous_values(reader: ValueReader, pieces: list[bytes]) -> Iterator[bytes]:
+    """Yield and free the ``pieces`` of a response. Each reference is replaced with its ``prev_kv`` field."""
+    at = 0
+    while at < len(pieces):
+        for loaded in next(reader.load(pieces[at : at + 2 * READ_ROWS])):
+            yield loaded if loaded is pieces[at] else _PREV_KV + loaded[1:]
+            pieces[at] = b""
+            at += 1
 
 
 class SharedEvent:

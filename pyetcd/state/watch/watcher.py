@@ -23,11 +23,12 @@ comes from the next revision that the hub delivers, or from the watcher's start 
 from __future__ import annotations
 
 from array import array
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from enum import Enum
 from itertools import accumulate, islice
 from typing import Final, Protocol
 
+from pyetcd.state.mvcc.value_reader import ValueReader
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.responses import SharedEvent, id_field
 
@@ -74,6 +75,9 @@ class ResponseSink(Protocol):
 
     def send_pieces(self, pieces: list[bytes]) -> None:
         """Send one large response as a list of byte strings, because joining the strings would take too long."""
+
+    def send_lazily(self, size: int, pieces: Iterator[bytes]) -> None:
+        """Send one response of ``size`` bytes, and consume ``pieces`` only as fast as the client reads."""
 
     def abandon(self, code: int, text: str) -> None:
         """Close the stream from the server side with this gRPC status."""
@@ -140,11 +144,13 @@ class ResponseStream:
         self.flush()
         watcher.progress_due = False
         header += watcher.id_field
-        if watcher.fragment_limit:
-            for each in responses.fragment_pieces(header, response.pieces, response.event_ends, watcher.fragment_limit):
-                self.sink.send_pieces(each)
-        else:
-            self.sink.send_pieces([header, *response.pieces])
+        for size, pieces in responses.fragment_pieces(
+            header, response.pieces, response.piece_ends, response.event_ends, watcher.fragment_limit
+        ):
+            if response.reader is not None and response.has_references:
+                self.sink.send_lazily(size, responses.with_previous_values(response.reader, pieces))
+            else:
+                self.sink.send_pieces(pieces)
         self._update_full()
 
     def flush(self) -> None:
@@ -257,25 +263,57 @@ class LargeResponse:
     """A buffer that collects one watcher's events for a response that may be very large.
 
     Attributes:
-        pieces: The encoded events. Each item holds one or more whole events.
+        pieces: The encoded events. Each item holds one or more whole events. If ``reader`` has no room for a previous
+            value, the event takes two items, of which the second is a reference to that value.
+        piece_ends: The offset in the sent events at which each piece ends.
         event_ends: The offset at which each event ends, which is where a fragment can end.
     """
 
-    __slots__ = ("event_ends", "pieces")
+    __slots__ = ("event_ends", "has_references", "piece_ends", "pieces", "reader")
 
-    def __init__(self, events: Sequence[bytes] = ()) -> None:
+    def __init__(self, events: Sequence[bytes] = (), reader: ValueReader | None = None) -> None:
+        self.reader = reader
+        self.has_references = False
         self.pieces = list(events)
         self.event_ends = array("q", accumulate(map(len, events)))
+        self.piece_ends = self.event_ends[:]
 
     @property
     def count(self) -> int:
         return len(self.event_ends)
 
-    def add(self, watcher: Watcher, events: Sequence[SharedEvent]) -> None:
-        wanted, ends = watcher.filter_events(events), self.event_ends
-        if not wanted:
+    def add(self, watcher: Watcher, revision: int, events: Sequence[SharedEvent]) -> None:
+        wanted, reader = watcher.filter_events(events), self.reader
+        if reader is None or not watcher.prev_kv or reader.reserve(sum(map(len, wanted))):
+            self._add_encoded(wanted)
             return
+        changes = [each.change for each in events if watcher.needs_prev(revision, each.change.deleted)]
+        start = 0
+        for at, change in enumerate(changes):
+            prev = change.prev
+            if prev is None or change.created:
+                continue
+            held = reader.hold_previous(change.key, prev, revision)
+            if held is not prev:
+                self._add_encoded(wanted[start:at])
+                self._add_with_reference(wanted[at], len(prev), held)
+                start = at + 1
+        self._add_encoded(wanted[start:])
+
+    def _add_with_reference(self, event: bytes, prev_size: int, reference: bytes) -> None:
+        end = (self.event_ends[-1] if self.event_ends else 0) + len(event)
+        self.pieces += [event[:-prev_size], reference]
+        self.piece_ends.extend((end - prev_size, end))
+        self.event_ends.append(end)
+        self.has_references = True
+
+    def _add_encoded(self, events: list[bytes]) -> None:
+        if not events:
+            return
+        ends = self.event_ends
         start = ends[-1] if ends else 0
-        ends.extend(islice(accumulate(map(len, wanted), initial=start), 1, None))
-        step = max(1, len(wanted) * PIECE_BYTES // (ends[-1] - start))
-        self.pieces += [b"".join(wanted[at : at + step]) for at in range(0, len(wanted), step)]
+        ends.extend(islice(accumulate(map(len, events), initial=start), 1, None))
+        step = max(1, len(events) * PIECE_BYTES // (ends[-1] - start))
+        joined = [b"".join(events[at : at + step]) for at in range(0, len(events), step)]
+        self.pieces += joined
+        self.piece_ends.extend(islice(accumulate(map(len, joined), initial=start), 1, None))

@@ -103,6 +103,10 @@ class Call(Protocol):
         """Send several messages of a stream, combining them into fewer frames where possible."""
         raise NotImplementedError
 
+    def send_lazily(self, size: int, pieces: Iterator[bytes]) -> None:
+        """Send one message of a stream. The iterator is consumed as in ``reply_lazily``."""
+        raise NotImplementedError
+
     def send_pieces(self, pieces: list[bytes]) -> None:
         """Send one message of a stream. The message is the concatenation of the byte strings in ``pieces``.
 

@@ -163,6 +163,10 @@ class GrpcCall(Stream):
         elif self.open and bodies:
             send_messages(self.output, self, bodies)
 
+    def send_lazily(self, size: int, pieces: Iterator[bytes]) -> None:
+        if self.open and not self._too_large(size):
+            send_lazily(self.output, self, size, pieces)
+
     def send_pieces(self, pieces: list[bytes]) -> None:
         if self.open and not self._too_large(sum(map(len, pieces))):
             send_pieces(self.output, self, pieces)

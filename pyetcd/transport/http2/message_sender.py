@@ -13,7 +13,7 @@ from pyetcd.transport.http2.frames import FRAME, MIN_MAX_FRAME, PREFIX, ErrorCod
 from pyetcd.transport.http2.grpc_framing import framed
 from pyetcd.transport.http2.grpc_method import Code
 from pyetcd.transport.http2.parsed_request_headers import CallPhase
-from pyetcd.transport.http2.send_buffer import COMPRESSION_SLICE, Piece, SendBuffer
+from pyetcd.transport.http2.send_buffer import COMPRESSION_SLICE, LazyBody, Piece, SendBuffer
 from pyetcd.transport.http2.send_state import Output, Stream
 
 SLICE: Final = 64 * 1024
@@ -134,8 +134,7 @@ def send_lazily(output: Output, call: Stream, size: int, pieces: Iterator[bytes]
         return
     send_buffer = call.send_buffer or SendBuffer()
     call.send_buffer = send_buffer
-    send_buffer.source = pieces
-    send_buffer.source_left = size
+    send_buffer.chunks.append(LazyBody(size, pieces))
     call.pending += size
     if size < SMALL_LAZY_BODY:
         send_buffer.buffered += size

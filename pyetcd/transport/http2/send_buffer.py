@@ -100,28 +100,43 @@ class Compressor:
         self._engine = zlib.compressobj(wbits=31)
 
 
+class LazyBody:
+    """A message body that is read from an iterator while it is sent. ``left`` is the number of unread bytes."""
+
+    __slots__ = ("_pieces", "left")
+
+    def __init__(self, size: int, pieces: Iterator[bytes]) -> None:
+        self.left = size
+        self._pieces = pieces
+
+    def read(self) -> bytes:
+        piece = next(self._pieces, None)
+        if piece is None or len(piece) > self.left:
+            raise ValueError("the length of a streamed response does not match its declared length")
+        self.left -= len(piece)
+        return piece
+
+
 class SendBuffer:
     """Stores the part of a call's response that has not been sent yet.
 
-    The byte strings in ``chunks`` are sent first. Next comes any data that still has to be read from the iterator
-    ``source`` or compressed by ``compressor``. The trailers are sent last.
+    The items of ``chunks`` are sent first. Next comes any data that still has to be compressed by ``compressor``.
+    The trailers are sent last.
     """
 
-    __slots__ = ("buffered", "chunks", "compressor", "offset", "source", "source_left", "trailers")
+    __slots__ = ("buffered", "chunks", "compressor", "offset", "trailers")
 
     def __init__(self) -> None:
-        self.chunks: deque[bytes] = deque()
+        self.chunks: deque[bytes | LazyBody] = deque()
         self.offset = 0
         """The bytes of the first chunk that have been sent."""
         self.buffered = 0
         """The buffered bytes that count against the memory limit. The pieces of a large lazy source are not counted."""
-        self.source: Iterator[bytes] | None = None
-        self.source_left = 0
         self.compressor: Compressor | None = None
         self.trailers: bytes | None = None
 
     def __bool__(self) -> bool:
-        return bool(self.chunks) or self.source is not None or self.compressor is not None
+        return bool(self.chunks) or self.compressor is not None
 
     def get_compressor(self) -> Compressor:
         """Return the compressor, creating it if necessary."""
@@ -153,10 +168,15 @@ class SendBuffer:
         """
         parts: list[Piece] = []
         chunks = self.chunks
-        while limit:
-            if not chunks and not self._pull():
-                break
+        while limit and chunks:
             chunk = chunks[0]
+            if isinstance(chunk, LazyBody):
+                piece = chunk.read()
+                if not chunk.left:
+                    chunks.popleft()
+                if piece:
+                    chunks.appendleft(piece)
+                continue
             left = len(chunk) - self.offset
             if left <= limit:
                 parts.append(memoryview(chunk)[self.offset :] if self.offset else chunk)
@@ -168,17 +188,3 @@ class SendBuffer:
                 self.offset += limit
                 limit = 0
         return parts
-
-    def _pull(self) -> bool:
-        """Move the next byte string from the lazy iterator ``source`` to ``chunks``. Return False if there is none."""
-        if self.source is None:
-            return False
-        piece = next(self.source, None)
-        self.source_left -= 0 if piece is None else len(piece)
-        if self.source_left < 0 or (piece is None and self.source_left):
-            raise ValueError("the length of a streamed response does not match its declared length")
-        if self.source_left == 0:
-            self.source = None
-        if piece:
-            self.chunks.append(piece)
-        return bool(piece) or (self.source is not None and self._pull())

@@ -30,6 +30,11 @@ class RecordedSink:
             if not self.reading:
                 self.pending += len(body)
 
+    def send_lazily(self, size, pieces) -> None:
+        body = b"".join(pieces)
+        assert len(body) == size
+        self.send(body)
+
     def send_pieces(self, pieces: list[bytes]) -> None:
         self.send(b"".join(pieces))
 

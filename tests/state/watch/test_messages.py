@@ -110,4 +110,5 @@ def test_response_is_fragmented_as_in_etcd(sizes: list[int], limit: int, id: int
     ends = list(accumulate(map(len, events)))
     for step in (2, 5, 12):
         joined = [b"".join(events[at : at + step]) for at in range(0, len(events), step)]
-        assert list(map(b"".join, responses.fragment_pieces(head, joined, ends, limit))) == pieces
+        found = responses.fragment_pieces(head, joined, list(accumulate(map(len, joined))), ends, limit)
+        assert [(size, b"".join(parts)) for size, parts in found] == [(len(each), each) for each in pieces]

@@ -296,6 +296,22 @@ def test_stream_is_reset_if_a_response_iterator_yields_fewer_bytes_than_declared
     assert len(problems) == 1 and raw.connection.output.buffered == 0
 
 
+def test_messages_of_a_stream_stay_in_order_if_some_are_sent_lazily() -> None:
+    def start(call, body):
+        for letter in (b"a", b"b"):
+            call.send_lazily(200_000, iter([letter * 100_000, b"", letter * 100_000]))
+            call.send(letter)
+        call.finish()
+
+    peer = H2Client()
+    peer.router.methods[b"/test.Service/Lazy"] = Method(b"/test.Service/Lazy", Kind.UNARY, start)
+    peer.client.send_headers(1, headers(b"/test.Service/Lazy"))
+    peer.client.send_data(1, message(b""), end_stream=True)
+    peer.pump()
+    assert peer.data(1) == b"".join(map(message, (b"a" * 200_000, b"a", b"b" * 200_000, b"b")))
+    assert peer.connection.output.buffered == 0
+
+
 def test_response_over_two_gigabytes_fails_with_resource_exhausted() -> None:
     """etcd returns the same message for a transaction whose ranges add up to this size."""
     peer = H2Client()

@@ -103,6 +103,10 @@ class GatewayCall(Call):
         for body in bodies:
             self.send(body)
 
+    def send_lazily(self, size: int, pieces: Iterable[bytes]) -> None:
+        if self.open:
+            self._message(size, pieces)
+
     def send_pieces(self, pieces: list[bytes]) -> None:
         if self.open:
             self._message(sum(map(len, pieces)), pieces)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.member.member import Member
@@ -72,6 +72,9 @@ class InternalWatch:
         if not self._inbox:
             self._member.soon(abort_on_error(self._call, self._deliver_inbox))
         self._inbox += bodies
+
+    def send_lazily(self, size: int, pieces: Iterator[bytes]) -> None:
+        self.send(b"".join(pieces))
 
     def send_pieces(self, pieces: list[bytes]) -> None:
         self.send(b"".join(pieces))
