@@ -4,13 +4,15 @@ import itertools
 import random
 import tracemalloc
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 
+from pyetcd.api.rpc import range_stream
 from pyetcd.errors import DamagedState
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import SlicedWork
-from pyetcd.state.mvcc import Bucket, Query, Store, value_reader
+from pyetcd.state.mvcc import Bucket, Query, Store, value_reader, watch_history
 from pyetcd.state.mvcc.key_value_codec import value_of
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.revision import to_key
@@ -176,8 +178,11 @@ def test_list_reads_few_values_per_step_if_the_disk_is_slow(store, begin):
     assert counts[-1] > 1000 and max(b - a for a, b in itertools.pairwise(counts)) <= 4
 
 
-def test_transaction_with_many_large_ranges_reads_no_value_in_its_first_step(machine, store):
-    assert next(machine.read_txn(rpc.TxnRequest(success=[{"request_range": RANGE}] * 100))) is None
+@pytest.mark.parametrize("revision", [0, len(KEYS)])
+def test_transaction_with_many_large_ranges_reads_no_value_in_its_first_step(machine, store, revision):
+    store.delete_range(KEYS[0], KEYS[600])
+    request = rpc.TxnRequest(success=[{"request_range": {**RANGE, "revision": revision}}] * 100)
+    assert next(machine.read_txn(request)) is None
     assert store.values.misses == 0
 
 
@@ -267,3 +272,42 @@ def test_transaction_on_many_large_keys_holds_few_values_and_reads_them_in_steps
     body = result.body + b"".join(result.pieces)
     assert len(pauses) >= len(keys) // 2
     assert rpc.TxnResponse.FromString(body).succeeded and body.count(value) == len(request.success)
+
+
+@pytest.mark.parametrize("fragment", [False, True])
+@pytest.mark.parametrize("resumes", [False, True])
+def test_watched_deletion_holds_few_values_and_survives_a_compaction(
+    store, without_read_ahead, monkeypatch, resumes, fragment
+):
+    monkeypatch.setattr(watch_history, "PART_BYTES", 100_000)
+    hub, sink, unsent = WatchHub(store), RecordedSink(), []
+    sink.send_lazily = lambda *message: unsent.append(message)
+    watch = partial(WatchStream(hub, sink).create, b"k", b"l", prev_kv=True, fragment=fragment)
+    store.put(KEYS[700], b"small")
+    if not resumes:
+        watch()
+    changes = store.delete_range(b"k", b"l")
+    with bounded_memory():
+        list(hub.notify_steps(store.revision, changes))
+        if resumes:
+            watch(store.revision)
+        while hub.sync_step(0.0) is not None:
+            pass
+    store.compact(store.revision)
+    run_compaction(store)
+    for message in unsent:
+        RecordedSink.send_lazily(sink, *message)
+    assert len(unsent) == (3 if fragment else 1)
+    values = [event.prev_kv.value for response in sink.take() for event in response.events]
+    assert values == [*VALUES[:700], b"small", *VALUES[701:]]
+
+
+@pytest.mark.parametrize("deleted", [False, True])
+def test_large_chunk_of_a_range_stream_holds_few_values(store, without_read_ahead, deleted):
+    cursor, call = store.stream(ALL), RecordedSink(rpc.RangeStreamResponse)
+    if deleted:
+        store.delete_range(b"k", b"l")
+    with bounded_memory():
+        chunk = last(cursor.next_steps(len(KEYS)))
+    range_stream.send(call, b"", chunk.kvs, b"")
+    assert [each.value for each in call.take()[0].range_response.kvs] == VALUES

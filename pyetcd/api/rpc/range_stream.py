@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from pyetcd.api.rpc.decode_requests import STREAM, decode
@@ -18,7 +19,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.kv import to_query
 from pyetcd.state.mvcc.key_value_codec import key_of
-from pyetcd.state.mvcc.range_types import Query
+from pyetcd.state.mvcc.range_types import Query, RangeResult
+from pyetcd.state.mvcc.response_chunks import EMPTY, Rope
 from pyetcd.transport.http2.grpc_method import Code
 
 if TYPE_CHECKING:
@@ -72,14 +74,18 @@ def send_count(guard: Guard, caller: Caller, call: Call, q: Query) -> None:
     member = guard.member
     result = member.store.range(q)
     member.machine.kv_applier.operations.ranges += 1
-    send(call, member.header(result.revision) + count_field(result.count))
+    send(call, member.header(result.revision), EMPTY, count_field(result.count))
     guard.check_auth_revision(caller)
     call.finish()
 
 
-def send(call: Call, response: bytes) -> None:
+def send(call: Call, header: bytes, kvs: Rope, tail: bytes) -> None:
     """Send a RangeResponse wrapped in a RangeStreamResponse."""
-    call.send(b"\x0a" + varint(len(response)) + response)
+    head = b"\x0a" + varint(len(header) + kvs.size + len(tail)) + header
+    if kvs.size < PENDING_BYTES:
+        call.send(b"".join((head, kvs.join(), tail)))
+    else:  # The number of keys follows from the previous chunk, whose values can be much smaller.
+        call.send_lazily(len(head) + kvs.size + len(tail), chain((head,), kvs.pieces(), (tail,)))
 
 
 def count_field(count: int) -> bytes:
@@ -98,11 +104,10 @@ def open_cursor(store: Store, q: Query) -> Cursor:
 class Cursor(Protocol):
     """The interface of a cursor that reads one key range at a fixed revision, one chunk at a time."""
 
-    def next_steps(self, limit: int) -> Iterator[tuple[list[bytes], bool] | None]:
-        """Read the next chunk. Yield None between the steps, and finally the pair ``(entries, more)``.
+    def next_steps(self, limit: int) -> Iterator[RangeResult | None]:
+        """Read the next chunk. Yield None between the steps, and finally the result.
 
-        ``entries`` has the encoded key-value entries, each with its protobuf tag and length. ``more`` is true if more
-        entries follow. If ``limit`` is positive, the chunk has at most ``limit`` entries.
+        If ``limit`` is positive, the chunk has at most ``limit`` entries.
         """
 
     def remaining(self) -> int:
@@ -122,13 +127,13 @@ class SortedCursor:
         self.revision = q.revision if q.revision > 0 else store.revision
         self.key = q.key
 
-    def next_steps(self, limit: int) -> Iterator[tuple[list[bytes], bool] | None]:
+    def next_steps(self, limit: int) -> Iterator[RangeResult | None]:
         q = self.q
-        result = self.store.range(Query(self.key, q.end, limit, self.revision, target=q.target, keys_only=q.keys_only))
-        kvs = result.kvs.entries()
-        if result.more:
-            self.key = key_of(kvs[-1]) + b"\0"
-        yield kvs, result.more
+        chunk = Query(self.key, q.end, limit, self.revision, target=q.target, keys_only=q.keys_only)
+        for result in self.store.range_steps(chunk):
+            if result is not None and result.more:
+                self.key = key_of(result.kvs.chunks[-1][-1]) + b"\0"
+            yield result
 
     def remaining(self) -> int:
         return self.store.range(Query(self.key, self.q.end, revision=self.revision, count_only=True)).count
@@ -149,7 +154,7 @@ class RangeChunkSender:
         self.target = member.limits.max_request_bytes
         self.sent = 0
         self.cursor = open_cursor(member.store, to_query(r))
-        self.steps: Iterator[tuple[list[bytes], bool] | None] | None = None  # the read of the next chunk
+        self.steps: Iterator[RangeResult | None] | None = None  # the read of the next chunk
         call.on_drain = self.drained
 
     def drained(self) -> None:
@@ -176,24 +181,23 @@ class RangeChunkSender:
             self.member.soon(abort_on_error(self.call, self.resume))
             return
         self.steps = None
-        kvs, more = read
+        chunk, more = read.kvs, read.more
         self.operations.ranges += 1
-        self.sent += len(kvs)
-        chunk = b"".join(kvs)
+        self.sent += read.returned
         if not more or self.sent == self.total:
             self.finish(chunk, more)
             return
-        send(self.call, chunk)
-        self.adjust(len(chunk))
+        send(self.call, b"", chunk, b"")
+        self.adjust(chunk.size)
         if self.call.pending < PENDING_BYTES:
             self.member.soon(abort_on_error(self.call, self.resume))
 
-    def finish(self, chunk: bytes, more: bool) -> None:
+    def finish(self, chunk: Rope, more: bool) -> None:
         """Send the last message, which has the ``header``, ``more`` and ``count`` fields."""
         count = self.sent + (self.cursor.remaining() if more else 0)
         self.operations.ranges += more  # etcd counts the remaining keys with another read
         more_field = b"\x18\x01" if more else b""
-        send(self.call, self.member.header(self.revision) + chunk + more_field + count_field(count))
+        send(self.call, self.member.header(self.revision), chunk, more_field + count_field(count))
         self.guard.check_auth_revision(self.caller)
         self.call.finish()
 

@@ -123,6 +123,8 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
     else:
         reader = ValueReader(index)
         with index.readers.register():
+            if revision != current:  # As in _read_ahead, the first step must not read from the backend.
+                yield None
             result = yield from _collect(index, reader, q, revision, current)
         if reader.has_references and not q.keys_only:
             result.kvs = yield from _read_ahead(index, reader, q, result.kvs)
@@ -303,7 +305,7 @@ def _lookup_batch(index: Index, i: int, a: int, b: int, deleted_keys: list[bytes
 
 
 def _fetch_entries(
-    index: Index, batches: Iterator[list[Entry]], max_entries: int, reader: ValueReader | None = None
+    index: Index, batches: Iterator[list[Entry]], max_entries: int, reader: ValueReader | None
 ) -> Iterator[list[bytes]]:
     """Yield lists of encoded KeyValues for the entries in ``batches``, reading from the backend where necessary.
 
@@ -393,7 +395,7 @@ def _existed_at(index: Index, key: bytes, revision: int) -> bool:
 class RangeStreamCursor:
     """A cursor that reads one key range in chunks at a fixed revision, for the RangeStream RPC.
 
-    The cursor does not delay compactions. If the cursor's revision is compacted, the next read raises Compacted.
+    Between reads, the cursor does not delay compactions. If its revision is compacted, the next read raises Compacted.
 
     Attributes:
         revision: The revision that the cursor reads.
@@ -414,25 +416,31 @@ class RangeStreamCursor:
         A ``limit`` of 0 or less returns all remaining KeyValues. Raises Compacted if the cursor's revision has been
         compacted.
         """
-        return next(result for result in self.next_steps(limit) if result is not None)
+        result = next(result for result in self.next_steps(limit) if result is not None)
+        return result.kvs.entries(), result.more
 
-    def next_steps(self, limit: int) -> Iterator[tuple[list[bytes], bool] | None]:
-        """Yield None between the steps that read missing values, and finally yield the result of ``next``."""
-        if self._index.compact_revision > self.revision:
+    def next_steps(self, limit: int) -> Iterator[RangeResult | None]:
+        """Do the work of ``next`` in steps. Yield None between them, and finally a result whose ``count`` is 0."""
+        return self._index.restart_if_replaced(lambda: self._read(limit))
+
+    def _read(self, limit: int) -> Iterator[RangeResult | None]:
+        index, keys_only = self._index, self._keys_only
+        if index.compact_revision > self.revision:
             raise Compacted
+        reader, max_entries = ValueReader(index), limit + 1 if limit > 0 else 0
+        batches = walk(index, self._next, self._end, self.revision, min(max_entries or BATCH_KEYS, BATCH_KEYS))
         entries: list[bytes] = []
-        max_entries = limit + 1 if limit > 0 else 0
-        batches = walk(self._index, self._next, self._end, self.revision, min(max_entries or BATCH_KEYS, BATCH_KEYS))
-        for part in _fetch_entries(self._index, batches, max_entries):
-            entries += without_values(part, keep_lease=False) if self._keys_only else part
-        more = 0 < limit < len(entries)
-        if more:
-            del entries[limit:]
-        if entries:
-            self._next = key_of(entries[-1]) + b"\0"
-        if self._index.values.has_references:
-            entries = yield from ValueReader(self._index).load_steps([entries])
-        yield entries, more
+        with index.readers.register():
+            for part in _fetch_entries(index, batches, max_entries, None if keys_only else reader):
+                entries += without_values(part, keep_lease=False) if keys_only else part
+                yield from reader.pause_if_due()
+        returned = min(limit, len(entries)) if limit > 0 else len(entries)
+        kvs = yield from _rope(entries, returned, drops_values=False, keep_lease=False)
+        if reader.has_references and not keys_only:
+            kvs = yield from reader.read_ahead(kvs)
+        if returned:
+            self._next = key_of(entries[returned - 1]) + b"\0"
+        yield RangeResult(kvs, returned, returned < len(entries), 0, self.revision)
 
     def remaining(self) -> int:
         """Return the number of entries that ``next`` has not returned yet.

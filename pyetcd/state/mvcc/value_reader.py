@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterator
 from typing import Final
 
 from pyetcd.state.mvcc.index import Index
@@ -94,15 +94,6 @@ class ValueReader:
                 part = [part.pop() if each[0] == REFERENCE else each for each in entries[start:stop]]
             start = stop
             yield part
-
-    def load_steps(self, chunks: Sequence[Chunk]) -> Generator[None, None, list[bytes]]:
-        """Return all complete KeyValues of ``chunks``, and yield between the steps."""
-        loaded: list[bytes] = []
-        for chunk in chunks:
-            for part in self.load(chunk):
-                loaded += part
-                yield from self.pause_if_due()
-        return loaded
 
     def read_ahead(self, rope: Rope, may_evict: bool = False) -> Generator[None, None, Rope]:
         """Read every missing value of ``rope`` before its response begins, and yield between the steps.
