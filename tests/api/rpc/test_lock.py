@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from pyetcd.errors import NoLeader
 from pyetcd.pb import lock_pb2 as lock
+from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.concurrency_member import ConcurrencyMember
 from tests.api.rpc.recorded_call import RecordedCall
@@ -33,6 +34,17 @@ def test_waiters_acquire_the_lock_in_order() -> None:
     assert third.status == OK
     assert not standing.sessions.waiting
     assert standing.hub.watcher_count == standing.hub.stream_count == 0
+
+
+def test_lock_is_acquired_behind_a_long_queue_without_a_value_cache() -> None:
+    standing = ConcurrencyMember()
+    standing.member.store.values = ValueCache(0)
+    for number in range(130):
+        standing.put(b"l/other%d" % number, b"")
+    waiter = standing.lock(1)
+    assert waiter.status is None
+    standing.delete(b"l/o", b"l/p")
+    assert waiter.status == OK
 
 
 def test_server_grants_a_60_second_lease_for_a_lock_request_that_has_no_lease() -> None:

@@ -17,13 +17,13 @@ from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.concurrency.in_process_watcher import InternalWatch
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.request_validation import check_delete, check_txn
-from pyetcd.errors import Compacted, DeadlineExceeded, EtcdError
+from pyetcd.errors import Compacted, DamagedState, DeadlineExceeded, EtcdError
 from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.member.member import Member
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.kv import to_query
-from pyetcd.state.apply.result import ApplyResult
+from pyetcd.state.apply.result import ApplyResult, LargeApplyResult
 from pyetcd.state.apply.state_machine import has_put
 from pyetcd.state.mvcc.range_types import RangeResult
 from pyetcd.transport.http2.call_interface import Call
@@ -127,7 +127,16 @@ class InternalClient:
         except EtcdError as error:
             self._fail(call, error, on_error)
             return
-        self._propose(call, "txn", request, on_done, on_error)
+        self._propose(call, "txn", request, partial(self._txn_applied, call, on_done, on_error), on_error)
+
+    def _txn_applied(self, call: Call, on_done: OnApplied, on_error: OnError | None, applied: ApplyResult) -> None:
+        if isinstance(applied, LargeApplyResult):  # A long queue or a large value makes the transaction run in steps.
+            try:
+                applied = ApplyResult(applied.revision, applied.body + b"".join(applied.pieces))
+            except DamagedState as error:
+                self._fail(call, error, on_error)
+                return
+        on_done(applied)
 
     def delete(self, call: Call, key: bytes, on_done: OnApplied) -> None:
         request = rpc.DeleteRangeRequest(key=key)
