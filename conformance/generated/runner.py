@@ -47,8 +47,7 @@ class SequenceRunner:
 
     def prepare(self, case: GeneratedCase) -> None:
         """Start to get the expected responses in the background, while other cases run."""
-        # During a restart, the server of another case could take the reference server's ports.
-        if not (self._skip_reason(case) or "managed" in case.needs):
+        if not self._skip_reason(case):
             self._prepared[case.name] = self._recorder.submit(record_sequence, case, self._reference)
 
     def run(self, case: GeneratedCase) -> CaseResult:

@@ -15,6 +15,7 @@ import grpc
 from pyetcd.command_line.passwords import UserCredentials, read_credentials
 from pyetcd.grpc_client.endpoints import parse_endpoints
 from pyetcd.launch.etcd_process import LOCALHOST
+from pyetcd.launch.ports import keep_ports
 from pyetcd.launch.program import NotReady
 from pyetcd.launch.split_command_line import split_command
 from pyetcd.remote_cluster.connection_flags import TLS_VARIABLES, connection_option
@@ -91,7 +92,8 @@ class ManagedSession:
     def before_step(self, step: Step, client: str) -> None: ...
 
     def restart(self) -> None:
-        self._server.restart()
+        with keep_ports(self._server.client_port, self._server.peer_port):
+            self._server.restart()
 
     def run_member_step(self, step: Step) -> None:
         raise CannotTest(NEEDS_CLUSTER)

@@ -10,6 +10,7 @@ import os
 import socket
 import weakref
 from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import cache
 from threading import Lock
 
@@ -26,6 +27,16 @@ def free_port() -> int:
     """
     with _lock:
         return next(_ports())
+
+
+@contextmanager
+def keep_ports(*ports: int) -> Iterator[None]:
+    """Keep ``free_port`` from returning ``ports`` again, for a server that restarts while many other servers start."""
+    _kept.update(ports)
+    try:
+        yield
+    finally:
+        _kept.difference_update(ports)
 
 
 class _PortAllocator:
@@ -45,7 +56,7 @@ class _PortAllocator:
     def __next__(self) -> int:
         while True:
             for port in self._block:
-                if probe := _try_bind(port, socket.SO_REUSEADDR):
+                if port not in _kept and (probe := _try_bind(port, socket.SO_REUSEADDR)):
                     probe.close()
                     return port
             self._block = self._next_block()
@@ -90,4 +101,5 @@ def _in_child() -> None:
 
 
 _lock = Lock()
+_kept: set[int] = set()
 os.register_at_fork(before=_lock.acquire, after_in_parent=_lock.release, after_in_child=_in_child)
