@@ -77,7 +77,7 @@ CONSTANTS = {
     "state.mvcc.rebuild_index": {"BATCH": (3, 20)},
     "state.mvcc.response_chunks": {"PIECE": (50, 500)},
     "state.mvcc.sorted_keys": {"MAX_CHUNK_KEYS": (4, 8), "MERGE_THRESHOLD": (2, 4)},
-    "state.mvcc.value_reader": {"READ_ROWS": FEW, "STEP_READS": FEW},
+    "state.mvcc.value_loader": {"READ_ROWS": FEW, "STEP_READS": FEW},
     "state.mvcc.watch_history": {"BATCH": FEW, "MAX_SKIPPED": FEW, "PART_BYTES": (100, 2000)},
     "state.watch.catch_up": {"MAX_SCAN_WATCHERS": (2, 3), "NEAR_REVISIONS": (2, 10)},
     "state.watch.history_scan": {

@@ -12,7 +12,7 @@ from pyetcd.api.rpc import range_stream
 from pyetcd.errors import DamagedState
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import SlicedWork
-from pyetcd.state.mvcc import Bucket, Query, Store, value_reader, watch_history
+from pyetcd.state.mvcc import Bucket, Query, Store, value_loader, watch_history
 from pyetcd.state.mvcc.key_value_codec import value_of
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.revision import to_key
@@ -53,7 +53,7 @@ def store(machine):
 
 @pytest.fixture
 def without_read_ahead(monkeypatch):
-    monkeypatch.setattr(value_reader, "READ_AHEAD_BYTES", 0)
+    monkeypatch.setattr(value_loader, "READ_AHEAD_BYTES", 0)
 
 
 def last(steps):
@@ -150,7 +150,7 @@ def test_unsent_response_keeps_a_replaced_database_until_it_is_dropped(store, tm
 
 
 def test_unsent_responses_share_one_allowance_and_release_it(store, monkeypatch):
-    monkeypatch.setattr(value_reader, "READ_AHEAD_BYTES", LIMIT)
+    monkeypatch.setattr(value_loader, "READ_AHEAD_BYTES", LIMIT)
     tracemalloc.start()
     try:
         results = [last(store.range_steps(ALL)) for _ in range(3)]

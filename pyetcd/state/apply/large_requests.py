@@ -20,7 +20,7 @@ from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.incremental_write import RevisionDraft, free_tree
 from pyetcd.state.mvcc.range import entries_cost, range_cost
 from pyetcd.state.mvcc.response_chunks import Rope
-from pyetcd.state.mvcc.value_reader import ValueReader
+from pyetcd.state.mvcc.value_loader import ValueLoader
 
 if TYPE_CHECKING:
     from pyetcd.state.apply.kv import KVApplier
@@ -62,7 +62,7 @@ def _delete_range(applier: KVApplier, r: rpc.DeleteRangeRequest, work: SlicedWor
 
 def prev_kvs(draft: RevisionDraft, prevs: list[bytes]) -> Generator[None, None, tuple[int, Iterator[bytes]]]:
     """Return the size and the pieces of the ``prev_kvs`` field for the entries ``prevs``, yielding periodically."""
-    reader, size = ValueReader(draft.store), 0
+    reader, size = ValueLoader(draft.store), 0
     for at in range(0, len(prevs), KEYS_PER_SLICE):
         part = prevs[at : at + KEYS_PER_SLICE]
         read = yield from reader.read_ahead(Rope(key_value_codec.total_size(part), [part]))
@@ -72,7 +72,7 @@ def prev_kvs(draft: RevisionDraft, prevs: list[bytes]) -> Generator[None, None, 
     return size, encode_prev_kvs(reader, prevs)
 
 
-def encode_prev_kvs(reader: ValueReader, prevs: list[bytes]) -> Iterator[bytes]:
+def encode_prev_kvs(reader: ValueLoader, prevs: list[bytes]) -> Iterator[bytes]:
     """Yield the encoded ``prev_kvs`` field of a DeleteRangeResponse in chunks.
 
     To free memory, the function replaces each item of ``prevs`` with empty bytes when it encodes that item.

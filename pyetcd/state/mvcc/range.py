@@ -26,7 +26,7 @@ from pyetcd.state.mvcc.range_sorting import filter_by_revision, sort_steps
 from pyetcd.state.mvcc.range_types import TARGET_KEY, TARGET_VALUE, Query, RangeResult
 from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
 from pyetcd.state.mvcc.revision import TOMBSTONE, packed_after
-from pyetcd.state.mvcc.value_reader import STEP_SECONDS, ValueReader
+from pyetcd.state.mvcc.value_loader import STEP_SECONDS, ValueLoader
 from pyetcd.state.mvcc.value_sorting import value_sort_keys
 
 BATCH_KEYS: Final = 256  # the number of keys read per slice
@@ -77,7 +77,7 @@ def _plain_range(index: Index, q: Query, current: int) -> RangeResult:
         returned, stop = q.limit, live.advance(start, q.limit)
     kvs = live.rope(start, stop, index.values.has_references)
     if index.values.has_references:
-        kvs = ValueReader(index).attach(kvs)
+        kvs = ValueLoader(index).attach(kvs)
     return RangeResult(kvs, returned, returned < count, count, current)
 
 
@@ -114,14 +114,14 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
         is_direct = not q.end and value_cost(index, q.key) <= MAX_DIRECT_COST
         result = range_at(index, q, current) if is_direct else _plain_range(index, q, current)
         if result.kvs.load is not None:
-            result.kvs = yield from _read_ahead(index, ValueReader(index), q, result.kvs)
+            result.kvs = yield from _read_ahead(index, ValueLoader(index), q, result.kvs)
         elif q.end:
             values.hits += result.returned
     elif q.count_only:
         with index.readers.register():
             result = RangeResult(EMPTY, 0, False, (yield from _count(index, q, revision, current)), current)
     else:
-        reader = ValueReader(index)
+        reader = ValueLoader(index)
         with index.readers.register():
             if revision != current:  # As in _read_ahead, the first step must not read from the backend.
                 yield None
@@ -135,7 +135,7 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
     yield result
 
 
-def _read_ahead(index: Index, reader: ValueReader, q: Query, kvs: Rope) -> Generator[None, None, Rope]:
+def _read_ahead(index: Index, reader: ValueLoader, q: Query, kvs: Rope) -> Generator[None, None, Rope]:
     if kvs.size > ENTRY_BYTES:  # A transaction runs the first steps of all its ranges in one event loop iteration.
         yield
     return (yield from reader.read_ahead(kvs, not q.end or index.values.record_list(q.key, q.end, kvs.size)))
@@ -149,7 +149,7 @@ def _count(index: Index, q: Query, revision: int, current: int) -> Generator[Non
 
 
 def _collect(
-    index: Index, reader: ValueReader, q: Query, revision: int, current: int
+    index: Index, reader: ValueLoader, q: Query, revision: int, current: int
 ) -> Generator[None, None, RangeResult]:
     """Execute any range query: read, filter, sort and limit the entries, and strip values for keys_only."""
     key, end = q.key, exclusive_end(q.key, q.end)
@@ -305,7 +305,7 @@ def _lookup_batch(index: Index, i: int, a: int, b: int, deleted_keys: list[bytes
 
 
 def _fetch_entries(
-    index: Index, batches: Iterator[list[Entry]], max_entries: int, reader: ValueReader | None
+    index: Index, batches: Iterator[list[Entry]], max_entries: int, reader: ValueLoader | None
 ) -> Iterator[list[bytes]]:
     """Yield lists of encoded KeyValues for the entries in ``batches``, reading from the backend where necessary.
 
@@ -427,7 +427,7 @@ class RangeStreamCursor:
         index, keys_only = self._index, self._keys_only
         if index.compact_revision > self.revision:
             raise Compacted
-        reader, max_entries = ValueReader(index), limit + 1 if limit > 0 else 0
+        reader, max_entries = ValueLoader(index), limit + 1 if limit > 0 else 0
         batches = walk(index, self._next, self._end, self.revision, min(max_entries or BATCH_KEYS, BATCH_KEYS))
         entries: list[bytes] = []
         with index.readers.register():

@@ -22,7 +22,7 @@ class Rope:
     """A sequence of ``size`` bytes that is stored in chunks instead of one bytes object.
 
     Each item of ``chunks`` is a list of encoded KeyValues. If ``load`` is set, a chunk can also contain references,
-    which the methods replace with their KeyValues by calling that function (value_reader.py).
+    which the methods replace with their KeyValues by calling that function (value_loader.py).
 
     Later writes to the store do not change a rope.
     """

@@ -26,7 +26,7 @@ from pyetcd.state.mvcc.range import RangeStreamCursor, range_at, range_steps
 from pyetcd.state.mvcc.range_types import Change, Query, RangeResult
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, SUB_ZERO, to_key
 from pyetcd.state.mvcc.value_cache import ValueCache
-from pyetcd.state.mvcc.value_reader import ValueReader
+from pyetcd.state.mvcc.value_loader import ValueLoader
 
 _KEY: Final = Bucket.KEY
 
@@ -131,8 +131,8 @@ class Store(Index):
             self, start, end, limit_revisions, with_prev, sub, max_changes, select, limit_bytes
         )
 
-    def value_reader(self) -> ValueReader:
-        return ValueReader(self)
+    def value_loader(self) -> ValueLoader:
+        return ValueLoader(self)
 
     # -- writing
 

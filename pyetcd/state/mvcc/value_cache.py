@@ -49,7 +49,7 @@ class ValueCache:
 
     Attributes:
         tree_bytes: The size of the cached entries in the key tree.
-        response_bytes: The size of the values that unsent responses have read ahead (value_reader.py).
+        response_bytes: The size of the values that unsent responses have read ahead (value_loader.py).
         has_references: False as long as every current value has been in memory.
         now: The clock that ends the steps of a large read.
     """

@@ -10,14 +10,14 @@ from collections.abc import Generator
 from typing import Final
 
 from pyetcd.state.mvcc.key_value_codec import key_of, value_of
-from pyetcd.state.mvcc.value_reader import READ_ROWS, ValueReader
+from pyetcd.state.mvcc.value_loader import READ_ROWS, ValueLoader
 
 WINDOW: Final = 32  # the number of bytes that a description takes from the value
 _HEAD: Final = 5  # the size of the encoded position before those bytes
 _EQUAL: Final = 1 << 32  # the position of the pivot; smaller values count up from 0, and larger values count down
 
 
-def value_sort_keys(reader: ValueReader, entries: list[bytes]) -> Generator[None, None, dict[bytes, bytes]]:
+def value_sort_keys(reader: ValueLoader, entries: list[bytes]) -> Generator[None, None, dict[bytes, bytes]]:
     """Map the key of each entry to a short byte string. These strings compare exactly as the values do."""
     sort_keys: dict[bytes, bytes] = {}
     groups = [(b"", entries)] if entries else []

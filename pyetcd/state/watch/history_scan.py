@@ -217,7 +217,7 @@ class HistoryScan:
     def _add_to_large(self, revision: int, changes: Sequence[Change]) -> None:
         for watcher, events in self._events_by_watcher(revision, changes).items():
             if watcher not in self._large:
-                self._large[watcher] = LargeResponse(reader=self._registry.store.value_reader())
+                self._large[watcher] = LargeResponse(reader=self._registry.store.value_loader())
             self._large[watcher].add(watcher, revision, events)
 
     def _discard_partial_revision(self) -> None:

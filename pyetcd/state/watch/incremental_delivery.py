@@ -35,7 +35,7 @@ def notify_in_slices(registry: WatchRegistry, revision: int, changes: Sequence[C
         for watcher, events in wanted.items():
             if revision >= watcher.next_revision and watcher.state is WatcherState.SYNCED:
                 if watcher not in large:
-                    large[watcher] = LargeResponse(reader=registry.store.value_reader())
+                    large[watcher] = LargeResponse(reader=registry.store.value_loader())
                 large[watcher].add(watcher, revision, events)
         yield
     header = registry.header(revision)

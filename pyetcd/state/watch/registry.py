@@ -15,7 +15,7 @@ from pyetcd.errors import DamagedState, EtcdError
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.key_value_codec import REFERENCE
 from pyetcd.state.mvcc.range_types import Change
-from pyetcd.state.mvcc.value_reader import ValueReader
+from pyetcd.state.mvcc.value_loader import ValueLoader
 from pyetcd.state.mvcc.watch_history import HistoryPart, KeyFilter
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.watcher import FailureCallback, ResponseStream, Watcher, WatcherState
@@ -34,7 +34,7 @@ class WatchedStore(Protocol):
     def with_value(self, entry: bytes) -> bytes:
         """Return the complete KeyValue for a ``Change.prev`` of the newest revision."""
 
-    def value_reader(self) -> ValueReader:
+    def value_loader(self) -> ValueLoader:
         """Return a reader for the values of one response."""
 
     def changes_in_parts(

@@ -14,7 +14,7 @@ from typing import Final
 
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.range_types import Change
-from pyetcd.state.mvcc.value_reader import READ_ROWS, ValueReader
+from pyetcd.state.mvcc.value_loader import READ_ROWS, ValueLoader
 
 STREAM_WIDE: Final = -1
 """The watch ID in responses to rejected create requests, and in progress notifications for the entire stream."""
@@ -129,7 +129,7 @@ def fragment_pieces(
         offset = end
 
 
-def with_previous_values(reader: ValueReader, pieces: list[bytes]) -> Iterator[bytes]:
+def with_previous_values(reader: ValueLoader, pieces: list[bytes]) -> Iterator[bytes]:
     """Yield and free the ``pieces`` of a response. Each reference is replaced with its ``prev_kv`` field."""
     at = 0
     while at < len(pieces):

@@ -28,7 +28,7 @@ from enum import Enum
 from itertools import accumulate, islice
 from typing import Final, Protocol
 
-from pyetcd.state.mvcc.value_reader import ValueReader
+from pyetcd.state.mvcc.value_loader import ValueLoader
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.responses import SharedEvent, id_field
 
@@ -271,7 +271,7 @@ class LargeResponse:
 
     __slots__ = ("event_ends", "has_references", "piece_ends", "pieces", "reader")
 
-    def __init__(self, events: Sequence[bytes] = (), reader: ValueReader | None = None) -> None:
+    def __init__(self, events: Sequence[bytes] = (), reader: ValueLoader | None = None) -> None:
         self.reader = reader
         self.has_references = False
         self.pieces = list(events)

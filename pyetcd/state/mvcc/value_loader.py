@@ -18,7 +18,7 @@ READ_AHEAD_BYTES: Final = 16 << 20
 """The size of the values that all unsent responses together may hold in addition to the cache's free space."""
 
 
-class ValueReader:
+class ValueLoader:
     """Reads the values for one response. Later compactions and snapshots do not affect the reader.
 
     Create the reader in the step in which the request fixes its revision. All reads can raise DamagedState.
