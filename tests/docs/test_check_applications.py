@@ -9,7 +9,7 @@ import pytest
 from pyetcd.migrate.plan import Plan
 
 from tests.compat.replay.scenarios import kubernetes
-from tests.doc_pages import DOCS, blocks
+from tests.doc_pages import blocks
 from tests.docs.shell import PATH, commands, run_on_free_ports
 from tests.servers import UPSTREAM_ETCD, Server
 from tests.upstream_tools import require_tool
@@ -24,8 +24,8 @@ def shell(script: str, directory: Path) -> tuple[int, str]:
     return done.returncode, done.stdout + done.stderr
 
 
-def test_migration_plan_contains_a_link_to_the_guide_on_checking_applications() -> None:
-    assert f"docs/{PAGE}" in Plan([], "").text() and (DOCS / PAGE).exists()
+def test_migration_plan_names_the_help_for_checking_applications() -> None:
+    assert "pyetcd help compat" in Plan([], "").text()
 
 
 @pytest.mark.all

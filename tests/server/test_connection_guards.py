@@ -106,6 +106,7 @@ def fake_peer(pair, *, unix=False, cluster_id=CLUSTER_ID):
 def follower_of(peer):
     member = MagicMock(id=1, leader=2, cluster_id=CLUSTER_ID)
     member.limits.request_timeout = 60
+    member.store.values.limit = member.applier.committed_bytes = 0
     member.membership.members = {2: MemberInfo(2, (peer.url,))}
     member.membership.sorted = member.membership.members.values
     return member
