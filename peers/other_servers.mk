@@ -18,9 +18,9 @@ $(RELEASES)/.releases: $(wildcard peers/etcd-*/go.mod peers/etcd-*/go.sum) peers
 
 release-reports: releases
 	@mkdir -p build
-	$(BIN)/python -m pyetcd.conformance.cli run --server $(BIN)/pyetcd --title "pyetcd" --html build/conformance-pyetcd.html
-	-$(BIN)/python -m pyetcd.conformance.cli run --server $(RELEASES)/etcd-3.6 --any-release --title "etcd 3.6" --html build/conformance-3.6.html
-	-$(BIN)/python -m pyetcd.conformance.cli run --server $(RELEASES)/etcd-3.5 --any-release --title "etcd 3.5" --html build/conformance-3.5.html
+	$(BIN)/python -m pyetcd.conformance.cli run --cases conformance/cases --server $(BIN)/pyetcd --title "pyetcd" --html build/conformance-pyetcd.html
+	-$(BIN)/python -m pyetcd.conformance.cli run --cases conformance/cases --server $(RELEASES)/etcd-3.6 --any-release --title "etcd 3.6" --html build/conformance-3.6.html
+	-$(BIN)/python -m pyetcd.conformance.cli run --cases conformance/cases --server $(RELEASES)/etcd-3.5 --any-release --title "etcd 3.5" --html build/conformance-3.5.html
 
 $(RELEASES)/etcd-3.5.%:
 	CGO_ENABLED=0 bash peers/build_release.sh go.etcd.io/etcd/server/v3 v3.5.$* $@
