@@ -17,6 +17,7 @@ import pytest
 from pyetcd.client import Client, Unavailable
 from pyetcd.client import put as put_in_txn
 from pyetcd.errors import ConfigError, TooManyOps, UserEmpty
+from pyetcd.launch.polling import poll
 from pyetcd.testing import Etcd, NotReady
 from tests.testing.raw_http import ask
 from tests.upstream_tools import needs_rocksdb
@@ -141,6 +142,7 @@ def test_two_hundred_servers_leak_no_threads_descriptors_or_objects() -> None:
     some(80)
     threads, files, objects = left()
     some(120)
+    assert poll(lambda: left()[1] <= files, 60)  # grpcio closes the sockets of a channel in the background.
     after = left()
-    assert after[:2] == (threads, files)
+    assert after[0] == threads
     assert after[2] - objects < 120, "at least one object leaked per server"

@@ -50,7 +50,7 @@ class FaultInterceptor:
         act = self.next_for(name, call.metadata.get(b"pyetcd-background") is not None) if self.has_faults else None
         if act is None and name == "Txn":
             act = self.on_txn
-        if name == "Watch":
+        if name == "Watch" and not message:  # The Health service has a Watch with a single request.
             session = start(call)
             return session and _WatchStream(self, call, session, act)
         return start(call, *message) if act is None else act(start, call, message)
@@ -93,9 +93,8 @@ class _WatchStream:
             self._is_first = False
             return self._first_fault
         with suppress(DecodeError):  # the session reports the malformed message
-            if self._interceptor.has_faults and (request := rpc.WatchRequest.FromString(body)).HasField(
-                "create_request"
-            ):
+            request = rpc.WatchRequest.FromString(body)
+            if request.HasField("create_request"):
                 # The stream's headers describe only its first watch. Every background watch has a start revision.
                 return self._interceptor.next_for("Watch", request.create_request.start_revision != 0)
         return None
