@@ -6,6 +6,7 @@ import re
 import ssl
 import warnings
 from collections.abc import Iterator
+from functools import lru_cache
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -121,6 +122,7 @@ def _key_block(pem: bytes) -> bytes:
     )
 
 
+@lru_cache(maxsize=4)  # Validating an RSA key takes about 60 ms, and the startup checks load each pair several times.
 def check_pair(cert_pem: bytes, key_pem: bytes) -> None:
     """Raise TLSError unless the certificate and the key can be parsed and match each other."""
     leaf = certificates(cert_pem)[0]
