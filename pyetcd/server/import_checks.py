@@ -5,6 +5,8 @@ The ports are already bound at that time. Every later step of the startup that c
 
 from __future__ import annotations
 
+import errno
+import socket
 import ssl
 import time
 from collections.abc import Iterator, Mapping
@@ -72,8 +74,11 @@ def _peer_problems(config: Config, own_id: int, members: Mapping[int, MemberInfo
             elif isinstance(error := errors[-1], ssl.SSLCertVerificationError | ServerRejected):
                 advice = f"Check --peer-trusted-ca-file. {remedy(error)}"
                 return [f"pyetcd rejects the certificate of the member at {urls[0]}: {error}. {advice}"]
-    # A member that rejects a certificate closes the connection, but so does a proxy in front of a stopped member.
-    connected = (each for each in errors if not isinstance(each, ConnectionRefusedError))
-    was_closed = any(isinstance(each, ConnectionError | ssl.SSLError) for each in connected)
-    is_suspect = was_closed or not config.peer_tls.trusted_ca_file
+    # Any failure can hide a rejected certificate, unless it shows that the member is not running.
+    is_suspect = not (config.peer_tls.trusted_ca_file and all(map(_is_absent, errors)))
     return [each.text for each in own] if is_suspect and not responses else []
+
+
+def _is_absent(error: Exception) -> bool:
+    is_unreachable = isinstance(error, OSError) and error.errno in (errno.EHOSTUNREACH, errno.ENETUNREACH)
+    return is_unreachable or isinstance(error, ConnectionRefusedError | FileNotFoundError | socket.gaierror)

@@ -1,6 +1,8 @@
 """Certificates that Go and OpenSSL treat differently, and the checks before an import and in a plan."""
 
+import socket
 import ssl
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,6 +18,7 @@ from pyetcd.log_interface import NO_LOG
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.config import build_config
 from pyetcd.server.import_checks import check_can_start
+from pyetcd.server.joining.startup_requests import startup_requests
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.transport.tls.certificate_files import certificates
 from pyetcd.transport.tls.client_certificate import read_certificate
@@ -222,3 +225,28 @@ def test_import_is_refused_until_the_handshake_with_a_running_member_succeeds(ca
         assert [path.name for path in member.data_dir.iterdir()] == ["member"]
         member.flags = usual
         member.start()
+
+
+def test_request_fails_without_a_timeout_if_the_peer_closes_its_tls_connection(ca):
+    config, errors = configured(*flags(ca.server(), ca)), []
+
+    def read_and_close():
+        context = ServerContexts(config.peer_tls, NO_LOG).current()
+        with context.wrap_socket(listener.accept()[0], server_side=True) as connection:
+            connection.recv(4096)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
+        pool.submit(read_and_close)
+        with startup_requests(config, 60) as requests:
+            url = f"https://127.0.0.1:{listener.getsockname()[1]}"
+            assert not list(requests.get([[url]], "/version", bool, on_error=errors.append))
+    assert [type(error) for error in errors] == [ConnectionError]
+
+
+def test_doubtful_certificate_prevents_an_import_if_the_other_member_is_silent_but_not_if_it_is_stopped(ca, tmp_path):
+    config = configured(*flags(Authority(tmp_path / "stranger").server(), ca))
+    with socket.create_server(("127.0.0.1", free_port())) as silent:
+        members = {id: MemberInfo(id, (f"https://127.0.0.1:{silent.getsockname()[1]}",)) for id in (1, 2)}
+        with pytest.raises(ConfigError, match="no CA in"):
+            check_can_start(config, 1, members)
+    check_can_start(configured(*flags(Authority(tmp_path / "stranger2").server(), ca), PATIENT), 1, members)
