@@ -92,6 +92,8 @@ class _WatchStream:
         if self._is_first:
             self._is_first = False
             return self._first_fault
+        if not self._interceptor.has_faults:
+            return None
         with suppress(DecodeError):  # the session reports the malformed message
             request = rpc.WatchRequest.FromString(body)
             if request.HasField("create_request"):
