@@ -91,7 +91,7 @@ def granted_ttl(channel: grpc.Channel, lease: int) -> int:
 
 
 def empty_store(channel: grpc.Channel) -> None:
-    """Delete all keys and leases, whoever created them. Raises grpc.RpcError."""
+    """Delete all keys and leases, including those of other clients. Raises grpc.RpcError."""
     for lease in list_leases(channel):
         revoke(channel, lease, [])
     _delete(channel, b"\0", b"\0")

@@ -310,7 +310,7 @@ def batch_answers_in_wrong_order() -> list[Change]:
 
 @mutation
 def read_error_becomes_result() -> list[Change]:
-    """A member that cannot read its database fails the request and goes on, while the other members apply it."""
+    """A member that cannot read its database fails the request and continues, while the other members apply it."""
 
     def apply(machine: StateMachine, original: Any, *arguments: Any) -> Any:
         try:

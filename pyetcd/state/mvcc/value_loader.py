@@ -13,7 +13,7 @@ from pyetcd.state.mvcc.value_cache import SMALL_ENTRY
 READ_ROWS: Final = 32  # the maximum number of values in one backend read
 READ_BYTES: Final = 256 << 10  # the size at which one backend read ends
 STEP_SECONDS: Final = 0.002
-STEP_READS: Final = 32  # ends a step even if the clock stands still
+STEP_READS: Final = 32  # ends a step even if the clock does not advance
 READ_AHEAD_BYTES: Final = 16 << 20
 """The size of the values that all unsent responses together may hold in addition to the cache's free space."""
 
