@@ -8,6 +8,7 @@ from random import Random
 
 from google.protobuf.text_encoding import CEscape
 from pyetcd.pb.kv_pb2 import KeyValue
+from pyetcd.remote_cluster.pages import prefix_range
 
 from ..differential.random_values import RandomValues, StoreModel
 
@@ -72,8 +73,7 @@ def quote(data: bytes) -> str:
 
 
 def prefix_end(prefix: bytes) -> bytes:
-    stem = prefix.rstrip(b"\xff")
-    return stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"
+    return prefix_range(prefix)[1]
 
 
 class BoundaryValues(RandomValues):
