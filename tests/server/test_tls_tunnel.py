@@ -39,6 +39,7 @@ def test_tls_tunnel_accepts_an_untrusted_server_certificate_if_verification_is_d
         with connect(tunnel) as near:
             near.sendall(b"hello")
             assert near.recv(100) == b"HELLO"
+            assert near.recv(100) == b"", "the tunnel must close the connection after the server has closed its own"
         server.join()
     with connect(tunnel) as near:
         assert near.recv(100) == b"", "the tunnel must close the connection after the server has stopped"

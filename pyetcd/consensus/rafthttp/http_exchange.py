@@ -7,10 +7,8 @@ from typing import Any
 
 import h11
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IHalfCloseableProtocol
 from twisted.internet.protocol import Protocol
 from twisted.python.failure import Failure
-from zope.interface import classImplements
 
 from pyetcd.transport.net.disconnect_reason import describe_cause
 
@@ -89,14 +87,6 @@ class HTTPExchange(Protocol):
             self.abort()
         pending.callback(result)
 
-    def readConnectionLost(self) -> None:
-        """Close the connection. By default, a TLS transport would wait for this producer to unregister."""
-        self.closed = True
-        self.transport.unregisterProducer()
-        self.transport.loseConnection()
-
-    def writeConnectionLost(self) -> None: ...
-
     def connectionLost(self, reason: Any = None) -> None:
         self.closed = True
         pending, self._pending = self._pending, None
@@ -138,6 +128,3 @@ class HTTPExchange(Protocol):
             drained.callback(None)
 
     def stopProducing(self) -> None: ...
-
-
-classImplements(HTTPExchange, IHalfCloseableProtocol)

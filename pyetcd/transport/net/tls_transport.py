@@ -53,6 +53,7 @@ class TLSTransport(Protocol):
         if IHalfCloseableProtocol.providedBy(self.protocol):
             self.protocol.readConnectionLost()
         else:
+            self.unregisterProducer()  # As without TLS, a producer does not keep the connection open after EOF.
             self.loseConnection()
 
     def writeConnectionLost(self) -> None: ...
