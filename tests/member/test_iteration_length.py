@@ -1,14 +1,15 @@
 """No event loop iteration grows with the number of keys in a request.
 
-The test measures thread CPU time with the real backend.
+The test uses the real backend, and a clock that advances with each executed line of Python.
+tests/bench/request_growth.py measures the CPU time of the same requests.
 """
 
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from time import monotonic, thread_time
 from typing import Any
 
 import pytest
@@ -17,8 +18,10 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.process.serve import freeze_garbage_collector
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from tests.api.rpc.watch_member import WatchMember
+from tests.line_counter import LineCounter
 
 KEYS = 40_000
+SECONDS_PER_LINE = 1e-7
 FAIR = 8
 """The longest iteration may take at most 1/FAIR of the total time of a request."""
 
@@ -53,11 +56,11 @@ REQUESTS: dict[str, tuple[str, Any]] = {
 }
 
 
-@pytest.fixture
-def served(tmp_path: Path) -> Iterator[WatchMember]:
+@contextmanager
+def member_with_keys(directory: Path | str, now: Callable[[], float]) -> Iterator[WatchMember]:
     thresholds = gc.get_threshold()
-    backend = RocksBackend(str(tmp_path))
-    served = WatchMember(backend, monotonic)
+    backend = RocksBackend(str(directory))
+    served = WatchMember(backend, now)
     served.grant(5, 60)
     for at in range(KEYS):
         served.member.store.put(b"k%07d" % at, b"v" * 50, 5)
@@ -65,30 +68,28 @@ def served(tmp_path: Path) -> Iterator[WatchMember]:
     backend.commit()
     gc.collect()
     freeze_garbage_collector()
-    yield served
-    gc.set_threshold(*thresholds)
-    gc.unfreeze()
-    backend.abandon()
+    try:
+        yield served
+    finally:
+        gc.set_threshold(*thresholds)
+        gc.unfreeze()
+        backend.abandon()
 
 
-def turns(served: WatchMember) -> list[float]:
-    """Run until the event loop is idle. Return the CPU seconds of each iteration."""
+def turns(served: WatchMember, clock: Callable[[], float]) -> list[float]:
+    """Run until the event loop is idle. Return the seconds of each iteration."""
     loop, spent = served.world.loop, []
     while loop.turns or served.world.log.waiting:
         if not loop.turns:
             served.world.log.complete()
-        began = thread_time()
+        began = clock()
         for _ in range(len(loop.turns)):
             loop.turns.popleft()()
-        spent.append(thread_time() - began)
+        spent.append(clock() - began)
     return spent
 
 
-@pytest.mark.all
-@pytest.mark.parametrize("name", REQUESTS)
-def test_applying_a_large_request_is_spread_over_many_short_event_loop_iterations(
-    served: WatchMember, name: str
-) -> None:
+def iteration_lengths(served: WatchMember, name: str, clock: Callable[[], float]) -> list[float]:
     field, request = REQUESTS[name]
     if name.startswith("watched"):
         session, call = served.watch()
@@ -96,11 +97,19 @@ def test_applying_a_large_request_is_spread_over_many_short_event_loop_iteration
         call.send_pieces = lambda pieces: None  # excludes the cost of sending from the measurement
     results: list[Any] = []
     served.member.propose(field, request.SerializeToString(), request, results.append)
-    spent = turns(served)
-    whole, longest = sum(spent), max(spent)
-    print(
-        f"{name}: {KEYS} keys, {whole / KEYS * 1e6:.1f} µs each, longest of {len(spent)} iterations "
-        f"{longest * 1000:.1f} ms"
-    )
+    spent = turns(served, clock)
     assert results and not served.world.crashes
-    assert longest < whole / FAIR
+    return spent
+
+
+@pytest.mark.all
+@pytest.mark.parametrize("name", REQUESTS)
+def test_applying_a_large_request_is_spread_over_many_short_event_loop_iterations(tmp_path: Path, name: str) -> None:
+    counter = LineCounter()
+
+    def now() -> float:
+        return counter.lines * SECONDS_PER_LINE
+
+    with member_with_keys(tmp_path, now) as served, counter:
+        spent = iteration_lengths(served, name, now)
+    assert max(spent) < sum(spent) / FAIR

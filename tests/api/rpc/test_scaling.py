@@ -1,16 +1,15 @@
 """The cost of every RPC must grow at most linearly, which is tested at one size and at four times that size.
 
-The test measures the CPU time of a member in one process, with the WAL and database in memory. Four times the size may
-take five times as long, whereas quadratic growth would take sixteen times as long. The two sizes are measured
-alternately, and the minimum time is used. Other load can only add time, so a failing measurement is repeated for more
-rounds.
+The test counts the lines of Python that a member executes, with the WAL and database in memory. Four times the size may
+need five times as many lines, whereas quadratic growth would need sixteen times as many. tests/bench/request_growth.py
+measures the CPU time of the same requests.
 """
 
 from __future__ import annotations
 
-import gc
-from collections.abc import Callable, Iterable
-from time import process_time
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from itertools import islice
 from typing import Any, NamedTuple
 
 import pytest
@@ -20,9 +19,10 @@ from pyetcd.pb import election_pb2 as election
 from pyetcd.pb import lock_pb2 as lock
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.api.rpc.auth_setup import AuthWorld
+from tests.line_counter import LineCounter
 
 TIMES, MOST = 4, 5
-ROUNDS = 3, 15
+ROUNDS = 15
 
 TTL = 100_000
 USER, ROLE = "user", "role"
@@ -65,8 +65,8 @@ def leases(world: AuthWorld, size: int) -> None:
 
 def leased(world: AuthWorld, size: int) -> None:
     """Attach ``size`` keys to each of a few leases."""
-    leases(world, 2 * ROUNDS[1])
-    for id in range(1, ROUNDS[1] + 1):
+    leases(world, 2 * ROUNDS)
+    for id in range(1, ROUNDS + 1):
         puts = (rpc.PutRequest(key=b"k%d/%06d" % (id, number), lease=id) for number in range(size // 10))
         calls(world, "KV/Put", puts)
 
@@ -99,7 +99,7 @@ def candidates(world: AuthWorld, size: int) -> None:
 
 def waiting(world: AuthWorld, size: int) -> range:
     """Grant the leases of the waiters and return their IDs. Lower IDs are reserved for the measured requests."""
-    ids = range(2 * ROUNDS[1], 2 * ROUNDS[1] + size)
+    ids = range(2 * ROUNDS, 2 * ROUNDS + size)
     leases(world, ids.stop)
     return ids
 
@@ -215,7 +215,7 @@ TABLE = [
     Row("Auth/RoleRevokePermission", permissions, numbered(
         lambda n: rpc.AuthRoleRevokePermissionRequest(role=USER, key=b"k%06d" % n)), None, 500),
     in_line("Lock/Lock", numbered(lambda n: lock.LockRequest(name=b"l", lease=n))),
-    in_line("Lock/Unlock", numbered(lambda n: lock.UnlockRequest(key=b"l/%x" % (2 * ROUNDS[1] + n - 1)))),
+    in_line("Lock/Unlock", numbered(lambda n: lock.UnlockRequest(key=b"l/%x" % (2 * ROUNDS + n - 1)))),
     in_line("Election/Campaign", numbered(lambda n: election.CampaignRequest(name=b"e", lease=n))),
     in_line("Election/Leader", same(election.LeaderRequest(name=b"e"))),
     in_line("Election/Observe", same(election.LeaderRequest(name=b"e"))),
@@ -232,44 +232,44 @@ def log_in(world: AuthWorld, user: str) -> None:
     world.log_in(user)
 
 
-class Measured:
-    """The measurement for one size: a separate member, and the shortest time that a request has taken so far."""
+def prepared_calls(row: Row, size: int) -> Iterator[Callable[[], None]]:
+    """Set up a member, and yield a function for each round that makes the member serve the row's request."""
+    world = AuthWorld()
+    row.grows(world, size)
+    if row.user is not None:
+        log_in(world, row.user)
 
-    def __init__(self, row: Row, size: int) -> None:
-        self.row = row
-        self.size = size
-        self.least = float("inf")
-        self.world = world = AuthWorld()
-        row.grows(world, size)
-        if row.user is not None:
-            log_in(world, row.user)
-        self._round = 0
-
-    def call(self) -> None:
-        self._round += 1
-        row, world = self.row, self.world
-        request = row.request(world, self.size, self._round)
-        began = process_time()
+    def call(request: Any) -> None:
         world.start(row.method, request, user=row.user)
         world.settle()
-        self.least = min(self.least, process_time() - began)
+
+    for round in range(1, ROUNDS + 1):
+        yield partial(call, row.request(world, size, round))
+
+
+def growth(row: Row) -> float:
+    """Return the ratio of lines between the sizes. The cheapest of three rounds excludes one-time work."""
+    small, large = (min(map(lines, islice(prepared_calls(row, size), 3))) for size in (row.size, TIMES * row.size))
+    return large / small
+
+
+def lines(call: Callable[[], None]) -> int:
+    with LineCounter() as counter:
+        call()
+    return counter.lines
 
 
 @pytest.mark.all
 @pytest.mark.parametrize("row", TABLE, ids=lambda row: f"{row.method}-{row.grows.__name__}")
-def test_request_four_times_as_large_takes_at_most_five_times_as_long(row: Row) -> None:
-    small, large = Measured(row, row.size), Measured(row, TIMES * row.size)
-    gc.collect()
-    gc.disable()
-    try:
-        for number in range(ROUNDS[1]):
-            small.call()
-            large.call()
-            if number + 1 >= ROUNDS[0] and large.least <= MOST * small.least:
-                return
-    finally:
-        gc.enable()
-    pytest.fail(f"{row.grows.__name__}: {small.least * 1000:.2f} ms, {TIMES} times: {large.least * 1000:.2f} ms")
+def test_request_four_times_as_large_executes_at_most_five_times_as_many_lines(row: Row) -> None:
+    assert growth(row) <= MOST
+
+
+def test_request_with_quadratic_work_exceeds_the_limit() -> None:
+    def compare_all_keys_once_per_key(world: AuthWorld, size: int, round: int) -> Any:
+        return rpc.TxnRequest(compare=[rpc.Compare(target="VERSION", version=1, **ALL)] * size)
+
+    assert growth(Row("KV/Txn", keys, compare_all_keys_once_per_key, size=20)) > 2 * MOST
 
 
 def test_scaling_tests_cover_every_rpc() -> None:
