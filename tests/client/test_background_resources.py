@@ -177,18 +177,30 @@ async def test_closed_async_client_frees_its_channel(server):
     assert channel() is None
 
 
-def test_restore_check_of_a_large_prefix_reads_only_one_value(client, monkeypatch):
-    revision = [client.put(key, "x" * 20_000) for key in "abc"][-1]
-    *older, newest = map(fingerprint, client.items())
+@pytest.mark.parametrize("later_revisions", [0, 1])
+def test_restore_check_of_a_large_prefix_requests_only_one_value(client, monkeypatch, later_revisions):
+    revision = [client.put(f"app/{key}", "x" * 20_000) for key in "abc"][-1] + later_revisions
+    client.put("unrelated", "")
+    *older, newest = map(fingerprint, client.items("app/"))
     space, call = client._space, client._space.session.call
 
     def call_without_scan(method, request, **options):
-        assert request.count_only or not request.range_end
+        assert request.count_only or not request.range_end or (later_revisions and request.keys_only)
         return call(method, request, **options)
 
     monkeypatch.setattr(space.session, "call", call_without_scan)
     for last, differs in ((newest, False), (newest._replace(value_hash=0), True)):
-        assert run(history_differs(space, space.names.prefix_range(""), revision, [*older, last])) == differs
+        assert run(history_differs(space, space.names.prefix_range("app/"), revision, [*older, last])) == differs
+
+
+@pytest.mark.parametrize("key", "abcd")
+def test_history_of_a_large_prefix_differs_if_any_key_has_an_unknown_later_write(client, key):
+    for names in ("ad", "bc"):
+        client.txn().then(*(put(name, "x" * 20_000) for name in names)).commit()
+    known, keys = list(map(fingerprint, client.items())), client._space.names.prefix_range("")
+    revision = client.put(key, "only in the restored history")
+    assert not run(history_differs(client._space, keys, revision - 1, known))
+    assert run(history_differs(client._space, keys, revision, known))
 
 
 def test_dropped_object_is_closed_outside_the_thread_that_collects_it(server):
