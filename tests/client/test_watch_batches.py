@@ -1,12 +1,13 @@
 """Watches are created in batches, on a scripted stream that responds out of order as ``etcd grpc-proxy`` can."""
 
 from itertools import count
+from unittest.mock import Mock
 
 import pytest
 
 from pyetcd.client.core.rpc_methods import WATCH
 from pyetcd.client.core.transport import CallFailed, Target
-from pyetcd.client.core.watch_multiplexer import MAX_BATCH
+from pyetcd.client.core.watch_multiplexer import MAX_BATCH, MAX_BUSY_STREAMS, MAX_BYTES_AHEAD, MIN_RESPONSE_BYTES
 from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.client.sync.transport import SyncTransport
 from pyetcd.pb import rpc_pb2 as rpc
@@ -94,3 +95,57 @@ def test_queued_watch_times_out_without_ending_a_stream_that_makes_progress():
     transport.respond()
     assert read(first).created
     assert len(transport.active) == 1
+
+
+@pytest.fixture
+def transport():
+    """Return a transport whose streams record their calls separately."""
+    scripted = ScriptedTransport()
+    scripted.open_duplex = lambda target, path: Mock()
+    return scripted
+
+
+def receive(stream, **fields):
+    stream._dispatch(rpc.WatchResponse(**fields).SerializeToString())
+
+
+def receive_backlog(stream, size=0):
+    for _ in range(MAX_BYTES_AHEAD // max(size, MIN_RESPONSE_BYTES) + 1):
+        receive(stream, watch_id=0, events=[{"kv": {"value": bytes(size)}}])
+
+
+def test_watches_behind_a_backlog_move_to_a_new_stream_and_are_canceled_on_the_old_stream(transport):
+    busy, *waiting = (transport.watch(b"a") for _ in range(3))
+    receive(busy.stream, watch_id=0, created=True)
+    waiting.append(transport.watch(b"queued"))
+    receive(busy.stream, watch_id=1, created=True)
+    receive_backlog(busy.stream)
+    (successor,) = {each.stream for each in waiting} - {busy.stream}
+    for watch_id in range(3):
+        receive(successor, watch_id=watch_id, created=True)
+    assert [read(each).watch_id for each in waiting] == [0, 1, 2]
+    receive(busy.stream, watch_id=2, created=True)
+    sent = [rpc.WatchRequest.FromString(*call.args) for call in busy.stream._call.send.call_args_list]
+    assert [each.cancel_request.watch_id for each in sent[3:]] == [1, 2]
+    assert busy.failure is None
+
+
+def test_stream_with_a_backlog_ends_when_its_last_watch_moves(transport):
+    lagging, waiting = transport.watch(b"a"), transport.watch(b"b")
+    receive(lagging.stream, watch_id=0, created=True)
+    receive_backlog(lagging.stream, size=1 << 20)
+    lagging.stream._call.cancel.assert_called()
+    assert not transport._watches.busy_streams
+    assert waiting.failure is None
+
+
+def test_repeated_backlogs_open_a_limited_number_of_streams_that_end_with_the_client(transport):
+    watches = [transport.watch(b"a")]
+    for _ in range(MAX_BUSY_STREAMS + 1):
+        stream = watches[-1].stream
+        receive(stream, watch_id=0, created=True)
+        watches.append(transport.watch(b"a"))
+        receive_backlog(stream)
+    assert len({each.stream for each in watches}) == MAX_BUSY_STREAMS + 1
+    transport.close()
+    assert all(each.failure for each in watches)

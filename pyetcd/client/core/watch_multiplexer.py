@@ -1,4 +1,4 @@
-"""Carry all watches of a client on one bidirectional stream, so that they leave streams free for other requests."""
+"""Carry the watches of a client on a shared stream, so that they leave streams free for other requests."""
 
 from __future__ import annotations
 
@@ -16,6 +16,10 @@ MAX_UNREAD_BYTES = 4 << 20
 """A watch with a larger backlog is canceled on the server. It resumes when its consumer has caught up."""
 MAX_STREAMS = 8
 """A stream keeps its auth token, so each new token needs a new stream. Beyond this limit, the oldest watches move."""
+MAX_BYTES_AHEAD = 8 << 20
+"""New watches move to a new stream after they have waited behind this much data for other watches."""
+MIN_RESPONSE_BYTES = 8 << 10  # a smaller response counts as this size, because each read has a fixed cost
+MAX_BUSY_STREAMS = 3
 MAX_BATCH = 256  # the number of watches that are created in one round trip
 CANCELED = CallFailed(CANCELLED, "the watch was canceled")
 
@@ -26,6 +30,7 @@ class WatchMultiplexer:
     def __init__(self, transport: Transport, guard: AbstractContextManager[object]) -> None:
         self.transport, self.guard = transport, guard
         self.streams: dict[tuple[str, str], SharedStream] = {}
+        self.busy_streams: set[SharedStream] = set()  # these streams keep their watches, but get no new watches
         self.is_closed = False
 
     def subscribe(self, target: Target, path: str, request: bytes) -> Subscription:
@@ -42,7 +47,7 @@ class WatchMultiplexer:
     def close(self) -> None:
         with self.guard:
             self.is_closed = True
-            for stream in list(self.streams.values()):
+            for stream in [*self.streams.values(), *self.busy_streams]:
                 stream.end(CANCELED)
 
 
@@ -54,7 +59,8 @@ class Subscription:
         self.id: int | None = None  # assigned by the server
         self.failure: CallFailed | None = None
         self.unread_bytes = 0
-        self._owner, self._stream, self._target = owner, stream, target
+        self.stream, self.target = stream, target
+        self._owner = owner
         self._inbox = owner.transport.new_queue()
         self._schedule = owner.transport.scheduler()
 
@@ -80,16 +86,16 @@ class Subscription:
 
     async def _first_response(self) -> bytes | None:
         """Wait for the watch to be created. A background watch waits for as long as the member creates others."""
-        left = timeout = inf if self._target.timeout is None else self._target.timeout
+        left = timeout = inf if self.target.timeout is None else self.target.timeout
         while True:
             with suppress(TimeoutError):
                 return await self._inbox.get(left)
-            failure = CallFailed(DEADLINE_EXCEEDED, f"{self._target.endpoint} did not respond before the timeout")
+            failure = CallFailed(DEADLINE_EXCEEDED, f"{self.target.endpoint} did not respond before the timeout")
             with self._owner.guard:
-                left = self._stream.last_progress_at + timeout - self._owner.transport.now()
+                left = self.stream.last_progress_at + timeout - self._owner.transport.now()
                 if self.id is None and left <= 0:
-                    self._stream.end(failure)
-                elif self.id is None and not self._target.background:
+                    self.stream.end(failure)
+                elif self.id is None and not self.target.background:
                     self.end(failure)
                 left = max(0.0, left)
 
@@ -101,7 +107,7 @@ class Subscription:
 
     def _leave_stream(self) -> None:
         with self._owner.guard:
-            self._stream.remove(self)
+            self.stream.remove(self)
 
 
 class SharedStream:
@@ -119,6 +125,7 @@ class SharedStream:
         self._queued: deque[Subscription] = deque()
         self._batch: list[Subscription] = []
         self._batch_limit = MAX_BATCH
+        self._bytes_ahead = 0  # received for other watches since the batch was sent
         self._outcomes: list[rpc.WatchResponse] = []  # the first responses for the batch
         self._early: dict[int, list[bytes]] = {}  # later responses by watch ID, until the batch is complete
         self._by_id: dict[int | None, Subscription] = {}
@@ -126,6 +133,7 @@ class SharedStream:
         owner.transport.start(self._receive())
 
     def add(self, subscription: Subscription) -> None:
+        subscription.stream = self
         self._subscriptions.add(subscription)
         self._queued.append(subscription)
         self._send_batch()
@@ -142,6 +150,7 @@ class SharedStream:
     def end(self, failure: CallFailed) -> None:
         if self._owner.streams.get(self._key) is self:
             del self._owner.streams[self._key]
+        self._owner.busy_streams.discard(self)
         while self._subscriptions:
             self._subscriptions.pop().end(failure)
         self._queued.clear()
@@ -158,6 +167,7 @@ class SharedStream:
         if self._batch:
             return
         self.last_progress_at = self._owner.transport.now()
+        self._bytes_ahead = 0
         while self._queued and len(self._batch) < self._batch_limit:
             subscription = self._queued.popleft()
             if not subscription.failure:
@@ -186,13 +196,36 @@ class SharedStream:
                 self._early[response.watch_id] = []
             if len(self._outcomes) == len(self._batch):
                 self._finish_batch()
+        elif response.created and self in self._owner.busy_streams:  # the watch has moved to a new stream
+            if not response.canceled:
+                self._send_cancel(response.watch_id)
         elif response.watch_id in self._early:
             self._early[response.watch_id].append(body)
-        elif subscription := self._by_id.get(response.watch_id):
-            is_lagging = subscription.unread_bytes > MAX_UNREAD_BYTES
-            subscription.deliver(body)
-            if response.canceled or is_lagging:
-                self.remove(subscription)
+        else:
+            if subscription := self._by_id.get(response.watch_id):
+                is_lagging = subscription.unread_bytes > MAX_UNREAD_BYTES
+                subscription.deliver(body)
+                if response.canceled or is_lagging:
+                    self.remove(subscription)
+            self._bytes_ahead += max(len(body), MIN_RESPONSE_BYTES)
+            if self._batch and self._bytes_ahead > MAX_BYTES_AHEAD and len(self._owner.busy_streams) < MAX_BUSY_STREAMS:
+                self._move_waiting_watches()
+
+    def _move_waiting_watches(self) -> None:
+        """Create the waiting watches on a new stream, because no response can overtake the backlog of this stream."""
+        waiting = [each for each in (*self._batch, *self._queued) if not each.failure]
+        if not waiting:
+            return
+        successor = self._owner.streams[self._key] = SharedStream(self._owner, waiting[0].target, WATCH.path)
+        self._owner.busy_streams.add(self)
+        for subscription in waiting:
+            self._subscriptions.remove(subscription)
+            successor.add(subscription)
+        for watch_id in self._early:
+            self._send_cancel(watch_id)
+        self._queued, self._batch, self._outcomes, self._early = deque(), [], [], {}
+        if not self._subscriptions:
+            self.end(CANCELED)
 
     def _finish_batch(self) -> None:
         batch, outcomes, early = self._batch, sorted(self._outcomes, key=lambda each: each.watch_id), self._early

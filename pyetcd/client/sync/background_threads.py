@@ -1,7 +1,7 @@
 """The background tasks of the synchronous client, each of which runs on its own thread.
 
 Each LiveMapping (a local copy of the keys under a prefix, which a watch keeps up to date) has one task. So does each
-lease that is being kept alive, including the lease of a lock. One task reads the stream that all watches share, and one
+lease that is being kept alive, including the lease of a lock. One task reads each stream that watches share, and one
 cancels the watches that were closed or garbage-collected.
 """
 
