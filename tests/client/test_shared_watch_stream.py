@@ -7,7 +7,9 @@ from itertools import islice
 import pytest
 
 from pyetcd.client import AsyncClient, TooManyRequests
+from pyetcd.client.aio.transport import STARTS_PER_ITERATION
 from pyetcd.client.core import watch_multiplexer
+from pyetcd.client.core.session import Session
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.testing import Etcd
 from tests.client.conftest import command_of
@@ -28,7 +30,8 @@ async def test_lease_is_renewed_beside_a_thousand_watches_with_a_limit_of_two_st
 
 
 @pytest.mark.asyncio
-async def test_concurrent_watches_get_their_own_events_although_some_are_canceled_while_opening(etcd):
+async def test_concurrent_watches_get_their_own_events_although_some_are_canceled_while_opening(etcd, monkeypatch):
+    monkeypatch.setattr("pyetcd.client.aio.transport.STARTS_PER_ITERATION", 20)
     async with AsyncClient(etcd.endpoint, prefix="concurrent/", timeout=TIMEOUT) as client:
         opening = [asyncio.ensure_future(client.watch(f"{number}/")) for number in range(20)]
         await asyncio.sleep(0)
@@ -96,3 +99,23 @@ async def test_mappings_that_are_opened_with_gather_follow_their_own_prefixes(et
         await client.put("b/key", "1")
         assert await second.wait_for(lambda: second == {"key": "1"}, TIMEOUT)
         assert first == {}
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("method", ["watch", "mapping", "observe"])
+async def test_lease_renewal_overtakes_a_burst_of_new_watches(method, monkeypatch):
+    started, send = [], Session._send_with_retries
+
+    def record(session, *arguments, **options):
+        if session is client._space.session:
+            started.append(asyncio.current_task())
+        return send(session, *arguments, **options)
+
+    with Etcd() as server:
+        async with server.async_client(timeout=TIMEOUT) as client:
+            lease = await client.lease(600)
+            monkeypatch.setattr(Session, "_send_with_retries", record)
+            burst = asyncio.gather(*(getattr(client, method)("a") for _ in range(20)))
+            renewal = asyncio.create_task(lease.renew())
+            await asyncio.gather(burst, renewal)
+            assert started.index(renewal) == STARTS_PER_ITERATION

@@ -28,14 +28,20 @@ from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
 from pyetcd.client.core.service_registration import Instance, RegisteredKey
 from pyetcd.client.core.session import GRACE_SECONDS, Namespace
 from pyetcd.client.core.transactions import Comparison
-from pyetcd.client.core.transport import timeout_or_none
+from pyetcd.client.core.transport import Transport, timeout_or_none
 from pyetcd.client.core.watching import ResumingWatch
 from pyetcd.client.lock_callers import TracksCallers, current_caller, requester
 
 from .cancel_on_lock_loss import Body
 from .local_mutex import TaskMutex
+from .transport import AsyncTransport
 
 V = TypeVar("V")
+
+
+async def _throttle(transport: Transport) -> None:
+    assert isinstance(transport, AsyncTransport)
+    await transport.throttle()
 
 
 class AsyncResource:
@@ -145,6 +151,7 @@ class AsyncWatch(AsyncResource):
         return await self
 
     async def _open(self) -> None:
+        await _throttle(self._watching.transport)
         await self._watching.open()
         close_when_dropped(self, self._watching.transport, self._watching.close)
 
@@ -489,6 +496,7 @@ class AsyncObservation(AsyncResource):
         self._transport = space.session.transport
 
     async def _open(self) -> None:
+        await _throttle(self._transport)
         await self._observing.open()
         close_when_dropped(self, self._transport, self._observing.close)
 
@@ -549,6 +557,7 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
         return id(self)  # ``asyncio.gather`` uses its arguments as dictionary keys
 
     async def _start(self) -> None:
+        await _throttle(self._session.transport)
         cache = self._make()
         await cache.open()
         self._copy = cache

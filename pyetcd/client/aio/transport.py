@@ -20,6 +20,7 @@ from pyetcd.client.core.transport import CANCELLED, UNAVAILABLE, CallFailed, Tar
 from pyetcd.client.core.watch_multiplexer import Subscription, WatchMultiplexer
 
 A = TypeVar("A")
+STARTS_PER_ITERATION = 1  # at a higher rate, requests start faster than they complete, and renewals queue behind them
 # The background task that runs the current code. Tasks that a callback starts, as with ``gather``, inherit the value.
 _BACKGROUND_TASK: ContextVar[asyncio.Task[Any] | None] = ContextVar("pyetcd_background_task", default=None)
 
@@ -112,6 +113,7 @@ class AsyncTransport:
         self._shared: dict[Hashable, asyncio.Task[Any]] = {}
         self._closed = False
         self._watches = WatchMultiplexer(self, contextlib.nullcontext())
+        self._starts = asyncio.Semaphore(STARTS_PER_ITERATION)
 
     def _channel(self, endpoint: str) -> grpc.aio.Channel:
         if self._closed:
@@ -132,7 +134,14 @@ class AsyncTransport:
             raise
         return response
 
+    async def throttle(self) -> None:
+        """Spread a burst of new watches over event loop iterations, so that lease renewals run in between."""
+        await self._starts.acquire()
+        asyncio.get_running_loop().call_soon(self._starts.release)
+
     async def open(self, target: Target, path: str, request: bytes) -> Subscription:
+        if target.background:  # the program's own calls are throttled before their timeout starts
+            await self.throttle()
         return self._watches.subscribe(target, path, request)
 
     def open_duplex(self, target: Target, path: str) -> AsyncStream:
