@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from random import Random
 
 from google.protobuf.text_encoding import CEscape
+from pyetcd.grpc_client.key_ranges import prefix_range
 from pyetcd.pb.kv_pb2 import KeyValue
-from pyetcd.remote_cluster.pages import prefix_range
 
 from ..differential.random_values import RandomValues, StoreModel
 

@@ -10,12 +10,13 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Any
 
+from pyetcd.grpc_client.key_ranges import prefix_range
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.auth import NO_USERS, AuthStatus, is_auth_enabled, read_auth_status
 from pyetcd.remote_cluster.client import RANGE, ClusterClient
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
-from pyetcd.remote_cluster.pages import prefix_range, read_pages
+from pyetcd.remote_cluster.pages import read_pages
 
 from ..replication.auth_sync import users_and_roles
 from .diff import MAX_SAMPLES, Diff

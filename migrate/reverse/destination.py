@@ -7,11 +7,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 import grpc
+from pyetcd.grpc_client.key_ranges import prefix_range
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.remote_cluster.client import ClusterClient, error_message
 from pyetcd.remote_cluster.compaction import compact
 from pyetcd.remote_cluster.errors import SourceCompacted
-from pyetcd.remote_cluster.pages import prefix_range
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from pyetcd.grpc_client.key_ranges import prefix_range
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
-from pyetcd.remote_cluster.pages import prefix_range
 
 from ..compare.diff import format_key
 from ..compare.hashes import equal_hashes

@@ -6,10 +6,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Protocol
 
+from pyetcd.grpc_client.key_ranges import prefix_range
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.pages import PAGE_BYTES, PAGE_KEYS, prefix_range, read_pages
+from pyetcd.remote_cluster.pages import PAGE_BYTES, PAGE_KEYS, read_pages
 
 IDLE_SECONDS = 0.02
 BATCH = 200  # revisions read at a time

@@ -35,12 +35,6 @@ def read_pages(
         limit = max(1, min(2 * limit, most, PAGE_KEYS, PAGE_BYTES // largest))
 
 
-def prefix_range(prefix: bytes) -> tuple[bytes, bytes]:
-    """Return the key and the range end that select all keys with this prefix. An empty prefix selects all keys."""
-    stem = prefix.rstrip(b"\xff")
-    return prefix or b"\0", stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"
-
-
 def keys_that_fit(kvs: Iterable[Any]) -> int:
     """Return how many of these KeyValues fit in one page. The result is at least 1."""
     return max(1, sum(size <= PAGE_BYTES for size in accumulate(kv.ByteSize() for kv in kvs)))

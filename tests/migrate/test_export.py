@@ -11,7 +11,7 @@ from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.reverse.new_target import check_same_prefix
 from pyetcd.migrate.state_file import StateFile
 
-from pyetcd.remote_cluster.pages import prefix_range
+from pyetcd.grpc_client.key_ranges import prefix_range
 from tests.migrate.workload import Client, Writer, until
 from tests.servers import ADVERTISED_PEER, UPSTREAM_ETCD, Server, command_under_test, etcdctl
 from tests.upstream_tools import TOOLS_DIRECTORY, require_tool

@@ -6,9 +6,10 @@ from reprlib import repr as short
 from typing import NamedTuple
 
 from pyetcd import errors
+from pyetcd.grpc_client import key_ranges
 
 Text = str | bytes | bytearray | memoryview
-NO_UPPER_BOUND = b"\0"  # as a range end, this means that the range has no upper bound
+prefix_range_end = key_ranges.prefix_range_end  # earlier versions defined the function in this module
 
 
 def to_bytes(text: Text) -> bytes:
@@ -80,15 +81,8 @@ class KeyCodec:
 
     def prefix_range(self, prefix: Text) -> Range:
         """Return the range of all keys with ``prefix``. An empty prefix selects the entire namespace."""
-        first = self.prefix + to_bytes(prefix)
-        return Range(first or b"\0", prefix_range_end(first))
+        return Range(*key_ranges.prefix_range(self.prefix + to_bytes(prefix)))
 
     def key_range(self, key: Text, exact: bool) -> Range:
         """Return the range of all keys that start with ``key``, or of ``key`` alone if ``exact`` is true."""
         return Range(self.encode(key)) if exact else self.prefix_range(key)
-
-
-def prefix_range_end(prefix: bytes) -> bytes:
-    """Return the end of the range of all keys with this prefix."""
-    stem = prefix.rstrip(b"\xff")
-    return stem[:-1] + bytes([stem[-1] + 1]) if stem else NO_UPPER_BOUND
