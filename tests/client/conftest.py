@@ -3,25 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Hashable, Iterator
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from inspect import CORO_CREATED, getcoroutinestate
 from pathlib import Path
 from typing import TypeVar
 
 import pytest
 
-from pyetcd.client import Client
+from pyetcd.client import AsyncClient, Client
+from pyetcd.client.core.leases import ClientLease
 from pyetcd.client.core.rpc_methods import RANGE
 from pyetcd.client.core.session import ANY_KEY
 from pyetcd.client.core.transport import CallFailed, NotSent, Target
 from pyetcd.client.sync.coroutine_runner import run
+from pyetcd.errors import LeaseNotFound
 from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.testing import Etcd
 from tests.backup.programs import source_program
 from tests.clusters.cluster import eventually
 from tests.migrate.source_clusters import GrpcProxy
 from tests.servers import command_under_test
 
 A = TypeVar("A")
+TIMEOUT = 60
 KINDS = (
     "pyetcd",
     "etcd",
@@ -57,6 +61,33 @@ def client(etcd: EtcdProcess, request: pytest.FixtureRequest) -> Iterator[Client
     """Yield a client whose key prefix is unique to the test."""
     with Client(etcd.endpoint, prefix=f"{request.node.name}/") as one:
         yield one
+
+
+@pytest.fixture(autouse=True)
+def long_timeouts(request, monkeypatch):
+    """Extend the client's built-in timeouts in tests with a server, because a busy machine can exceed them."""
+    if {"etcd", "own_etcd", "guarded", "server"}.isdisjoint(request.fixturenames):
+        return
+    for kind in (Client, AsyncClient):
+        monkeypatch.setitem(kind.__init__.__kwdefaults__, "timeout", TIMEOUT)
+    for method in (Etcd.client, Etcd.async_client):
+        monkeypatch.setattr(method, "__defaults__", ("", TIMEOUT))
+    for name in ("leases.REVOKE_TIMEOUT", "lock_queue.GRACE_SECONDS", "lock_queue.TRY_LOCK_SECONDS"):
+        monkeypatch.setattr(f"pyetcd.client.core.{name}", TIMEOUT)
+
+
+@pytest.fixture
+def frequent_renewals(monkeypatch):
+    """Make a client notice a lost lease or key quickly. A short TTL would do the same, but could expire too early."""
+    sleep = ClientLease._sleep
+    monkeypatch.setattr(ClientLease, "_sleep", lambda lease, seconds: sleep(lease, min(seconds, 0.1)))
+
+
+def with_short_ttl(write):
+    """Return ``write(ttl)``. Use a longer TTL if the lease expires before the write reaches the server."""
+    with suppress(LeaseNotFound):
+        return write(1)
+    return write(20)
 
 
 def wait_until_disconnected(client: Client) -> None:

@@ -69,7 +69,7 @@ def test_keep_alive_detects_an_expired_lease(server: Etcd) -> None:
     assert 0 < lease.remaining <= 60
     lease.keep_alive()
     server.advance(61)
-    assert lease.lost.wait(10)
+    assert lease.lost.wait(60)
     assert lease.remaining == 0
 
 
@@ -83,7 +83,7 @@ def test_async_client_supports_the_convenience_methods_for_keys_and_leases(serve
             assert 0 < lease.remaining <= 60
             lease.keep_alive()
             server.advance(61)
-            await asyncio.wait_for(lease.lost.wait(), 10)
+            await asyncio.wait_for(lease.lost.wait(), 60)
 
     asyncio.run(scenario())
 

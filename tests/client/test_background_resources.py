@@ -53,9 +53,9 @@ def test_history_differs_only_if_the_known_keys_are_not_those_of_the_revision(cl
 @pytest.mark.parametrize("writes", [1, 9], ids=["behind", "caught up"])
 def test_mapping_and_observer_reload_after_a_restore(tmp_path, writes):
     with Etcd(tmp_path / "restored") as other:
-        other.client().put("app/a", "good")  # This write has the same revision as the bad value.
+        other.client(timeout=TIMEOUT).put("app/a", "good")  # This write has the same revision as the bad value.
         for _ in range(writes - 1):
-            other.client().put("unrelated", "")
+            other.client(timeout=TIMEOUT).put("unrelated", "")
     with Etcd(tmp_path / "data") as server:
         client = server.client(timeout=TIMEOUT)
         config, leaders = client.mapping("app/"), client.observe("app")
@@ -71,9 +71,10 @@ def test_mapping_and_observer_reload_after_a_restore(tmp_path, writes):
         assert next(leaders).text == "good"
 
 
+@pytest.mark.usefixtures("frequent_renewals")
 def test_registration_restores_its_deleted_key(server):
     client = server.client()
-    with client.register("web", "a:80", ttl=3):
+    with client.register("web", "a:80", ttl=600):
         client.delete("web/a:80")
         eventually(lambda: client.get("web/a:80"))
     assert client.count("web/") == 0

@@ -18,6 +18,7 @@ import pytest
 
 from pyetcd.client import AsyncClient, AuthFailed, Client, PermissionDenied, Tls, Unanswered, Unavailable
 from pyetcd.client.core import session
+from pyetcd.client.core.session import Session
 from pyetcd.launch.certificates import Authority
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
@@ -94,8 +95,10 @@ def test_client_ignores_proxy_environment_variables(etcd: EtcdProcess, monkeypat
 
 
 def test_unreachable_endpoint_raises_unavailable_with_the_cause() -> None:
-    with Client(NOWHERE, timeout=0.3) as client, pytest.raises(Unavailable) as caught:
-        client.put("a", "1")
+    with Client(NOWHERE, timeout=0.3) as client:
+        wait_until_disconnected(client)
+        with pytest.raises(Unavailable) as caught:
+            client.put("a", "1")
     assert str(caught.value) == f"{NOWHERE} cannot be reached: Connection refused"
 
 
@@ -106,32 +109,52 @@ def test_client_skips_unresponsive_server(own_etcd: EtcdProcess) -> None:
             assert client.put("a", "1") > 0
 
 
+@pytest.fixture
+def pause_member(own_etcd, monkeypatch):
+    """Return a function that pauses the server and shortens only the attempts on that server. Pings are off."""
+    monkeypatch.setattr("pyetcd.client.channels.OPTIONS", [])
+    attempt_timeout = Session._attempt_timeout
+
+    def shortened(session, deadline, idempotent):
+        seconds = attempt_timeout(session, deadline, idempotent)
+        if session.endpoint != own_etcd.endpoint:
+            return seconds
+        assert seconds <= session.timeout / 2
+        return 0.5
+
+    def pause():
+        monkeypatch.setattr(Session, "_attempt_timeout", shortened)
+        os.kill(own_etcd.pid, signal.SIGSTOP)
+
+    return pause
+
+
 def test_read_fails_over_from_a_paused_member_before_the_client_timeout_expires(
-    own_etcd: EtcdProcess, tmp_path: Path
+    own_etcd: EtcdProcess, tmp_path: Path, pause_member
 ) -> None:
     with (
         EtcdProcess(command_of("pyetcd"), tmp_path / "other") as other,
-        Client([own_etcd.endpoint, other.endpoint], timeout=4) as client,
+        Client([own_etcd.endpoint, other.endpoint], timeout=TIMEOUT) as client,
     ):
         client.put("a", "1")
-        os.kill(own_etcd.pid, signal.SIGSTOP)
+        pause_member()
         try:
             assert client.get("a") is None  # the other server does not have the key
         finally:
             os.kill(own_etcd.pid, signal.SIGCONT)
 
 
-def test_new_watch_skips_paused_member(own_etcd: EtcdProcess, tmp_path: Path) -> None:
+def test_new_watch_skips_paused_member(own_etcd: EtcdProcess, tmp_path: Path, pause_member) -> None:
     async def story(endpoints: list[str]) -> None:
-        async with AsyncClient(endpoints, timeout=4) as client, client.watch("a") as changes:
+        async with AsyncClient(endpoints, timeout=TIMEOUT) as client, client.watch("a") as changes:
             await client.put("a", "1")
             assert (await anext(changes)).text == "1"
 
     with EtcdProcess(command_of("pyetcd"), tmp_path / "other") as other:
         endpoints = [own_etcd.endpoint, other.endpoint]
-        with Client(endpoints, timeout=4) as client:
+        with Client(endpoints, timeout=TIMEOUT) as client:
             client.put("a", "1")  # establish the connection
-            os.kill(own_etcd.pid, signal.SIGSTOP)
+            pause_member()
             try:
                 with client.watch("a") as changes:
                     client.put("a", "2")
@@ -146,12 +169,12 @@ def test_open_watch_fails_over_when_its_member_is_paused(own_etcd: EtcdProcess, 
     open_and_frozen = threading.Barrier(3)
 
     def wait(endpoints: list[str]) -> str:
-        with Client(endpoints) as client, client.watch("a") as changes:
+        with Client(endpoints, timeout=TIMEOUT) as client, client.watch("a") as changes:
             open_and_frozen.wait(TIMEOUT)
             return next(changes).text
 
     async def story(endpoints: list[str]) -> str:
-        async with AsyncClient(endpoints) as client, client.watch("a") as changes:
+        async with AsyncClient(endpoints, timeout=TIMEOUT) as client, client.watch("a") as changes:
             await asyncio.to_thread(open_and_frozen.wait, TIMEOUT)
             return (await anext(changes)).text
 
@@ -161,7 +184,7 @@ def test_open_watch_fails_over_when_its_member_is_paused(own_etcd: EtcdProcess, 
         open_and_frozen.wait(TIMEOUT)
         os.kill(own_etcd.pid, signal.SIGSTOP)
         try:
-            with Client(other.endpoint) as client:
+            with Client(other.endpoint, timeout=TIMEOUT) as client:
                 client.put("a", "1")
             assert [each.result(45) for each in heard] == ["1", "1"]  # takes about 10 seconds
         finally:

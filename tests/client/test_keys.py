@@ -36,6 +36,7 @@ from pyetcd.client import (
 )
 from pyetcd.client.core.pagination import Order
 from pyetcd.launch.etcd_process import EtcdProcess
+from tests.client.conftest import with_short_ttl
 
 
 def test_key_is_created_updated_and_deleted(client: Client) -> None:
@@ -119,9 +120,9 @@ def test_key_with_ttl_expires(client: Client) -> None:
     assert client.put_new("b", "1", ttl=60)
     assert not client.put_new("b", "2", ttl=60)
     with client.watch("a") as changes:
-        client.put("a", "1", ttl=1)
+        with_short_ttl(lambda ttl: client.put("a", "1", ttl=ttl))
         assert next(changes).item.lease != 0
-        assert client.put_new("ab", "1", ttl=1)
+        assert with_short_ttl(lambda ttl: client.put_new("ab", "1", ttl=ttl))
         ends = [change.key for change in islice(changes, 3) if change.deleted]
     assert sorted(ends) == ["a", "ab"]
 

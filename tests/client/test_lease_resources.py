@@ -22,6 +22,7 @@ from pyetcd.client.core.leases import ClientLease
 from pyetcd.client.sync import transport
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
+from tests.client.conftest import with_short_ttl
 from tests.servers import etcdctl
 from tests.upstream_tools import require_tool
 
@@ -29,9 +30,12 @@ TIMEOUT = 60
 
 
 def test_lease_expires_without_renewal(client: Client) -> None:
+    def put_with_lease(ttl):
+        client.put("a", "1", lease=(lease := client.lease(ttl)))
+        return lease
+
     with client.watch("a") as changes:
-        lease = client.lease(1)
-        client.put("a", "1", lease=lease)
+        lease = with_short_ttl(put_with_lease)
         assert next(changes).created
         assert next(changes).deleted
     with pytest.raises(LeaseLost):
@@ -83,7 +87,6 @@ def test_lease_is_kept_alive_inside_with_block(client: Client, monkeypatch: pyte
         await sleep(self, 0.01)
 
     monkeypatch.setattr(ClientLease, "_sleep", sleep_briefly)
-    monkeypatch.setattr(f"{ClientLease.__module__}.REVOKE_TIMEOUT", TIMEOUT)
     with client.lease(600) as lease:
         client.put("a", "1", lease=lease)
         seconds, deadlines = zip(*(pauses.get(timeout=TIMEOUT) for _ in range(3)), strict=True)
@@ -94,9 +97,10 @@ def test_lease_is_kept_alive_inside_with_block(client: Client, monkeypatch: pyte
     assert client.get("a") is None
 
 
+@pytest.mark.usefixtures("frequent_renewals")
 def test_revoked_lease_is_marked_lost(client: Client, etcd: EtcdProcess) -> None:
     require_tool("etcdctl")
-    with client.lease(3) as lease:
+    with client.lease(600) as lease:
         etcdctl(etcd.endpoint, "lease", "revoke", f"{lease.id:x}")
         assert lease.lost.wait(TIMEOUT)
 
@@ -240,9 +244,10 @@ def test_service_list_reflects_registrations_and_removals(client: Client) -> Non
         assert web.wait_for(lambda: not web, TIMEOUT)
 
 
+@pytest.mark.usefixtures("frequent_renewals")
 def test_service_registers_again_after_its_lease_is_lost(client: Client, etcd: EtcdProcess) -> None:
     """The key can return before etcdctl exits, so only a watch is certain to see the deletion."""
-    with client.services("web") as web, client.watch("web/") as changes, client.register("web", "10.0.0.1:80", ttl=2):
+    with client.services("web") as web, client.watch("web/") as changes, client.register("web", "10.0.0.1:80", ttl=600):
         item = changes.next(timeout=TIMEOUT).item
         etcdctl(etcd.endpoint, "lease", "revoke", f"{item.lease:x}")
         assert changes.next(timeout=TIMEOUT).deleted

@@ -184,16 +184,18 @@ def test_block_that_released_early_releases_only_its_own_acquisition(server, oth
 
 
 @pytest.mark.asyncio
+@pytest.mark.usefixtures("frequent_renewals")
 async def test_leader_whose_key_is_deleted_is_canceled(client):
     with pytest.raises(LeaseLost):
-        async with client.campaign("job", "me", ttl=3):
+        async with client.campaign("job", "me", ttl=600):
             await client.delete_prefix("job/")
             await asyncio.sleep(TIMEOUT)
 
 
+@pytest.mark.usefixtures("frequent_renewals")
 def test_lock_whose_key_is_deleted_is_lost(server):
     client = server.client()
-    with client.lock("job", ttl=3) as lock:
+    with client.lock("job", ttl=600) as lock:
         client.delete_prefix("job/")
         assert lock.lost.wait(TIMEOUT)
         assert not lock.locked()

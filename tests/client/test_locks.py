@@ -101,9 +101,10 @@ def test_closed_lock_cannot_be_reacquired_until_its_with_block_ends(client: Clie
     assert lock.acquire()
 
 
+@pytest.mark.usefixtures("frequent_renewals")
 def test_releasing_lost_lock_raises_lease_lost(client: Client, etcd: EtcdProcess) -> None:
     require_tool("etcdctl")
-    lock = client.lock("jobs", ttl=3)
+    lock = client.lock("jobs", ttl=600)
     assert lock.acquire()
     end_lease(client, etcd)
     assert lock.lost.wait(TIMEOUT)
@@ -185,12 +186,13 @@ def test_canceled_waiters_are_removed_from_lock_queue(client: Client, etcd: Etcd
         asyncio.run(story())
 
 
+@pytest.mark.usefixtures("frequent_renewals")
 def test_task_that_holds_an_async_lock_is_canceled_if_the_lock_is_lost(client: Client, etcd: EtcdProcess) -> None:
     require_tool("etcdctl")
 
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix=client._space.names.prefix) as own:
-            lock = own.lock("jobs", ttl=3)
+            lock = own.lock("jobs", ttl=600)
             with pytest.raises(LeaseLost, match="was cancelled"):
                 async with lock:
                     await asyncio.to_thread(end_lease, client, etcd)

@@ -27,10 +27,11 @@ def test_client_with_many_leases_does_not_retry_each_renewal_separately_during_a
         return await call(self, target, path, request)
 
     async def story() -> None:
-        async with AsyncClient(own_etcd.endpoint) as client:
-            leases = await asyncio.gather(*(client.lease(6).open() for _ in range(MANY)))
+        async with AsyncClient(own_etcd.endpoint, timeout=TIMEOUT) as client:
+            leases = await asyncio.gather(*(client.lease(600).open() for _ in range(MANY)))
             own_etcd.stop()
             for lease in leases:
+                lease._grant._expires_at = client._transport.now() + 6  # a slow shutdown must not use up the TTL
                 lease.keep()
             monkeypatch.setattr(AsyncTransport, "call", counted)
             await asyncio.wait_for(asyncio.gather(*(lease.lost.wait() for lease in leases)), TIMEOUT)

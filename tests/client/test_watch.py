@@ -156,7 +156,7 @@ def test_watch_without_permission_raises_permission_denied(tmp_path: Path) -> No
     with EtcdProcess(command_of("pyetcd"), tmp_path, [LOW_BCRYPT_COST]) as server:
         for words in ("user add root:secret", "user grant-role root root", "user add app:word", "auth enable"):
             etcdctl(server.endpoint, *words.split())
-        client = Client(server.endpoint, user="app", password="word")
+        client = Client(server.endpoint, user="app", password="word", timeout=TIMEOUT)
         with client, pytest.raises(PermissionDenied, match=r"^etcdserver: permission denied$"):
             client.watch("a")
 
