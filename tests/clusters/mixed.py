@@ -75,7 +75,7 @@ def snapshot(cluster: MixedCluster) -> None:
     write(cluster.members[cluster.first].endpoint, ENTRIES)
     member.start()
     assert eventually(cluster.in_step)
-    assert "applied snapshot" in member.log_text(member.log_start)
+    eventually(lambda: "applied snapshot" in member.log_text(member.log_start))
     assert "[leased]" in cluster.ask(cluster.behind, "lease", "timetolive", "--keys", lease)
     _add_and_remove_learner(cluster)
     member.kill()

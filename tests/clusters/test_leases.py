@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from pathlib import Path
 
 import pytest
@@ -23,9 +24,11 @@ def test_leases_can_be_granted_and_renewed_and_queried_through_any_member(kinds:
         for name in cluster.members:
             lease = grant(cluster, name, 100)
             for other in cluster.members:
+                renewed_at = time.monotonic()
                 assert "keepalived with TTL(100)" in cluster.ask(other, "lease", "keep-alive", "--once", lease)
                 found = json.loads(cluster.ask(other, "lease", "timetolive", "--keys", lease, "-w", "json"))
-                assert found["granted-ttl"] == 100 and 90 < found["ttl"] <= 101 and len(found["keys"]) == 1
+                assert found["granted-ttl"] == 100 and len(found["keys"]) == 1
+                assert 99 - (time.monotonic() - renewed_at) <= found["ttl"] <= 101
             cluster.ask(name, "lease", "revoke", lease)
             for other in cluster.members:
                 assert json.loads(cluster.ask(other, "lease", "timetolive", lease, "-w", "json"))["ttl"] == -1

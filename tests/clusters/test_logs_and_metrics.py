@@ -43,13 +43,13 @@ def test_learner_that_joins_and_leaves_is_reported_in_logs_and_metrics(kinds: st
         eventually(lambda: metric(cluster, "a", f"etcd_network_active_peers{link}") == 1)
         eventually(lambda: metric(cluster, "a", f'etcd_network_peer_sent_bytes_total{{To="{b}"}}') > 0)
         eventually(lambda: metric(cluster, "a", f'etcd_network_peer_received_bytes_total{{From="{b}"}}') > 0)
-        assert has_logged(cluster, "a", "info", "peer became active")
+        eventually(lambda: has_logged(cluster, "a", "info", "peer became active"))
         eventually(lambda: has_logged(cluster, "a", "info", "established TCP streaming connection with remote peer"))
 
         cluster.promote("b")
         assert metric(cluster, "a", "etcd_server_learner_promote_successes") == 1
         assert metric(cluster, "b", "etcd_server_learner_promote_successes") == 0
-        assert all(has_logged(cluster, name, "info", "promote member") for name in "ab")
+        eventually(lambda: all(has_logged(cluster, name, "info", "promote member") for name in "ab"))
         index = cluster.status("a")["raftAppliedIndex"]
         for gauge in ("committed", "applied"):
             assert metric(cluster, "a", f"etcd_server_proposals_{gauge}_total") >= index
@@ -57,7 +57,7 @@ def test_learner_that_joins_and_leaves_is_reported_in_logs_and_metrics(kinds: st
 
         cluster.members["b"].kill()
         eventually(lambda: metric(cluster, "a", f"etcd_network_disconnected_peers_total{link}") >= 1)
-        assert has_logged(cluster, "a", "warn", "peer became inactive (message send to peer failed)")
+        eventually(lambda: has_logged(cluster, "a", "warn", "peer became inactive (message send to peer failed)"))
         eventually(lambda: has_logged(cluster, "a", "warn", "lost TCP streaming connection with remote peer"))
         cluster.members["b"].start()
         cluster.remove("b")

@@ -51,17 +51,22 @@ RECEIVER_LINES = {
 }
 
 
+def complete_lines(*members: Server) -> list[dict]:
+    """Parse the members' logs, except for a line that is still being written."""
+    return [json.loads(line) for member in members for line in member.log_text().split("\n")[:-1]]
+
+
 def check_lines(members: Sequence[Server], expected: Mapping[str, Sequence[str]]) -> None:
     """Check that some member has logged each message with the same fields, in the same order, as etcd."""
-    eventually(lambda: all(any(text in member.log_text() for member in members) for text in expected))
-    lines = [json.loads(line) for member in members for line in member.log.read_text().splitlines()]
+    eventually(lambda: expected.keys() <= {line["msg"] for line in complete_lines(*members)})
+    lines = complete_lines(*members)
     found = {line["msg"]: [name for name in line if name not in ("level", "ts", "caller", "msg")] for line in lines}
     assert {text: found.get(text) for text in expected} == {text: [*names] for text, names in expected.items()}
 
 
 def received(member: Server) -> str:
     """Return the file name of the last snapshot that the member received."""
-    lines = [json.loads(line) for line in member.log.read_text().splitlines()]
+    lines = complete_lines(member)
     return Path([line["path"] for line in lines if line["msg"] == "saved database snapshot to disk"][-1]).name
 
 

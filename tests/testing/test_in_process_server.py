@@ -129,10 +129,10 @@ def test_ctrl_c_terminates_a_process_that_is_running_an_embedded_server(tmp_path
 def test_two_hundred_servers_leak_no_threads_descriptors_or_objects() -> None:
     """Each server serves one client. The first servers fill caches and reserve the ports of this process."""
 
-    def left() -> tuple[int, int, int]:
-        """Return the number of threads, file descriptors (including sockets) and Python objects."""
+    def left() -> tuple[int, int]:
+        """Return the number of file descriptors (including sockets) and Python objects."""
         gc.collect()
-        return threading.active_count(), len(os.listdir("/proc/self/fd")), len(gc.get_objects())
+        return len(os.listdir("/proc/self/fd")), len(gc.get_objects())
 
     def some(count: int) -> None:
         for _ in range(count):
@@ -140,9 +140,9 @@ def test_two_hundred_servers_leak_no_threads_descriptors_or_objects() -> None:
                 put(etcd, "a", "1")
 
     some(80)
-    threads, files, objects = left()
+    threads = set(threading.enumerate())
+    files, objects = left()
     some(120)
-    assert poll(lambda: left()[1] <= files, 60)  # grpcio closes the sockets of a channel in the background.
-    after = left()
-    assert after[0] == threads
-    assert after[2] - objects < 120, "at least one object leaked per server"
+    assert poll(lambda: left()[0] <= files, 60)  # grpcio closes the sockets of a channel in the background.
+    assert poll(lambda: set(threading.enumerate()) <= threads, 60)  # Older threads may have ended meanwhile.
+    assert left()[1] - objects < 120, "at least one object leaked per server"

@@ -165,7 +165,9 @@ def test_recovered_cron_job_lists_its_running_job_as_active(namespace):
 
 def test_partitioned_stateful_set_keeps_the_old_revision_below_its_partition(namespace):
     canary = {"replicas": 2, "podManagementPolicy": "Parallel", "updateStrategy": {"rollingUpdate": {"partition": 1}}}
-    namespace.create("apps/v1", "StatefulSet", spec=WORKLOAD | canary)
+    stateful_set = namespace.create("apps/v1", "StatefulSet", spec=WORKLOAD | canary)
+    # Until the status names the old revision, the controller takes any new template for the current revision.
+    assert until(lambda: namespace.api.get(stateful_set)["status"].get("currentRevision"))
     assert until(lambda: namespace.images() == ["old", "old"])
     namespace.kubectl("set image statefulset/a app=new")
     assert until(lambda: namespace.images() == ["old", "new"])

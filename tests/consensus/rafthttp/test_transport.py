@@ -260,7 +260,7 @@ def test_transport_reconnects_to_a_peer_whose_stream_sends_no_data_before_the_ti
         async with members(CLUSTER) as (one,), UnresponsivePeer(head) as silent:
             one.transport.add_peer(3, [silent.url])
             await until(lambda: silent.connections > 4)
-            assert one.log.count("lost TCP streaming connection with remote peer") > 1
+            await until(lambda: one.log.count("lost TCP streaming connection with remote peer") > 1)
 
     run(main())
 
