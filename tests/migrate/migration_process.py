@@ -10,7 +10,7 @@ from typing import Any
 
 from pyetcd.migrate.control_socket import NotRunning, send_command
 
-from tests.migrate.workload import until
+from tests.migrate.workload import Writer, until
 from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, Server, command_under_test
 
 RELAXED_LIMITS = {
@@ -50,6 +50,15 @@ class Mirror(Server):
             return bool(self.status().get("revision", 0) >= revision)
         except NotRunning:  # the process is restarting
             return False
+
+    def await_low_reverse_lag(self, writers: Sequence[Writer]) -> None:
+        """Slow the writers down until the old cluster has nearly caught up, because they can outpace replication."""
+        pauses = {writer: writer.pause for writer in writers}
+        for writer in writers:
+            writer.pause = 0.2
+        assert until(lambda: self.status()["reverse"]["lag_revisions"] < 100)
+        for writer, pause in pauses.items():
+            writer.pause = pause
 
 
 def run_subcommand(name: str, data_dir: Path, *arguments: str, check: bool = True) -> dict[str, Any]:

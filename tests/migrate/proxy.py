@@ -80,7 +80,7 @@ class Proxy:
                 one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # as the client and the server do
                 self._open.add(one)
                 threading.Thread(target=self._forward, args=(one, other), name="proxy", daemon=True).start()
-            if target != self._target:  # the target changed while this connection was being opened
+            if self._cut or target != self._target:  # ``cut`` or ``lead`` ran while this connection was being opened
                 self._end_all()
 
     def _forward(self, source: socket.socket, target: socket.socket) -> None:

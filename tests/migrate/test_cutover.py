@@ -43,7 +43,7 @@ def test_cutover_and_rollback_under_load_lose_no_writes(source: Server, mirror: 
     here = Client(mirror.endpoint)
     assert until(lambda: here.revision() > forward["revision"] + 200)
     assert 300 < here.time_to_live(lease).TTL <= 401
-    assert until(lambda: mirror.status()["reverse"]["lag_revisions"] < 100)
+    mirror.await_low_reverse_lag(writers)
     back = run_subcommand("rollback", mirror.data_dir)
     # on a slow machine, leases can expire in the old cluster
     assert not back["lockstep"] or back["hash"]["equal"] is True

@@ -114,7 +114,7 @@ def test_exporting_a_prefix_does_not_change_other_keys_or_leases_in_the_target_c
         here.put(b"/app/leased", b"1", exported)
         here.put(b"/other", b"source", unrelated)
         there.put(b"/other", b"target")
-        there.put(b"/expires", b"1", there.grant(2, 8))
+        there.put_expiring(b"/expires", b"1", ttl=2, lease=8)
         command = [*command_under_test(), "migrate", "export", f"--from={source.endpoint}", f"--to={target.endpoint}"]
         for value in (b"first run", b"resumed"):
             with subprocess.Popen([*command, f"--data-dir={state}", "--prefix=/app/"]) as exporter:

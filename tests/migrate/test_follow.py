@@ -92,9 +92,9 @@ def test_migration_replica_rejects_writes_and_cannot_be_started_as_a_normal_serv
 def test_leases_and_compactions_are_replicated(source: Server, mirror: Mirror) -> None:
     """This covers lease IDs, TTLs, keys and expiry, the compact revision, and a lease granted after the first copy."""
     client = Client(source.endpoint)
-    long, short = client.grant(600), client.grant(6)
+    long = client.grant(600)
     client.put(b"held", b"1", long)
-    client.put(b"passing", b"1", short)
+    short = client.put_expiring(b"passing", b"1", ttl=6)
     mirror.start()
     late = client.grant(900, 77)
     client.put(b"late", b"1", late)

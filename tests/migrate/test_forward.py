@@ -43,7 +43,7 @@ def test_forwarded_writes_never_fail_during_cutover_and_rollback(source: Server,
     assert run_subcommand("verify", mirror.data_dir)["passed"]
     report = run_subcommand("cutover", mirror.data_dir, "--fence", "none")
     assert until(lambda: here.revision() > report["revision"] + 100)
-    assert until(lambda: mirror.status()["reverse"]["lag_revisions"] < 100)
+    mirror.await_low_reverse_lag(writers)
     back = run_subcommand("rollback", mirror.data_dir)
     assert until(lambda: there.revision() > back["revision"] + 100)
     for writer in writers:

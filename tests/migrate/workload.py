@@ -37,6 +37,18 @@ class Client(KeyValueClient):
         ops += [rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=k)) for k in deletes]
         return int(self.call(KV + "Txn", rpc.TxnRequest(success=ops), rpc.TxnResponse).header.revision)
 
+    def put_expiring(self, key: bytes, value: bytes, ttl: int, lease: int = 0) -> int:
+        """Put a key with a new lease, and return the lease. A lease that expires before the put is granted again."""
+        while True:
+            began, granted = time.monotonic(), self.grant(ttl, lease)
+            try:
+                self.put(key, value, granted)
+            except grpc.RpcError as error:
+                if error.code() is not grpc.StatusCode.NOT_FOUND or time.monotonic() - began < ttl:
+                    raise
+            else:
+                return granted
+
 
 class Writer(threading.Thread):
     """Sends a mix of writes to its own keys, so that it knows their last acknowledged values.

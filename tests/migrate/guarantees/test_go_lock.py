@@ -8,6 +8,7 @@ from contextlib import ExitStack, closing
 import pytest
 
 from pyetcd.launch.program import Program
+from tests.migrate.guarantees.application import PREFIX
 from tests.migrate.guarantees.environment import Environment
 from tests.migrate.guarantees.operator_steps import OperatorSteps
 from tests.migrate.guarantees.plan import Plan
@@ -29,12 +30,26 @@ def lock_keys(cluster):
     return sorted((kv for kv in kvs if kv.key.startswith(b"/jobs/")), key=lambda kv: kv.create_revision)
 
 
+def delay_compactions(env):
+    """Let each compaction wait for the move's backlog, because a compaction that overtakes it ends lockstep."""
+    compact, folder = env.app.compact, env.migration.data_dir / "migrate"
+
+    def wait_and_compact():
+        env.app.put([key := f"{PREFIX}before-compaction/{len(env.app.history)}"])
+        files = folder / "backlog.db-wal", folder / "backlog.db"
+        eventually("the backlog", lambda: any(key.encode() in file.read_bytes() for file in files))
+        compact()
+
+    env.app.compact = wait_and_compact
+
+
 @pytest.mark.all
 def test_holder_keeps_its_lock_across_an_exact_move_and_the_waiter_acquires_it_after_the_release(tmp_path):
     plan = Plan(1, "exact-move", upstream=True, authentication=False, fence="auth", prefix=False, steps=())
     with ExitStack() as cleanup:
         env = Environment(plan, tmp_path, cleanup)
         env.start_source()
+        delay_compactions(env)
         address = cleanup.enter_context(closing(Proxy(env.source.endpoint)))
 
         def start_candidate(number):

@@ -157,12 +157,12 @@ class Load:
 
     def settle(self, endpoints: Sequence[str]) -> None:
         """Stop the load. Check that no write or event was lost, and that all members have the same history."""
+        eventually(lambda: self.acknowledged > 50)
         self._finish()
         clients = [Client(each, credentials=self.credentials) for each in endpoints]
         answer = clients[0].get_all()
         assert answer.header.cluster_id == self.cluster_id
         assert not [key for writer in self.writers for key in writer.lost(answer)]
-        assert self.acknowledged > 50
         events = self.watcher.finish(answer.header.revision)
         assert not self.watcher.problem
         seen = [revision for revision, *_ in events]

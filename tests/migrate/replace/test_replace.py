@@ -130,7 +130,6 @@ def test_replacement_with_upstream_etcd_upgrades_by_one_minor_version_only(tmp_p
         assert "pass a --program with" in replacing.run("start", *replacing.flags, program("o"), status=1)
         with Load([*replacing.old, *replacing.new]) as load:
             assert "replace complete" not in replacing.run("start", *replacing.flags, program("6"))
-            eventually(lambda: load.acknowledged > 50)
             load.settle(replacing.new)
         assert replacing.status()["towards"] == "official" and "need no restart" in replacing.run("complete")
         assert "already run upstream etcd" in replacing.run("start", "--program=pyetcd", status=1)
