@@ -191,7 +191,10 @@ class Destination:
 
     def audit(self) -> None:
         """Look for changes that this process has not seen acknowledged. In lockstep, ``apply`` examines them."""
-        self.ownership.revision = self.cluster.revision()
+        revision = self.cluster.revision()
+        if revision != self.ownership.revision:
+            self.cluster.identity.check_still_same()  # The response must have come from the destination.
+        self.ownership.revision = revision
         if not (self.lockstep or self.ownership.audit()):
             self.needs_reconcile = True
 

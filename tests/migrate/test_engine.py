@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from contextlib import ExitStack
+from unittest.mock import Mock
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
@@ -22,6 +23,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.compaction import compact, is_revision_compacted
+from pyetcd.remote_cluster.errors import WrongCluster
 from pyetcd.remote_cluster.leases import lease_ids
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from tests.migrate.migration_process import upstream_server
@@ -129,6 +131,19 @@ def test_writes_after_the_last_saved_state_keep_lockstep_across_a_kill(pair):
         pair.here.txn({b"k%d" % n: b"1"}, [b"k%d" % (n - 2)])
     pair.catch_up()
     pair.restart()
+    pair.assert_identical()
+
+
+def test_revision_from_another_cluster_does_not_end_lockstep(pair, monkeypatch):
+    pair.begin(exact=True)
+    with monkeypatch.context() as patch:
+        patch.setattr(pair.target, "revision", lambda: 1000)
+        patch.setattr(pair.target.identity, "check_still_same", Mock(side_effect=WrongCluster("another cluster")))
+        with pytest.raises(WrongCluster):
+            pair.destination.audit()
+    pair.here.put(b"k", b"1")
+    pair.destination.apply(pair.origin.changes(pair.destination.position))
+    pair.catch_up()
     pair.assert_identical()
 
 
