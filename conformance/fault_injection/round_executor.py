@@ -9,7 +9,7 @@ from pathlib import Path
 import grpc
 from pyetcd.launch.program import NotReady
 
-from ..targets.target import uninterrupted
+from ..targets.interrupts import uninterrupted
 from ..wire.probe_endpoint import CannotTest, is_unimplemented, serves_only_kubernetes
 from .fault_round import Round
 from .faults.registry import FAULTS, NONE

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import argparse
-import signal
-import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import Protocol
@@ -29,6 +27,7 @@ from .external.created_resources import CreatedResources
 from .external.preflight import run_preflight
 from .external.safe_requests import skip_reason
 from .external.server import ExternalServer
+from .interrupts import single_interrupt, uninterrupted
 from .multi_node_cluster import ClusterSession
 from .server_process import ServerProcess
 
@@ -262,31 +261,17 @@ def restore_external_servers(*targets: Target) -> Iterator[None]:
     ]
     for external in external_servers:
         terminal().print(f"{external.preflight.address}: {external.preflight.describe()}")
-    try:
-        yield
-    finally:
-        with uninterrupted(), ExitStack() as stack:  # checks every server, even if one check raises
-            for external in external_servers:
-                stack.callback(_verify_and_report, external)
+    with single_interrupt() if external_servers else nullcontext():
+        try:
+            yield
+        finally:
+            with uninterrupted(), ExitStack() as stack:  # checks every server, even if one check raises
+                for external in external_servers:
+                    stack.callback(_verify_and_report, external)
 
 
 def _verify_and_report(external: ExternalServer) -> None:
     terminal().print(external.verify_restored())
-
-
-@contextmanager
-def uninterrupted() -> Iterator[None]:
-    """Ignore signals, so that a second Ctrl-C cannot interrupt the cleanup."""
-    if threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-    before = [signal.signal(number, signal.SIG_IGN) for number in numbers]
-    try:
-        yield
-    finally:
-        for number, handler in zip(numbers, before, strict=True):
-            signal.signal(number, handler)
 
 
 def read_version(target: ManagedTarget) -> str:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from pyetcd.launch.temp_directory import TemporaryFolder
 
-from ...targets.target import uninterrupted
+from ...targets.interrupts import uninterrupted
 from .disk import Disk, PowerLossDisk
 from .disk_stall import check_stall_support
 from .namespaces import has_private_namespace

@@ -1,0 +1,39 @@
+"""Repeated signals cannot prevent the cleanup of a running server."""
+
+import signal
+import sys
+from unittest.mock import Mock
+
+import pytest
+from pyetcd.conformance.targets.target import RemoteTarget, restore_external_servers
+
+
+@pytest.fixture
+def target():
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield RemoteTarget("127.0.0.1:1", external=Mock(**{"verify_restored.return_value": "unchanged"}))
+    assert signal.signal(signal.SIGINT, previous) is signal.default_int_handler
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, OSError])
+def test_server_is_restored_if_another_interrupt_arrives_at_every_call_before_the_cleanup(target, error):
+    def interrupt_again(frame, event, argument):
+        if target.external.verify_restored.called:
+            sys.setprofile(None)
+        elif event == "call":
+            signal.raise_signal(signal.SIGINT)
+
+    with pytest.raises((KeyboardInterrupt, error)) as caught, restore_external_servers(target):
+        try:
+            signal.raise_signal(signal.SIGINT)
+        finally:
+            sys.setprofile(interrupt_again)
+            raise error
+    assert target.external.verify_restored.called and caught.type is error
+
+
+def test_next_interrupt_takes_effect_if_the_first_one_was_swallowed(target):
+    with restore_external_servers(target):
+        for _ in range(2):
+            with pytest.raises(KeyboardInterrupt):
+                signal.raise_signal(signal.SIGINT)
