@@ -153,14 +153,14 @@ def run_workload(
     watchers = [Watcher(one, members(at), load.seed + at, reconnects=at % 2 == 1) for at, one in enumerate(run.watches)]
     watching = [threading.Thread(target=watcher.run, args=(end, last), daemon=True) for watcher in watchers]
     calling = [threading.Thread(target=caller.run, args=(stop,), daemon=True) for caller in callers]
-    for thread in [*watching, *calling]:
-        thread.start()
     try:
+        for thread in [*watching, *calling]:
+            thread.start()
         during()
     finally:
         stop.set()
-    for thread in calling:
-        thread.join()
+        for thread in filter(threading.Thread.is_alive, calling):  # A late write would survive the cleanup.
+            thread.join()
     try:
         run.last = last[0] = current_revision(members(), load)
         mark = write_marker(members(), load)

@@ -1,10 +1,12 @@
-"""Repeated signals cannot prevent the cleanup of a running server."""
+"""Signals cannot prevent the cleanup of a running server."""
 
 import signal
 import sys
+import time
 from unittest.mock import Mock
 
 import pytest
+from pyetcd.conformance.stress import command
 from pyetcd.conformance.targets.target import RemoteTarget, restore_external_servers
 
 
@@ -37,3 +39,20 @@ def test_next_interrupt_takes_effect_if_the_first_one_was_swallowed(target):
         for _ in range(2):
             with pytest.raises(KeyboardInterrupt):
                 signal.raise_signal(signal.SIGINT)
+
+
+def test_interrupted_workload_waits_for_its_writers_so_that_no_write_follows_the_cleanup(monkeypatch):
+    finished = []
+
+    def write_slowly(stop):
+        stop.wait()
+        time.sleep(0.05)
+        finished.append(True)
+
+    monkeypatch.setattr(command, "FailoverClient", Mock())
+    monkeypatch.setattr(command, "Watcher", Mock())
+    monkeypatch.setattr(command, "current_revision", lambda *_: 1)
+    monkeypatch.setattr(command, "TransactionClient", lambda *_: Mock(run=write_slowly))
+    with pytest.raises(KeyboardInterrupt):
+        command.run_workload([], None, command.WorkloadConfig(clients=2), Mock(side_effect=KeyboardInterrupt))
+    assert len(finished) == 2
