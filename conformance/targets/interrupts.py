@@ -24,7 +24,7 @@ def single_interrupt() -> AbstractContextManager[None]:
 
 
 def _interrupt_unless_interrupted(number: int, frame: FrameType | None) -> None:
-    # A flag would disable Ctrl-C for good if a finalizer swallowed the first exception.
+    # Python discards exceptions in finalizers, so ignoring every later signal could disable Ctrl-C permanently.
     error = sys.exception()
     while error is not None:
         if isinstance(error, KeyboardInterrupt):
