@@ -237,7 +237,7 @@ def test_signal_during_startup_terminates_the_process(
         "--listen-client-urls=https://127.0.0.1:{free} --cert-file=/none --key-file=/none",
     ],
 )
-def test_failed_startup_has_the_same_exit_status_and_last_log_line_as_etcd(tmp_path: Path, flag: str) -> None:
+def test_failed_startup_has_the_same_exit_status_and_fatal_error_as_etcd(tmp_path: Path, flag: str) -> None:
     require_tool("etcd")
     endings = []
     with socket.create_server(("127.0.0.1", 0)) as taken:
@@ -250,8 +250,11 @@ def test_failed_startup_has_the_same_exit_status_and_last_log_line_as_etcd(tmp_p
                 status = ended(server)
             finally:
                 server.kill()
-            last = json.loads(server.log.read_text().splitlines()[-1])
-            endings.append((status, last["level"], last["msg"], last["error"]))
+            # Other goroutines of etcd can still log between its fatal error and its exit.
+            lines = server.log_text().splitlines()
+            fatal = json.loads(next(line for line in lines if '"level":"fatal"' in line))
+            endings.append((status, fatal["msg"], fatal["error"]))
+    assert json.loads(lines[-1]) == fatal, "the fatal error must be pyetcd's last log line"
     assert endings[0] == endings[1] and endings[1][0] == 1
 
 
