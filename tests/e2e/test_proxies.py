@@ -58,7 +58,8 @@ def test_leases_and_locks_through_proxy_match_etcd(pair: Pair) -> None:
     pair.same("lease", "timetolive", "--keys", "{session}")
     pair.same("lease", "revoke", "{session}")
     pair.same("get", "leased", "-w", "json")
-    assert pair.same("lock", "jobs", "echo", "held") == "held\n"
+    # etcdctl does not revoke the lock's lease. Its expiry would raise each server's Raft index at a different time.
+    assert pair.same("lock", "--ttl=3600", "jobs", "echo", "held") == "held\n"
 
 
 def test_watches_through_proxy_match_etcd(pair: Pair) -> None:
