@@ -106,9 +106,12 @@ class TLSServer(Server):
 
     def rejected(self, url: str, *arguments: str) -> tuple[str, dict[str, Any]]:
         """Return curl's output for a rejected connection, and the server's log line about the same connection."""
+        earlier = [line["remote-addr"] for line in self._lines(REJECTED)]
         heard = self.curl(url, *arguments, "--write-out", "(port %{local_port})")
         port = re.findall(r"\(port (\d+)\)", heard)[0]
-        return heard.replace(port, "N"), self.lines(REJECTED, who=f"127.0.0.1:{port}")[0]
+        address = f"127.0.0.1:{port}"
+        stale = earlier.count(address)  # The kernel can reuse the port of an earlier client.
+        return heard.replace(port, "N"), self.lines(REJECTED, stale + 1, who=address)[stale]
 
 
 def run_on_both(sides: Mapping[str, TLSServer], work: Callable[[TLSServer], Result]) -> dict[str, Result]:

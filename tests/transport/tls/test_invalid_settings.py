@@ -107,7 +107,9 @@ def last_words(lines: list[str]) -> tuple[str, str, str]:
 def official(flags: list[str]) -> tuple[str, str, str]:
     done = subprocess.run([str(require_tool("etcd")), *flags], capture_output=True, text=True, timeout=60)
     assert done.returncode == 1
-    return last_words(done.stderr.splitlines())
+    # Other goroutines of etcd can still log warnings between its fatal error and its exit.
+    lines = done.stderr.splitlines()
+    return last_words([line for line in lines if '"level":"fatal"' in line] or lines)
 
 
 def ours(flags: list[str], capfd: pytest.CaptureFixture[str]) -> tuple[str, str, str]:
