@@ -55,11 +55,14 @@ def refused(cluster: Cluster, name: str) -> str:
 def test_leader_raises_corrupt_alarm_for_the_corrupt_member(kinds: str, flags: tuple[str, ...], tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path, flags) as cluster:
         victim = with_damaged_follower(cluster)
+        if flags is COMPACTIONS:
+            # The check skips a follower that is still compacting. Without a majority, the alarm has the member ID 0.
+            healthy = [name for name in cluster.members if name != victim]
+            cluster.ask(healthy[0], "put", "other", "value")
+            cluster.ask(healthy[0], "compact", "3")
+            eventually(lambda: all("storing new hash" in cluster.members[name].log_text() for name in healthy))
         cluster.members[victim].start()
         id = int(cluster.id_of(victim), 16)
-        if flags is COMPACTIONS:
-            cluster.ask("a", "put", "other", "value")
-            cluster.ask("a", "compact", "3")
         for name in cluster.members:
             alarms = eventually(lambda name=name: cluster.ask(name, "alarm", "list"))  # type: ignore[misc]
             assert alarms.split() == [f"memberID:{id}", "alarm:CORRUPT"]
