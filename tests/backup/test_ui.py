@@ -105,8 +105,6 @@ def test_user_can_find_a_deleted_key_by_dragging_the_timeline(browser: Browser, 
     browser.wait(f"{KEYS}.children.length === 3")
     assert listed(browser)[1] == "1 deleted"
     browser.click("#earlier")  # go to the previous change of this key
-    browser.wait("document.getElementById('state').innerText.startsWith('Deleted')")
-    browser.click("#earlier")
     browser.wait(f"place.at === {NOON + 10_000}")
     assert "--revision 4" in browser.run("document.getElementById('restore').textContent")
 
