@@ -65,11 +65,13 @@ def client(etcd: EtcdProcess, request: pytest.FixtureRequest) -> Iterator[Client
 
 @pytest.fixture(autouse=True)
 def long_timeouts(request, monkeypatch):
-    """Extend the client's built-in timeouts in tests with a server, because a busy machine can exceed them."""
+    """Extend the client's built-in timeouts and TTLs in tests with a server, because a busy machine can exceed them."""
     if {"etcd", "own_etcd", "guarded", "server"}.isdisjoint(request.fixturenames):
         return
     for kind in (Client, AsyncClient):
         monkeypatch.setitem(kind.__init__.__kwdefaults__, "timeout", TIMEOUT)
+        for method in (kind.lock, kind.campaign, kind.register):
+            monkeypatch.setitem(method.__kwdefaults__, "ttl", 2 * TIMEOUT)
     for method in (Etcd.client, Etcd.async_client):
         monkeypatch.setattr(method, "__defaults__", ("", TIMEOUT))
     for name in ("leases.REVOKE_TIMEOUT", "lock_queue.GRACE_SECONDS", "lock_queue.TRY_LOCK_SECONDS"):

@@ -32,9 +32,9 @@ def test_client_objects_fail_in_a_forked_child_and_keep_working_in_the_parent(ow
     with Client(own_etcd.endpoint) as client:
         with (
             client.mapping("app/") as config,
-            client.lease(20) as lease,
-            client.lock("jobs", ttl=20) as lock,
-            client.register("web", "10.0.0.1:80", ttl=20) as registration,
+            client.lease(600) as lease,
+            client.lock("jobs") as lock,
+            client.register("web", "10.0.0.1:80") as registration,
         ):
             uses: list[Callable[[], object]] = [
                 lambda: client.get("a"),

@@ -124,7 +124,7 @@ def test_only_one_thread_holds_the_lock_at_a_time(client: Client) -> None:
     tokens: list[int] = []
 
     def work(number: int) -> None:
-        with client.lock("jobs", ttl=20) as lock:
+        with client.lock("jobs") as lock:
             inside.append(number)
             assert inside == [number]
             tokens.append(lock.token)
