@@ -11,6 +11,7 @@ from pathlib import Path
 
 import grpc
 import pytest
+from pyetcd.migrate.reverse.leases import LONG_TTL
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.migration_process import Mirror, run_subcommand
@@ -36,7 +37,8 @@ def test_forwarded_writes_never_fail_during_cutover_and_rollback(source: Server,
     lease = here.grant(500)
     assert here.renew(lease).TTL == 500
     # Use a long TTL. A lease that expires in the old cluster would end lockstep and force a restart of the mirror.
-    writers = [Writer(f"w{n}", mirror.endpoint, seed=n, ttl=20) for n in range(3)]
+    # The TTL stays below LONG_TTL, so that the rollback renews the leases during its write pause.
+    writers = [Writer(f"w{n}", mirror.endpoint, seed=n, ttl=LONG_TTL - 1) for n in range(3)]
     watcher = Watcher(mirror.endpoint, revision)
     for thread in (*writers, watcher):
         thread.start()
@@ -105,24 +107,44 @@ def test_read_from_the_migration_target_sees_every_write_acknowledged_by_the_sou
     assert here.call(KV + "Range", request, rpc.RangeResponse).kvs[0].value == b"and again"
 
 
-LIFE = 12
-"""The lease TTL in seconds. The lease is renewed three times per TTL, which leaves a margin for a busy machine."""
+LIFE = 42
+"""The lease TTL in seconds. Renewals are a third of the TTL apart, so a renewal can be two thirds of the TTL late."""
+
+
+def await_renewal(lease: int, *clients: Client, meanwhile=lambda: None) -> None:
+    """Wait until the lease's remaining TTL has risen on each client's server. Fail if the lease expires first."""
+    previous = dict.fromkeys(clients, LIFE)
+    while previous:
+        meanwhile()
+        for client in list(previous):
+            remaining = client.time_to_live(lease).TTL
+            assert remaining > 0, f"the lease was not renewed at {client.endpoint}"
+            if remaining <= previous.pop(client):
+                previous[client] = remaining
+        time.sleep(0.2)
 
 
 def test_renewed_lease_survives_cutover_and_rollback(source: Server, mirror: Mirror) -> None:
     """The Go client keeps one renewal stream, which was opened while renewals were forwarded to the source."""
-    here = Client(mirror.endpoint)
+    there, here = Client(source.endpoint), Client(mirror.endpoint)
     lease = here.grant(LIFE)
     here.put(b"held", b"1", lease)
     command = [str(require_tool("etcdctl")), f"--endpoints={mirror.endpoint}", "lease", "keep-alive", f"{lease:x}"]
-    keeper = subprocess.Popen(command, stdout=subprocess.PIPE)
+    keeper = subprocess.Popen([*command, "--dial-timeout=60s"], stdout=subprocess.PIPE)
     try:
         assert keeper.stdout is not None and b"keepalived" in keeper.stdout.readline()
         assert run_subcommand("verify", mirror.data_dir)["passed"]
-        for switch in (("cutover", "--fence", "none"), ("rollback",)):
-            run_subcommand(switch[0], mirror.data_dir, *switch[1:])
-            time.sleep(LIFE + 3)  # longer than the TTL
-            assert b"held" in {each.key for each in here.get_all().kvs}, switch
+        run_subcommand("cutover", mirror.data_dir, "--fence", "none")
+        await_renewal(lease, here, there)
+        assert b"held" in {each.key for each in here.get_all().kvs}
+
+        run_subcommand("rollback", mirror.data_dir)
+        # The mirror must leave expiry to the source again. The two sides also agree if a late renewal ends this lease.
+        short = there.put_expiring(b"short", b"1", ttl=3)
+        await_renewal(lease, there, meanwhile=lambda: there.renew(short))
+        answer = there.get_all()
+        assert b"held" in {each.key for each in answer.kvs}
+        assert here.get_all(answer.header.revision).kvs == answer.kvs
     finally:
         keeper.kill()
         keeper.communicate()

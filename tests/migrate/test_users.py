@@ -21,9 +21,9 @@ READWRITE = authpb.Permission.READWRITE
 
 @pytest.fixture
 def source(tmp_path: Path) -> Iterator[Server]:
-    """Return an etcd server with root and a user ann, who has access to /ann/. Auth tokens expire after 3 seconds."""
+    """Return an etcd server with root and a user ann, who has access to /ann/."""
     require_tool("etcd")
-    server = upstream_server(tmp_path / "source", "--auth-token-ttl=3")
+    server = upstream_server(tmp_path / "source")
     server.start()
     client = Client(server.endpoint)
     add_user(client, "root", "secret")
@@ -60,7 +60,9 @@ def test_users_and_passwords_are_replicated(source: Server, tmp_path: Path) -> N
         assert not can_log_in(mirror.endpoint, "ann", "first")
         revision = User(source.endpoint, "ann", "second").put(b"/ann/2", b"2")
         assert until(lambda: mirror.has(revision))
-        assert run_subcommand("verify", mirror.data_dir)["passed"]  # by now, the mirror's first auth token has expired
+        # Setting the password invalidates root's tokens, so the mirror must log in again.
+        ask(root, "UserChangePassword", rpc.AuthUserChangePasswordRequest(name="root", password="secret"))
+        assert run_subcommand("verify", mirror.data_dir)["passed"]
         report = run_subcommand("cutover", mirror.data_dir)
         with pytest.raises(grpc.RpcError) as refused:
             User(source.endpoint, "ann", "second").put(b"/ann/3", b"3")
