@@ -148,11 +148,15 @@ def test_compactions_after_the_cutover_are_replicated_to_the_old_cluster(source:
     source.start()
     mirror.start()
     revision = here.put(b"k", b"after the restart")
+    # etcd's hash of the compact revision changes when its background compaction ends, so roll back at a later revision.
+    here.put(b"k", b"latest")
     assert until(lambda: "reverse" in mirror.status())  # the member serves shortly before reverse replication starts
     assert until(lambda: mirror.status()["reverse"]["lag_revisions"] == 0)
     here.compact(revision)
     back = run_subcommand("rollback", mirror.data_dir)
     assert back["lockstep"] and back["hash"]["equal"] is True
+    assert back["hash"]["compact_revision"] == revision
+    assert until(lambda: there.hash_kv(revision).hash == here.hash_kv(revision).hash)
 
 
 @pytest.mark.all

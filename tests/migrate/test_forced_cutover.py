@@ -144,6 +144,7 @@ def test_forced_cutover_succeeds_only_when_the_unlisted_members_have_no_quorum(t
         for member in members:
             member.launch()
         mirror.start()
+        assert until(lambda: all(member.is_ready() for member in members))  # Two members suffice to start the mirror.
         members[0].kill()
         assert force(mirror, check=False)["exit_status"] == 1
         members[1].kill()

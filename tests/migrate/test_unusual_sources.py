@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.alarms import active_alarms
 from pyetcd.remote_cluster.client import ALARM, ClusterClient
@@ -38,7 +39,7 @@ def status(endpoint: str) -> rpc.StatusResponse:
 def test_read_only_commands_add_no_raft_entries_to_the_source_cluster(source: Server, tmp_path: Path) -> None:
     """After an auth change, verification appends one entry."""
     Client(source.endpoint).put(b"a", b"1")
-    assert until(lambda: status(source.endpoint).storageVersion)  # The server has written its own first entries.
+    assert until(lambda: EtcdProcess.is_ready(source))  # etcd appends an entry when it decides the cluster version.
     index, mirror = status(source.endpoint).raftIndex, Mirror([source.endpoint], tmp_path / "mirror")
     try:
         assert run_subcommand("plan", mirror.data_dir, f"--from={source.endpoint}", *ports())["possible"]
