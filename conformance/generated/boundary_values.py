@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from random import Random
 
 from google.protobuf.text_encoding import CEscape
-from pyetcd.grpc_client.key_ranges import prefix_range
+from pyetcd.grpc_client.key_ranges import prefix_range_end
 from pyetcd.pb.kv_pb2 import KeyValue
 
 from ..differential.random_values import RandomValues, StoreModel
@@ -72,10 +72,6 @@ def quote(data: bytes) -> str:
     return f'"{CEscape(data, as_utf8=False)}"'
 
 
-def prefix_end(prefix: bytes) -> bytes:
-    return prefix_range(prefix)[1]
-
-
 class BoundaryValues(RandomValues):
     """The random values of one move.
 
@@ -100,7 +96,8 @@ class BoundaryValues(RandomValues):
     def range_end(self) -> str:
         key, other = self.latest_key, self.random.choice(self.keys)
         later = self.random.choice([each for each in self.keys if each >= key])
-        ends = (prefix_end(key), prefix_end(key), b"\0", b"\0", key + b"\0", later, later, later + b"\0", other)
+        prefix_end = prefix_range_end(key)
+        ends = (prefix_end, prefix_end, b"\0", b"\0", key + b"\0", later, later, later + b"\0", other)
         return quote(self.random.choice(ends))
 
     def value(self) -> str:

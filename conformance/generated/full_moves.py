@@ -5,8 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
+from pyetcd.grpc_client.key_ranges import prefix_range_end
+
 from ..differential.random_requests import COMPARES, TARGETS, delete_request, put_request, range_request, txn_request
-from .boundary_values import LARGE_SIZES, LEASE_IDS, BoundaryValues, prefix_end, quote
+from .boundary_values import LARGE_SIZES, LEASE_IDS, BoundaryValues, quote
 from .kubernetes_moves import Move, Steps, compact
 
 EVERYTHING = 'key: "\\000" range_end: "\\000"'
@@ -23,7 +25,9 @@ def _request(v: BoundaryValues, generate: Callable[[BoundaryValues], str]) -> st
 def span_around(v: BoundaryValues, key: bytes) -> str:
     first, last = (choose(key, v.random.choice(v.keys)) for choose in (min, max))
     end = last if last > key else key + b"\0"
-    start, end = v.random.choice(((key, b""), (key, prefix_end(key)), (first, b"\0"), (first, end), (b"\0", b"\0")))
+    start, end = v.random.choice(
+        ((key, b""), (key, prefix_range_end(key)), (first, b"\0"), (first, end), (b"\0", b"\0"))
+    )
     return f"key: {quote(start)}" + (f" range_end: {quote(end)}" if end else "")
 
 

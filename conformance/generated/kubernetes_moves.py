@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from .boundary_values import LARGE_SIZES, BoundaryValues, prefix_end, quote
+from pyetcd.grpc_client.key_ranges import prefix_range_end
+
+from .boundary_values import LARGE_SIZES, BoundaryValues, quote
 
 Steps = Iterator[str]
 Move = Callable[[BoundaryValues], Steps]
@@ -44,7 +46,7 @@ def _prefix(v: BoundaryValues, key: bytes) -> bytes:
 
 
 def _span(prefix: bytes, start: bytes = b"") -> str:
-    return f"key: {quote(start or prefix)} range_end: {quote(prefix_end(prefix))}"
+    return f"key: {quote(start or prefix)} range_end: {quote(prefix_range_end(prefix))}"
 
 
 def _create_watcher(span: str, start: int) -> str:
@@ -93,7 +95,7 @@ def read(v: BoundaryValues) -> Steps:
     key = v.choose_key()
     prefix, revision = _prefix(v, key), v.number("revision", [v.revision()], 0.5)
     start = v.random.choice((prefix, prefix, key, key + b"\0"))
-    count = sum(start <= each < prefix_end(prefix) for each in v.model.pairs)
+    count = sum(start <= each < prefix_range_end(prefix) for each in v.model.pairs)
     limit = v.number("limit", [1, 2, max(1, count - 1), max(1, count), count + 1, 500], 0.7)
     requests = {
         f"KV.Range key: {quote(key)}{v.number('limit', [1], 0.5)}{revision}": 4,
