@@ -107,7 +107,8 @@ def test_cutover_either_finishes_or_is_undone_if_the_disk_fills_up_at_any_point(
 ) -> None:
     """Cutover, rollback and completion each run with a disk that is full from the first, second, ... write on."""
     both = [source.endpoint, mirror.endpoint]
-    writers = [Writer(f"w{n}", *both, seed=n) for n in range(2)]
+    # Each of the many attempts verifies or copies the data, so faster writers would multiply the work.
+    writers = [Writer(f"w{n}", *both, seed=n, pause=0.04) for n in range(2)]
     for writer in writers:
         writer.start()
     assert send_command(mirror.data_dir, "verify")["passed"]
