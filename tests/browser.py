@@ -26,6 +26,7 @@ CHROMIUM_FLAGS = (
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",  # These hidden pages double the cost of a start.
     "--no-first-run",
     "--no-proxy-server",
     "--hide-scrollbars",
