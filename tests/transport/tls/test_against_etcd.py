@@ -27,7 +27,8 @@ class World:
         self.clients = {
             "good": authority.issue("good", "alice", ips=["127.0.0.1"]),
             "nameless": authority.issue("nameless", None, dns=["x"]),
-            "revoked": authority.issue("revoked", "bob", dns=["bob.example"], ips=["10.0.0.1"]),
+            # For a wildcard name, the server looks up only the client's loopback address, so it sends no DNS query.
+            "revoked": authority.issue("revoked", "bob", dns=["*.bob.example"], ips=["10.0.0.1"]),
             "expired": authority.issue("expired", "carol", days=(-9, -1)),
             "wrong usage": authority.issue("usage", "dave", usages=[SERVER]),
             "stranger": Authority(folder / "other", "other").issue("stranger", "mallory", usages=[CLIENT]),
@@ -163,8 +164,8 @@ def test_metrics_port_responses_over_tls_match_etcd(
 def test_metrics_port_rejects_a_certificate_that_does_not_match_the_client_address(sides: Sides, world: World) -> None:
     for server in sides.values():
         _, line = server.rejected("https://127.0.0.1:{metrics}/health", *world.shown("revoked", "curl"))
-        assert str(line["error"]).startswith('tls: "127.0.0.1" does not match any of DNSNames ["bob.example"]')
-        assert (line["ip-addresses"], line["dns-names"]) == (["10.0.0.1"], ["bob.example"])
+        assert str(line["error"]).startswith('tls: "127.0.0.1" does not match any of DNSNames ["*.bob.example"]')
+        assert (line["ip-addresses"], line["dns-names"]) == (["10.0.0.1"], ["*.bob.example"])
 
 
 PEER_PATHS = [
