@@ -144,9 +144,13 @@ def until(condition: object, what: str) -> None:
         time.sleep(0.05)
 
 
+def current_revision(tool: Etcdctl) -> int:
+    return int(re.findall(r'"Revision" : (\d+)', tool.quiet("get x -w fields"))[0])
+
+
 def watch(tool: Etcdctl) -> None:
     """Test a watch on past revisions, which does not depend on timing, and then a live watch in interactive mode."""
-    start = int(re.findall(r'"Revision" : (\d+)', tool.quiet("get x -w fields"))[0]) + 1
+    start = current_revision(tool) + 1
     for arguments in ("put w/1 one", "put w/2 two", "put w/1 three", "del w/2", "put v other"):
         tool.quiet(arguments)
     for arguments, lines in (("watch w/ --prefix --prev-kv", 16), ("watch w/1", 6), ("watch w/1 w/9", 12)):
@@ -220,10 +224,12 @@ def mirror(tool: Etcdctl) -> None:
 def reconnect(tool: Etcdctl) -> None:
     """Restart the server, and check that a watch, a lease keep-alive and the data survive."""
     tool.step("reconnect", "put kept 1")
-    watcher = tool.start("watch kept")
+    watcher = tool.start(f"watch kept --rev={current_revision(tool)}")
     grant = tool.quiet("lease grant 60")
     keeper = tool.start(f"lease keep-alive {re.findall('lease ([0-9a-f]+)', grant)[0]}")
-    time.sleep(1.5)  # lets both processes connect
+    tool.names.learn("lease grant", grant)
+    expect(tool, "reconnect", watcher, 3)
+    expect(tool, "reconnect", keeper, 1)
     print("!restart", flush=True)
     sys.stdin.readline()
     tool.step("reconnect", "get kept -w json")
@@ -253,7 +259,8 @@ def main() -> None:
         print(f"{sys.argv[1]} does not exist. Build it with `make peers`", file=sys.stderr)
         raise SystemExit(CANNOT_RUN)
     tool = Etcdctl(sys.argv[1])
-    for feature in ("kv", "txn", "lease", "maintenance"):
+    # The maintenance commands print the Raft index, so they must run before a lease can expire.
+    for feature in ("kv", "txn", "maintenance", "lease"):
         for step in STORIES[feature]:
             tool.step(feature, step)
     for part in (watch, lock, election, mirror, snapshot, reconnect):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import queue
-import threading
 import time
 from typing import Any
 
@@ -103,7 +102,7 @@ def lease(client: Any) -> None:
     say("lease", "revoked", shown(client.get("leased")), client.get_lease_info(one.id).TTL)
     refused("lease", "revoke again", one.revoke)
     refused("lease", "put without", lambda: client.put("leased", "1", lease=12345))
-    client.put("short", "1", lease=client.lease(1))
+    client.put("short", "1", lease=client.lease(5))
     wait_until(lambda: client.get("short")[0] is None)
     say("lease", "expired")
 
@@ -135,9 +134,8 @@ def watch(client: Any) -> None:
     response = next(responses)
     say("watch", "response", response.header.revision, [event(found) for found in response.events])
     cancel()
-    timer = threading.Timer(0.5, lambda: client.put("w/once", "now"))
-    timer.start()
-    say("watch", "once", event(client.watch_once("w/once", timeout=WAIT_SECONDS)))
+    revision = client.put("w/once", "now").header.revision
+    say("watch", "once", event(client.watch_once("w/once", timeout=WAIT_SECONDS, start_revision=revision)))
     refused("watch", "nothing comes", lambda: client.watch_once("w/nothing", timeout=1))
     seen: queue.Queue[Any] = queue.Queue()
     watch_id = client.add_watch_callback("w/b", seen.put)
