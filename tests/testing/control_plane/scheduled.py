@@ -13,6 +13,7 @@ import pytest
 
 from tests.testing.control_plane.planes import assets
 from tests.testing.control_plane.suite_runner import SUITES, guide_files, run_pytest, users_environment
+from tests.testing.control_plane.test_fixture import assert_identical_tests_pass
 from tests.testing.control_plane.test_webhooks import ADMISSION
 
 pytestmark = pytest.mark.timeout(3600)
@@ -75,6 +76,11 @@ def test_fixed_operator_of_the_guide_raises_no_alarm(tmp_path):
         tmp_path, "test_greetings.py::test_greeting_gets_one_config_map", "--explore-faults", **assets()
     )
     assert output.splitlines()[-1].startswith("1 passed") and "hello#1 passed" in output, output
+
+
+@pytest.mark.parametrize(("manager", "workers"), [(False, 2), (True, 0)])
+def test_200_tests_that_create_the_same_objects_pass_in_random_order(tmp_path, manager, workers):
+    assert_identical_tests_pass(tmp_path, 200, manager, workers)
 
 
 def test_helm_installs_a_chart_with_a_webhook_only_into_the_control_plane(plane, tmp_path):

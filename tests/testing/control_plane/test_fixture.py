@@ -21,7 +21,7 @@ from tests.testing.control_plane.planes import *
 def control_plane_options():
     return {"manifests": [CRD_FILE], "controller_manager": %r}
 
-@pytest.mark.parametrize("number", range(200))
+@pytest.mark.parametrize("number", range(%d))
 def test_objects(control_plane, number):
     with connect(control_plane) as api:
         assert names(api("Pod")) == names(api("ReplicaSet", "apps/v1")) == []
@@ -41,12 +41,16 @@ def test_missing_api_server_gives_one_short_message(tmp_path):
     assert "pyetcd tools install kube-apiserver" in output and len(output.splitlines()) < 10, output
 
 
+def assert_identical_tests_pass(folder, count, manager, workers):
+    (folder / "test_a.py").write_text(SUITE % (manager, count))
+    output = run_pytest(folder, "-xk", "test_objects", "--random-order-seed=1", f"-n{workers}", **assets())
+    assert f"{count} passed" in output, output
+
+
 @pytest.mark.all
 @pytest.mark.parametrize(("manager", "workers"), [(False, 2), (True, 0)])
-def test_200_tests_that_create_the_same_objects_pass_in_random_order(tmp_path, manager, workers):
-    (tmp_path / "test_a.py").write_text(SUITE % manager)
-    output = run_pytest(tmp_path, "-xk", "test_objects", "--random-order-seed=1", f"-n{workers}", **assets())
-    assert "200 passed" in output, output
+def test_30_tests_that_create_the_same_objects_pass_in_random_order(tmp_path, manager, workers):
+    assert_identical_tests_pass(tmp_path, 30, manager, workers)
 
 
 @pytest.mark.all
@@ -57,7 +61,7 @@ def test_no_process_outlives_a_killed_pytest(tmp_path):
         except psutil.NoSuchProcess:
             return True
 
-    (tmp_path / "test_a.py").write_text(SUITE % True)
+    (tmp_path / "test_a.py").write_text(SUITE % (True, 1))
     environment = os.environ | assets() | {"PYTHONPATH": str(ROOT)}
     with psutil.Popen([*PYTEST, "test_a.py::test_waiting"], cwd=tmp_path, env=environment) as run:
         try:
