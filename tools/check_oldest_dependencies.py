@@ -65,12 +65,13 @@ def oldest_versions() -> list[str]:
 def main() -> int:
     python, constraints = str(ENVIRONMENT / "bin" / "python"), ENVIRONMENT / "constraints.txt"
     if not os.path.exists(python):
-        subprocess.run([sys.executable, "-m", "venv", str(ENVIRONMENT)], check=True)
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", str(ENVIRONMENT)], check=True)
     versions = oldest_versions()
     constraints.write_text("\n".join(versions) + "\n")
     print("Installing", " ".join(versions), flush=True)
-    pip = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
-    install = [*pip, "--constraint", str(constraints), "--editable", f".[test,{','.join(EXTRAS)}]"]
+    pip = [sys.executable, "-m", "pip", "--python", python, "--quiet", "--disable-pip-version-check"]
+    extras = f".[test,{','.join(EXTRAS)}]"
+    install = [*pip, "install", "--no-compile", "--constraint", str(constraints), "--editable", extras]
     test = [python, "-m", "pytest", "-p", "no:cacheprovider", "--hypothesis-profile=brief", *TESTS, *sys.argv[1:]]
     # The editable installation uses the Raft extension of the checkout. The tests must not start another build.
     environment = {**os.environ, "PYETCD_ENGINE": "without", "PYTHONDONTWRITEBYTECODE": ""}
