@@ -18,13 +18,22 @@ from pyetcd.launch.tools import PACKAGES, tools_directory
 
 def main(arguments: Sequence[str]) -> int:
     """Run a subcommand, and return the exit status."""
-    args, directory = build_parser().parse_args(arguments), tools_directory()
+    args = build_parser().parse_args(arguments)
     if args.verb == "path":
-        print(directory)
+        print(tools_directory())
         return 0
+    status = _install(args)
+    if sys.modules.get("rattler"):
+        # py-rattler's threads cannot be stopped, and they crash if they call Python while the interpreter shuts down.
+        sys.stdout.flush()
+        os._exit(status)
+    return status
+
+
+def _install(args: argparse.Namespace) -> int:
     from pyetcd.launch.install_tools import InstallError, install_tools
 
-    report = partial(print, file=sys.stderr, flush=True)
+    directory, report = tools_directory(), partial(print, file=sys.stderr, flush=True)
     try:
         installed = install_tools(
             args.programs or list(PACKAGES),

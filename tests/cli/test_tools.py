@@ -40,9 +40,9 @@ def new_home(tmp_path, monkeypatch):
 
 @pytest.fixture
 def install(tmp_path):
-    def install(*arguments):
+    def install(*arguments, program=None):
         channel = f"--channel=http://127.0.0.1:{server.server_port}/channel"
-        command = [Path(sys.executable).with_name("pyetcd"), "tools", "install", channel, *arguments]
+        command = [*(program or [Path(sys.executable).with_name("pyetcd")]), "tools", "install", channel, *arguments]
         return subprocess.run(command, capture_output=True, text=True, env=os.environ | {"no_proxy": "127.0.0.1"})
 
     (folder := tmp_path / "channel/noarch").mkdir(parents=True)
@@ -83,6 +83,13 @@ def test_damaged_program_is_downloaded_again(install):
     Path(find_tool("etcdctl")).write_text("")
     install("etcdctl")
     assert version_of("etcdctl") == "1.32.0"
+
+
+@pytest.mark.parametrize(("version", "status"), [("1.32", 0), ("1.2", 1)])
+def test_command_skips_the_interpreter_shutdown_in_which_rattler_can_crash(install, version, status):
+    script = "import atexit, os; from pyetcd.cli.main import main; atexit.register(os._exit, 99); exit(main())"
+    done = install("kubectl", f"--kubernetes-version={version}", program=[sys.executable, "-c", script])
+    assert done.returncode == status, done.stderr
 
 
 def test_missing_package_names_the_alternatives(install):
