@@ -5,6 +5,7 @@ The request may be written as text, bytes or JSON, and the RPC may be given by n
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from posixpath import normpath
 from urllib.parse import unquote
 
@@ -91,6 +92,29 @@ def _decode_http_request(step: Step) -> tuple[Rpc | None, Message | None]:
         return found, json_format.Parse(step.request, found.request(), ignore_unknown_fields=True)
     except json_format.ParseError:
         return found, None
+
+
+def puts_into_deleted_range(txn: rpc_pb2.TxnRequest) -> list[rpc_pb2.PutRequest]:
+    """Return the puts that may follow an open-ended delete of their key, which etcd's duplicate check misses.
+
+    etcd loses such a key in a compaction at that revision, and crashes at the next read. If the put has
+    ``ignore_value`` or ``ignore_lease``, etcd crashes at once, and again at every start.
+    """
+    found = []
+    for branch in (txn.success, txn.failure):
+        starts = []
+        for each in _flatten(branch):
+            if each.request_delete_range.range_end == b"\0":
+                starts.append(each.request_delete_range.key)
+            elif each.HasField("request_put") and any(start <= each.request_put.key for start in starts):
+                found.append(each.request_put)
+    return found
+
+
+def _flatten(operations: Iterable[rpc_pb2.RequestOp]) -> Iterator[rpc_pb2.RequestOp]:
+    for each in operations:
+        yield each
+        yield from _flatten([*each.request_txn.success, *each.request_txn.failure])
 
 
 def compare_and_swap_txn(key: bytes, revision: int, change: rpc_pb2.RequestOp) -> rpc_pb2.TxnRequest:

@@ -2,6 +2,12 @@
 
 from __future__ import annotations
 
+from typing import cast
+
+from pyetcd.pb.rpc_pb2 import TxnRequest
+
+from ..case_format.requests import puts_into_deleted_range
+from ..case_format.text_format import parse
 from .random_values import RandomValues
 
 COMPARES = ["version", "create_revision", "mod_revision", "value", "lease"]
@@ -73,7 +79,15 @@ def _compared(v: RandomValues, member: str) -> int:
     return v.random.choice([0, 1, 1, 2, 3]) if member == "version" else max(0, v.revision())
 
 
-def txn_request(v: RandomValues, depth: int = 0) -> str:
+def txn_request(v: RandomValues) -> str:
+    """Generate a TxnRequest that cannot crash etcd, even if a compaction follows."""
+    while True:
+        text = _txn(v, 0)
+        if not puts_into_deleted_range(cast(TxnRequest, parse(text, TxnRequest))):
+            return text
+
+
+def _txn(v: RandomValues, depth: int) -> str:
     parts = [f"compare {{ {compare(v)} }}" for _ in range(v.random.choice([0, 0, 1, 1, 2]))]
     for branch in ("success", "failure"):
         for _ in range(v.random.choice([0, 1, 1, 2, 3])):
@@ -91,7 +105,7 @@ def operation(v: RandomValues, depth: int) -> str:
     if draw < 0.9:
         return f"request_delete_range {{ {delete_request(v)} }}"
     if draw < 0.99 and depth < 3:
-        return f"request_txn {{ {txn_request(v, depth + 1)} }}"
+        return f"request_txn {{ {_txn(v, depth + 1)} }}"
     return ""
 
 

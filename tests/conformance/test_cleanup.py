@@ -4,6 +4,7 @@ import grpc
 import pytest
 from pyetcd.conformance.case_format.parse import parse_step
 from pyetcd.conformance.cli import main
+from pyetcd.conformance.differential import random_requests
 from pyetcd.conformance.differential.server_pair import script_case
 from pyetcd.conformance.execution.step_runner import StepRunner
 from pyetcd.conformance.targets.cleanup import list_keys, list_leases
@@ -107,3 +108,27 @@ def test_authentication_stays_disabled_when_the_server_could_not_disable_it_agai
     with tampering_proxy(server.endpoint) as url:
         assert main(["run", f"--endpoint={url}", "--only=auth/permissions_txn"]) != 0
     put(other, b"anonymous")
+
+
+OPEN_DELETE = 'request_delete_range { key: "c" range_end: "\\x00" }'
+
+
+@pytest.mark.parametrize(
+    "later",
+    [
+        'request_put { key: "c" ignore_value: true }',
+        'request_txn { failure { request_put { key: "k" ignore_lease: true } } }',
+    ],
+)
+def test_transaction_that_keeps_etcd_from_restarting_is_not_sent_to_a_running_server(server, later):
+    session = RemoteTarget(server.endpoint).session(CASE)
+    session.before_step(parse_step(f"KV.Txn success {{ {later} }} success {{ {OPEN_DELETE} }}"), "a")
+    with pytest.raises(CannotTest, match="can crash"):
+        session.before_step(parse_step(f"KV.Txn success {{ {OPEN_DELETE} }} success {{ {later} }}"), "a")
+
+
+def test_random_transaction_is_drawn_again_when_it_puts_a_key_after_an_open_ended_delete(monkeypatch):
+    put = 'success { request_put { key: "k" } }'
+    draws = iter([f"success {{ {OPEN_DELETE} }} {put}", put])
+    monkeypatch.setattr(random_requests, "_txn", lambda *_: next(draws))
+    assert random_requests.txn_request(None) == put

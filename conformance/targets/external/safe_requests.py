@@ -20,7 +20,7 @@ from pyetcd.pb import rpc_pb2
 from ... import skip_reasons
 from ...case_format.case import Step, StepKind
 from ...case_format.id_mapping import scalar_fields
-from ...case_format.requests import decode_request
+from ...case_format.requests import decode_request, puts_into_deleted_range
 from ...case_format.schema import Rpc
 from .preflight import Preflight
 
@@ -95,10 +95,17 @@ def _sorting(preflight: Preflight, request: Message | None) -> str:
     return skip_reasons.CRASHES if is_invalid else ""
 
 
+def _transaction(preflight: Preflight, request: rpc_pb2.TxnRequest | None) -> str:
+    puts = [] if request is None else puts_into_deleted_range(request)
+    is_fatal = any(put.ignore_value or put.ignore_lease for put in puts)
+    return skip_reasons.CRASHES if is_fatal else _sorting(preflight, request)
+
+
 SAFETY_CHECKS: Mapping[str, SafetyCheck] = {
     **dict.fromkeys(("KV", "Lease", "Watch", "Lock", "Election", "Health"), _always_allowed),
     **dict.fromkeys(("Cluster", "Maintenance"), unclassified),
-    **dict.fromkeys(("KV.Range", "KV.Txn"), _sorting),
+    "KV.Range": _sorting,
+    "KV.Txn": _transaction,
     "Cluster.MemberList": _single_node_only,
     "Cluster.MemberAdd": _membership,
     "Cluster.MemberRemove": _membership,
