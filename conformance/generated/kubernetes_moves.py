@@ -78,6 +78,29 @@ def conflict(v: BoundaryValues) -> Steps:
         yield _txn(key, revisions[0], _delete(key) if v.chance(0.4) else _put(v, key))
 
 
+def create_or_update(v: BoundaryValues) -> Steps:
+    """Update an object that the API server believes to be missing, which reads the object if it exists."""
+    key = v.choose_key()
+    yield from write(v)
+    yield f"{_txn(key, 0, _put(v, key))} failure {{ request_range {{ key: {quote(key)} }} }}"
+
+
+def follow_compactor(v: BoundaryValues) -> Steps:
+    """Read and watch the key through which an API server learns of the compactions of the others."""
+    key = 'key: "compact_rev_key"'
+    for version in range(2):
+        yield _save(v, v.choose_key())
+        start = v.model.revision + 1
+        put = f'request_put {{ {key} value: "{v.model.revision}" }}'
+        condition = f"compare {{ target: VERSION {key} version: {version} }}"
+        yield f"KV.Txn {condition} success {{ {put} }} failure {{ request_range {{ {key} }} }}"
+        yield f"KV.Range {key}"
+        yield f"open w Watch.Watch create_request {{ {key} start_revision: {start} }}"
+        yield "w expect"
+        yield f"w events {start}"
+        yield "w cancel"
+
+
 def recreate(v: BoundaryValues) -> Steps:
     key = v.choose_key()
     yield _save(v, key)

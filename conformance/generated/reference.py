@@ -6,12 +6,14 @@ tests/conformance/test_generated.py checks that upstream etcd gives the same res
 from __future__ import annotations
 
 import shlex
+from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import replace
 from random import Random
 
 import grpc
 from pyetcd.launch.etcd_process import PYETCD
+from pyetcd.launch.temporary_process import inherited_environment
 from pyetcd.pb.rpc_pb2 import RangeRequest, RangeResponse
 
 from ..case_format.case import Case, Outcome, Step
@@ -28,7 +30,7 @@ from .auth_moves import PASSWORD
 from .boundary_values import BoundaryValues, ObservedStore
 from .sequences import GeneratedCase
 
-COMMAND = shlex.join([*PYETCD, "--unsafe-no-fsync", "--log-level=error", "--bcrypt-cost=4"])
+FLAGS = ("--unsafe-no-fsync", "--log-level=error", "--bcrypt-cost=4")
 
 
 class _KeptSession(ManagedSession):
@@ -44,13 +46,13 @@ class ReusedServer:
 
     managed = True
 
-    def __init__(self, command: str = COMMAND) -> None:
-        self.name = command
+    def __init__(self, command: str, environment: Mapping[str, str] | None = None) -> None:
+        self.name, self._environment = command, environment
         self._session: _KeptSession | None = None
 
     def session(self, case: Case) -> Session:
         if self._session is None:
-            self._session = _KeptSession(self.name, [])
+            self._session = _KeptSession(self.name, [], self._environment)
         else:
             with connect(self._session.address) as channel:
                 disable_auth(channel, [PASSWORD])
@@ -63,6 +65,12 @@ class ReusedServer:
         if self._session is not None:
             self._session.stop()
             self._session = None
+
+
+def reference_server() -> ReusedServer:
+    """Return a server that ignores the ETCD_* variables, which are meant for the server under test."""
+    cleared = {name: "" for name in inherited_environment(FLAGS) if name.startswith("ETCD_")}
+    return ReusedServer(shlex.join([*PYETCD, *FLAGS]), cleared)
 
 
 def record_sequence(case: GeneratedCase, reference: ReusedServer) -> tuple[GeneratedCase, list[int]]:

@@ -23,7 +23,7 @@ from ..skip_reasons import NEEDS_MANAGED_SERVER, NEEDS_REFERENCE, NOT_USED_BY_KU
 from ..targets.target import ManagedTarget, RemoteTarget, Target
 from ..wire.client import describe_error
 from ..wire.probe_endpoint import CannotTest
-from .reference import ReusedServer, record_sequence
+from .reference import ReusedServer, record_sequence, reference_server
 from .sequences import GeneratedCase
 
 SHRINK_ATTEMPTS, SHRINK_SECONDS = 150, 20.0
@@ -36,7 +36,7 @@ class SequenceRunner:
 
     def __init__(self, target: Target, kubernetes: bool) -> None:
         self._target, self._kubernetes = target, kubernetes
-        self._reference = ReusedServer()
+        self._reference = reference_server()
         self._origins: dict[str, list[int]] = {}
         self._recorder = ThreadPoolExecutor(1)  # Only this thread uses the reference server.
         self._prepared: dict[str, Future[tuple[GeneratedCase, list[int]]]] = {}

@@ -15,6 +15,7 @@ from . import kubernetes_moves as kubernetes
 from .kubernetes_moves import Move
 
 EFFECT = "Depending on the difference, the API server can get wrong objects, lists, events or errors."
+NEED_OWN_SERVER = (kubernetes.restart, kubernetes.expiry_after_restart, kubernetes.follow_compactor)
 SeededMove = tuple[Move, int]
 
 
@@ -66,6 +67,8 @@ def generated_cases(seed: int) -> list[GeneratedCase]:
             kubernetes.long_history,
         ),
         _case(seed, "kubernetes_expiry", objects, kubernetes.expiry_after_restart),
+        _case(seed, "kubernetes_upsert", objects, kubernetes.grant, *[kubernetes.create_or_update] * 20, audit),
+        _case(seed, "kubernetes_compactor", objects, kubernetes.follow_compactor),
     ]
 
 
@@ -76,7 +79,6 @@ def _case(seed: int, name: str, keys: Sequence[bytes], *parts: Move | int) -> Ge
     moves: list[Move] = []
     for part in parts:
         moves += random.choices(list(weights), list(weights.values()), k=part) if isinstance(part, int) else [part]
-    restarts = kubernetes.restart in moves or kubernetes.expiry_after_restart in moves
-    headers = {"kubernetes": EFFECT * is_kubernetes, "needs": "managed" * restarts}
+    headers = {"kubernetes": EFFECT * is_kubernetes, "needs": "managed" * any(map(NEED_OWN_SERVER.__contains__, moves))}
     seeded = [(move, random.getrandbits(32)) for move in moves]
     return GeneratedCase(Path(name), name, "A generated request sequence", headers, [], [], [], keys, seeded)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import cache, partial
@@ -72,8 +72,8 @@ class ManagedSession:
 
     credentials: Credentials | None = None
 
-    def __init__(self, command: str, flags: list[str]) -> None:
-        self._server = ServerProcess(command, flags=flags, advertised=LOCALHOST)
+    def __init__(self, command: str, flags: list[str], environment: Mapping[str, str] | None = None) -> None:
+        self._server = ServerProcess(command, flags=flags, environment=environment, advertised=LOCALHOST)
         self.mapping = IdMapping()
         try:
             self._server.start()
