@@ -114,7 +114,10 @@ class Workload:
     def unexpected_errors(self) -> list[str]:
         """Return the clients' errors so far, except those that the load or an election can cause."""
         errors = [text for client in self._clients for text in list(client.errors)]
-        return unexcused(errors, sum((client.answered.copy() for client in self._clients), Counter[str]()))
+        others = self.leases.client.lasting_errors()
+        others += [text for watcher in self._watcher_threads for text in watcher.watch.errors]
+        answered = sum((client.answered.copy() for client in self._clients), Counter[str]())
+        return unexcused(errors, answered) + [text for text in others if not TRANSIENT.search(text)]
 
     def latest_revision_seen(self) -> int:
         """Return the latest revision that any client has observed."""

@@ -100,8 +100,9 @@ def check_concurrency(
 def exercised_guarantees(run: Run) -> set[str]:
     """Return the guarantees that at least one operation of the run could have violated."""
     events = [event for watch in run.watches for response in watch.responses for event in response.events]
+    is_log_usable = not find_log_inconsistency(run.log, {}, versions=not run.kubernetes)
     exercised = dict.fromkeys(GUARANTEES, bool(events)) | {
-        "linearizable": any(operation.result for operation in run.history),
+        "linearizable": is_log_usable and any(operation.result for operation in run.history),
         "log": bool(run.log),
         ERROR_FREE: bool(run.history),
         EXCLUSIVE: run.races > 0,

@@ -12,10 +12,9 @@ from random import Random
 from typing import Any, ClassVar
 
 import grpc
-from google.protobuf.message import DecodeError
 from pyetcd.pb import kv_pb2, rpc_pb2
 
-from ..wire.client import Credentials, close_channel, connect, describe_error
+from ..wire.client import Credentials, close_channel, connect, decode, describe_error
 from .history import NEVER, ObservedEvent, ObservedResponse, Operation, Pair, WatchHistory, transaction_keys
 
 PREFIX = b"stress/"
@@ -55,16 +54,6 @@ class WorkloadConfig:
         return self.prefix[:-1] + b"-over"
 
 
-class InvalidResponse(grpc.RpcError):  # type: ignore[misc]
-    """A response that cannot be decoded, which fails the request as it does in any gRPC client."""
-
-    def code(self) -> grpc.StatusCode:
-        return grpc.StatusCode.INTERNAL
-
-    def details(self) -> str:
-        return "the response is not a valid protobuf message"
-
-
 class FailoverClient:
     """A client for the endpoints of one cluster. Requests go to one endpoint until that endpoint fails."""
 
@@ -88,10 +77,7 @@ class FailoverClient:
         Raises grpc.RpcError if the request fails.
         """
         call = self.channel.unary_unary("/etcdserverpb." + path)
-        try:
-            return response_type.FromString(call(request.SerializeToString(), timeout=timeout))
-        except DecodeError:
-            raise InvalidResponse from None
+        return decode(response_type, call(request.SerializeToString(), timeout=timeout))
 
     def close(self) -> None:
         close_channel(self.channel)
@@ -294,7 +280,7 @@ class Watcher:
         ).start()
         try:
             for body in call:
-                response = rpc_pb2.WatchResponse.FromString(body)
+                response = decode(rpc_pb2.WatchResponse, body)
                 if response.canceled:
                     self.watch.errors.append(f"watch was canceled: {response.cancel_reason or 'no reason given'}")
                     self._skip_compacted(response.compact_revision)
@@ -414,7 +400,7 @@ def _changes(connection: FailoverClient, load: WorkloadConfig, start: int, end: 
     call = watch(_iterate_queue(requests), timeout=max(0.0, end - time.monotonic()))
     try:
         for body in call:
-            response = rpc_pb2.WatchResponse.FromString(body)
+            response = decode(rpc_pb2.WatchResponse, body)
             if response.canceled:
                 return
             yield from map(to_observed_event, response.events)

@@ -6,8 +6,10 @@ import queue
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import TypeVar
 
 import grpc
+from google.protobuf.message import DecodeError, Message
 from pyetcd.grpc_client.channel import open_channel
 from pyetcd.grpc_client.credentials import channel_credentials
 from pyetcd.grpc_client.endpoints import Endpoint
@@ -27,6 +29,7 @@ CONNECTION_ERRORS = ("Stream removed", "Socket closed", "recvmsg:", "sendmsg:", 
 """The prefixes of grpcio's messages about a broken connection."""
 
 _END = object()
+ResponseT = TypeVar("ResponseT", bound=Message)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +76,24 @@ def close_channel(channel: grpc.Channel) -> None:
     closing = threading.Thread(target=channel.close, daemon=True)
     closing.start()
     closing.join(2)
+
+
+class InvalidResponse(grpc.RpcError):  # type: ignore[misc]
+    """A response that cannot be decoded, which fails the request as it does in any gRPC client."""
+
+    def code(self) -> grpc.StatusCode:
+        return grpc.StatusCode.INTERNAL
+
+    def details(self) -> str:
+        return "the response is not a valid protobuf message"
+
+
+def decode(response_type: type[ResponseT], body: bytes) -> ResponseT:
+    """Decode a response. Raises InvalidResponse."""
+    try:
+        return response_type.FromString(body)
+    except DecodeError:
+        raise InvalidResponse from None
 
 
 def to_status(error: grpc.RpcError) -> Status:

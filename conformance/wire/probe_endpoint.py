@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Container
 from dataclasses import dataclass
-from typing import TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -12,7 +11,7 @@ from pyetcd.launch.etcd_process import LOCALHOST, NAME
 from pyetcd.pb import rpc_pb2
 
 from ..case_format.id_mapping import IdMapping
-from .client import to_status
+from .client import ResponseT, decode, to_status
 
 FRESH_TERM, FRESH_INDEX = 2, 4
 """The values of raft_term and raftIndex on a new single node."""
@@ -23,8 +22,6 @@ ONLY_KUBERNETES = (
     "the server does not implement DeleteRange, which is typical of servers that are built only for Kubernetes, "
     "such as kine. Only the requests and fields that Kubernetes uses are tested (as with --kubernetes)"
 )
-
-ResponseT = TypeVar("ResponseT", bound=Message)
 
 
 class CannotTest(RuntimeError):
@@ -110,7 +107,7 @@ def call_rpc(
     metadata = [("token", token)] if token else []
     call = channel.unary_unary("/etcdserverpb." + path)
     try:
-        return response_type.FromString(call(request.SerializeToString(), metadata=metadata, timeout=timeout))
+        return decode(response_type, call(request.SerializeToString(), metadata=metadata, timeout=timeout))
     except grpc.RpcError as error:
         if (grpc.StatusCode.UNIMPLEMENTED if is_unimplemented(error) else error.code()) in empty_if:
             return response_type()

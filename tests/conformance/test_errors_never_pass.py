@@ -2,17 +2,19 @@
 
 import json
 import subprocess
+import threading
 from collections import Counter
 from contextlib import ExitStack, closing
+from unittest.mock import Mock
 
 import grpc
 import pytest
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.fault_injection.workload import unexcused
+from pyetcd.conformance.fault_injection.workload import Workload, unexcused
 from pyetcd.conformance.stress.command import Run, exercised_guarantees
-from pyetcd.conformance.stress.history import Operation
+from pyetcd.conformance.stress.history import ObservedEvent, Operation, Pair, WatchHistory
 from pyetcd.conformance.stress.races import Races, WrongRaceResult
-from pyetcd.conformance.stress.workload import WorkloadConfig
+from pyetcd.conformance.stress.workload import FailoverClient, Watcher, WorkloadConfig
 from pyetcd.conformance.targets.external.created_resources import CreatedResources
 
 from pyetcd.launch.etcd_process import PYETCD
@@ -132,3 +134,38 @@ def test_duel_cannot_test_when_leases_or_watches_fail_on_both_servers(rpc, serve
     group = rpc.partition(".")[0].lower()
     assert main(["duel", f"--only={group}", "--steps=30", f"--reference={urls[0]}", f"--endpoint={urls[1]}"]) == 2
     assert "a planted failure" in capsys.readouterr().err
+
+
+def test_run_cannot_test_a_server_whose_status_cannot_be_decoded(capsys):
+    with Etcd() as etcd, tampering_proxy(etcd.endpoint, {"Maintenance.Status": lambda body: body[:-1]}) as url:
+        assert main(["run", f"--endpoint={url}", "--only=kv/compact"]) == 2
+    assert "not a valid protobuf message" in capsys.readouterr().err
+
+
+def test_watcher_records_an_error_when_a_response_cannot_be_decoded():
+    watch = WatchHistory("truncated", b"a", b"", 1, prev_kv=False)
+    with Etcd() as etcd, tampering_proxy(etcd.endpoint, {"Watch.Watch": lambda body: body[:-1]}) as url:
+        connection = FailoverClient([url.removeprefix("http://")])
+        watcher = Watcher(watch, connection, 1, reconnects=False)
+        connection.next_endpoint = watcher.cancel
+        watcher.run(threading.Event(), [0])
+    assert watch.errors == ["watch failed with Internal the response is not a valid protobuf message"]
+
+
+def test_linearizability_is_not_checked_when_the_history_contradicts_itself():
+    run = Run(1, [Operation(0, 0, 1, "get", result=(2, None))])
+    run.log = {2: (ObservedEvent(2, b"a", False, Pair(b"v", 2, 2, version=7), None),)}
+    assert "linearizable" not in exercised_guarantees(run)
+
+
+@pytest.mark.parametrize(
+    ("codes", "count"), [(["INTERNAL"], 1), (["INTERNAL", "OK"], 0), (["NOT_FOUND"], 0), (["UNIMPLEMENTED"], 0)]
+)
+def test_hunt_reports_a_lease_request_that_only_ever_fails_before_a_fault(codes, count):
+    workload = Workload(Mock(nodes=[Mock(endpoint="127.0.0.1:1")], wait_for=lambda _: 1), WorkloadConfig(clients=0))
+    with closing(workload):
+        for code in codes:
+            error = grpc.RpcError()
+            error.code, error.details = Mock(return_value=grpc.StatusCode[code]), lambda: "a planted failure"
+            workload.leases.client.revoke(Mock(call=Mock(side_effect=None if code == "OK" else error)), 1)
+        assert len(workload.unexpected_errors()) == count

@@ -10,6 +10,8 @@ from typing import Any
 import grpc
 from pyetcd.pb import lock_pb2, rpc_pb2
 
+from ...wire.client import describe_error
+from ...wire.probe_endpoint import is_unimplemented
 from ..sandbox.node import Node
 from .history import Action, LeaseCall
 
@@ -29,6 +31,17 @@ class LeaseClient:
 
     def __init__(self, calls: list[LeaseCall], namespace: bytes, timeout: float = CALL_SECONDS) -> None:
         self._calls, self._namespace, self._timeout = calls, namespace, timeout
+        self._errors: dict[str, Action] = {}
+
+    def lasting_errors(self) -> list[str]:
+        """Return the errors of the kinds of lease request that the server has never answered."""
+        answered = {call.action for call in self._calls if call.exists is not None}
+        return [text for text, action in self._errors.copy().items() if action not in answered]
+
+    def _record_error(self, action: Action, error: grpc.RpcError) -> None:
+        # A server may lack an RPC, and a lock request fails if its lease ends.
+        if not (is_unimplemented(error) or action is Action.LOCK):
+            self._errors[f"{action} of a lease failed with {describe_error(error)}"] = action
 
     def grant(self, node: Node, ttl: int) -> int:
         """Grant a lease and return its ID, or 0 if the request failed."""
@@ -37,7 +50,8 @@ class LeaseClient:
             granted = self._send(
                 node, "Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=ttl), rpc_pb2.LeaseGrantResponse
             )
-        except grpc.RpcError:
+        except grpc.RpcError as error:
+            self._record_error(Action.GRANT, error)
             return 0
         call = LeaseCall(granted.ID, Action.GRANT, node.name, start, time.monotonic(), True, granted.TTL)
         self._calls.append(_with_header(call, granted))
@@ -137,6 +151,8 @@ class LeaseClient:
         except grpc.RpcError as error:
             exists = False if error.code() is grpc.StatusCode.NOT_FOUND else None
             call = LeaseCall(lease, action, node.name, start, time.monotonic(), exists)
+            if exists is None:
+                self._record_error(action, error)
         else:
             call = replace(LeaseCall(lease, action, node.name, start, time.monotonic(), True), **fields)
             call = _with_header(call, response)
