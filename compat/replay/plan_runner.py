@@ -186,9 +186,7 @@ class PlanRunner:
             return False
         deleted, attached = self._index.deleted_keys(revision), self._leases.keys(lease)
         if attached is None:
-            note = f"Lease expiry was not checked, because {self._candidate.last_failure}."
-            if note not in self._results.notes:
-                self._results.notes.append(note)
+            self._report_unchecked_expiry()
             return False
         name = "Lease.LeaseTimeToLive"
         if not set(deleted) <= set(attached):
@@ -200,8 +198,7 @@ class PlanRunner:
         elif attached != deleted:  # An expiry deletes keys in ascending order.
             return False
         elif not self._leases.revoke(lease):
-            if not self._candidate.translation:  # Kubernetes never revokes a lease.
-                self._report_failure()
+            self._report_unchecked_expiry()
             return False
         elif self._candidate.revision() >= revision:
             return True
@@ -209,6 +206,14 @@ class PlanRunner:
             name, found = "Lease.LeaseRevoke", Difference("keys", "the lease's keys are deleted", "the keys remain")
         self._results.add_differences(ClientIdentity("(lease expiry)"), name, [found], revision, deleted[0])
         return False
+
+    def _report_unchecked_expiry(self) -> None:
+        """Excuse only a server with its own storage, because Kubernetes neither reads nor revokes a lease."""
+        note = f"Lease expiry was not checked, because {self._candidate.last_failure}."
+        if not self._candidate.translation:
+            self._report_failure()
+        elif note not in self._results.notes:
+            self._results.notes.append(note)
 
     def _report_failure(self) -> None:
         """Mark the replay as incomplete if the server under test has rejected a request that prepares a comparison."""

@@ -61,9 +61,10 @@ def test_replay_reports_a_lease_with_wrong_keys_instead_of_deleting_the_right_ke
     assert (status, differing_fields(report)) == (1, {"Lease.LeaseTimeToLive keys"})
 
 
-def test_replay_is_incomplete_if_the_server_cannot_end_an_expired_lease(recording):
-    status, report = replay(recording, planted("without:Lease.LeaseRevoke"))
-    assert status == 2 and "Lease.LeaseRevoke failed" in report["problems"][0]
+@pytest.mark.parametrize("name", ["Lease.LeaseRevoke", "Lease.LeaseTimeToLive"])
+def test_replay_is_incomplete_if_the_server_cannot_end_an_expired_lease(recording, name):
+    status, report = replay(recording, planted(f"without:{name}"))
+    assert status == 2 and f"{name} failed" in report["problems"][0]
 
 
 @pytest.mark.all

@@ -108,7 +108,8 @@ def test_replay_on_an_older_etcd_differs_only_because_the_rangestream_rpc_is_uns
 )
 def test_replay_on_a_server_with_an_injected_bug_reports_only_that_bug(shop: Path, fault: str, expected: str) -> None:
     status, report = replay(shop, planted(fault))
-    assert (status, report["complete"], differing_fields(report)) == (1, True, {expected})
+    is_complete = "LeaseTimeToLive" not in fault  # The replay needs that RPC to check a lease expiry.
+    assert (status, report["complete"], differing_fields(report)) == (1, is_complete, {expected})
 
 
 @pytest.mark.all
