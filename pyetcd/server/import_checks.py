@@ -67,16 +67,28 @@ def _peer_problems(config: Config, own_id: int, members: Mapping[int, MemberInfo
 
     responses = 0
     errors: list[Exception] = []
+    rejections: list[str] = []
     with startup_requests(config, config.election_seconds + 1) as requests:
         for urls in secure:
+            handshakes = requests.contexts.handshakes
             if list(requests.get([urls], "/version", bool, on_error=errors.append)):
                 responses += 1
             elif isinstance(error := errors[-1], ssl.SSLCertVerificationError | ServerRejected):
                 advice = f"Check --peer-trusted-ca-file. {remedy(error)}"
                 return [f"pyetcd rejects the certificate of the member at {urls[0]}: {error}. {advice}"]
+            elif _is_rejection(error, has_handshake=requests.contexts.handshakes > handshakes):
+                rejections.append(
+                    f"the member at {urls[0]} rejects this member's TLS connection: {error}. Find the reason in that "
+                    "member's log, and use the peer TLS flags that etcd used"
+                )
     # Any failure can hide a rejected certificate, unless it shows that the member is not running.
     is_suspect = not (config.peer_tls.trusted_ca_file and all(map(_is_absent, errors)))
-    return [each.text for each in own] if is_suspect and not responses else []
+    return [*(each.text for each in own), *rejections] if is_suspect and not responses else []
+
+
+def _is_rejection(error: Exception, *, has_handshake: bool) -> bool:
+    """Return whether the error comes from a running member. A stopped member's proxy closes before the handshake."""
+    return isinstance(error, ssl.SSLError) or (has_handshake and isinstance(error, ConnectionError))
 
 
 def _is_absent(error: Exception) -> bool:

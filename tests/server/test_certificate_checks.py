@@ -3,7 +3,7 @@
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -250,3 +250,33 @@ def test_doubtful_certificate_prevents_an_import_if_the_other_member_is_silent_b
         with pytest.raises(ConfigError, match="no CA in"):
             check_can_start(config, 1, members)
     check_can_start(configured(*flags(Authority(tmp_path / "stranger2").server(), ca), PATIENT), 1, members)
+
+
+@contextmanager
+def other_member(respond):
+    """Yield a cluster's members. The function ``respond`` handles one connection to the member with the ID 2."""
+
+    def serve():
+        with listener.accept()[0] as connection, suppress(OSError):
+            respond(connection)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
+        listener.settimeout(60)
+        pool.submit(serve)
+        yield {id: MemberInfo(id, (f"https://127.0.0.1:{listener.getsockname()[1]}",)) for id in (1, 2)}
+
+
+@pytest.mark.parametrize("own_flags", [[], ["--tls-max-version=TLS1.2"]], ids=["after", "during"])
+def test_import_is_refused_if_the_other_member_rejects_the_connection_during_or_after_the_handshake(own_flags, ca):
+    shared = *flags(ca.server(), ca), PATIENT
+    context = ServerContexts(configured(*shared, "--tls-min-version=TLS1.3").peer_tls, NO_LOG).current()
+    with (
+        other_member(lambda connection: context.wrap_socket(connection, server_side=True).close()) as members,
+        pytest.raises(ConfigError, match="rejects this member's TLS connection"),
+    ):
+        check_can_start(configured(*shared, *own_flags), 1, members)
+
+
+def test_import_proceeds_if_the_proxy_of_a_stopped_member_closes_the_connection(ca):
+    with other_member(lambda connection: None) as members:
+        check_can_start(configured(*flags(ca.server(), ca), PATIENT), 1, members)

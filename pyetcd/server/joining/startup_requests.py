@@ -12,9 +12,10 @@ from pyetcd.consensus.rafthttp.http_client import REQUEST_ERRORS, HTTPResponse
 from pyetcd.consensus.rafthttp.peer_client import PeerClient
 from pyetcd.consensus.rafthttp.task_group import TaskGroup
 from pyetcd.operations.config.config import Config
-from pyetcd.operations.config.peer_dialer import peer_dialer
+from pyetcd.operations.config.peer_dialer import peer_contexts, peer_dialer
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.twisted_event_loop import Reactor
+from pyetcd.transport.tls.client_contexts import ClientContexts
 
 T = TypeVar("T")
 
@@ -22,7 +23,8 @@ T = TypeVar("T")
 class StartupRequests:
     """A blocking interface to a PeerClient that runs on another thread. Use ``startup_requests`` to create it."""
 
-    def __init__(self, reactor: Reactor, client: PeerClient, tasks: TaskGroup) -> None:
+    def __init__(self, reactor: Reactor, client: PeerClient, tasks: TaskGroup, contexts: ClientContexts) -> None:
+        self.contexts = contexts
         self._reactor = reactor
         self._client = client
         self._tasks = tasks
@@ -67,11 +69,12 @@ def startup_requests(config: Config, timeout: float, cluster_id: int = 0) -> Ite
     ``timeout`` is in seconds, and applies separately to connecting and to each response.
     """
     reactor: Reactor = LoopReactor()
-    client, tasks = PeerClient(peer_dialer(config, reactor, timeout), cluster_id, timeout), TaskGroup(reactor)
+    contexts = peer_contexts(config)
+    client, tasks = PeerClient(peer_dialer(config, reactor, timeout, contexts), cluster_id, timeout), TaskGroup(reactor)
     thread = Thread(target=reactor.run, args=(False,), name="peer requests", daemon=True)
     thread.start()
     try:
-        yield StartupRequests(reactor, client, tasks)
+        yield StartupRequests(reactor, client, tasks, contexts)
     finally:
         for step in (tasks.cancel, client.close, reactor.stop):
             reactor.callFromThread(step)

@@ -24,9 +24,12 @@ class ClientContexts:
     does in gRPC's Python client. etcd does not accept such certificates from peers. If the argument is False, the
     caller must call ``verify_server``, which matches the host name by Go's rules. OpenSSL's rules would reject a short
     wildcard such as ``*.etcd``.
+
+    ``handshakes`` counts the completed handshakes, which are the calls of ``verify_server``.
     """
 
     def __init__(self, info: TLSInfo, *, verify: bool = True, match_common_name: bool = True) -> None:
+        self.handshakes = 0
         self._info = info
         self._verify = verify and not info.self_signed
         self._match_common_name = match_common_name
@@ -57,6 +60,7 @@ class ClientContexts:
         Raises ServerRejected if the certificate does not match the host name, --peer-cert-allowed-cn or
         --peer-cert-allowed-hostname.
         """
+        self.handshakes += 1
         info = self._info
         host = tls.server_hostname if self._verify and not self._match_common_name else None
         if host or info.allowed_cns or info.allowed_hostnames:
