@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import re
 import ssl
 import warnings
@@ -13,10 +14,12 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 
 from pyetcd.errors import reason
-from pyetcd.transport.tls.certificate_fields import MALFORMED, read_fields
+from pyetcd.transport.tls.certificate_fields import MALFORMED, read_fields, sequence
 
 _BLOCK = re.compile(rb"-----BEGIN ([^\n-]+)-----[ \t\r]*\n(.*?)-----END \1-----", re.DOTALL)
 _WIDTH = 64
+_KEY_LABELS = {b"\x02\x30": b"PRIVATE KEY", b"\x02\x02": b"RSA PRIVATE KEY", b"\x02\x04": b"EC PRIVATE KEY"}
+"""The PEM labels of PKCS #8, PKCS #1 and SEC 1 keys, by the DER tags of the key's first two fields."""
 _ENCODING, _FORMAT = serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
 
 
@@ -44,11 +47,20 @@ def blocks(pem: bytes) -> Iterator[tuple[str, bytes]]:
     """Yield ``(type, text)`` for each PEM block, with the text reformatted as OpenSSL requires.
 
     Blank lines and header lines inside a block are removed, because Go accepts such lines but OpenSSL does not.
+    A private key gets the label of its actual format, because Go ignores that label.
     """
     for kind, body in _BLOCK.findall(pem):
         data = b"".join(b"".join(line for line in body.split(b"\n") if b":" not in line).split())
         lines = [data[at : at + _WIDTH] for at in range(0, len(data), _WIDTH)]
-        yield kind.decode("latin-1"), b"\n".join((b"-----BEGIN %b-----" % kind, *lines, b"-----END %b-----\n" % kind))
+        label = (kind.endswith(b"PRIVATE KEY") and _key_label(data)) or kind
+        yield kind.decode("latin-1"), b"\n".join((b"-----BEGIN %b-----" % label, *lines, b"-----END %b-----\n" % label))
+
+
+def _key_label(encoded: bytes) -> bytes | None:
+    try:
+        return _KEY_LABELS.get(bytes(field.tag for field in sequence(base64.b64decode(encoded))[:2]))
+    except ValueError:
+        return None
 
 
 def _listed(types: list[str]) -> str:

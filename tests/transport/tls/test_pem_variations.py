@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import os
+import re
 import ssl
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
 from pyetcd.launch.certificates import Authority, CertKeyPair
 from pyetcd.log_interface import NO_LOG
@@ -76,3 +79,18 @@ def test_jwt_keys_are_read_from_reformatted_pem_files(pair: CertKeyPair) -> None
     certificate, key = (Path(path).read_bytes() for path in pair)
     known = create_signer("ES256", certificate, key)
     assert known.verify(b"claims", known.sign(b"claims"))
+
+
+@pytest.mark.parametrize("algorithm", ["EC", "RSA"])
+@pytest.mark.parametrize("form", [PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL], ids=["pkcs8", "traditional"])
+def test_private_key_is_accepted_under_any_label(
+    algorithm: str, form: PrivateFormat, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if algorithm == "RSA":
+        monkeypatch.setattr(ec, "generate_private_key", lambda _: rsa.generate_private_key(65537, 1024))
+    pair = Authority(tmp_path).server()
+    pem = load_pem_private_key(Path(pair.key).read_bytes(), None).private_bytes(Encoding.PEM, form, NoEncryption())
+    for label in (b"", b"EC ", b"RSA ", b"ECDSA "):
+        Path(pair.key).write_bytes(re.sub(rb"(BEGIN|END) .*PRIVATE", rb"\1 %bPRIVATE" % label, pem))
+        info = TLSInfo(pair.cert, pair.key)
+        assert shake_hands(ServerContexts(info, NO_LOG).current(), ClientContexts(info, verify=False).current())[1]
