@@ -310,3 +310,9 @@ def test_unusable_temporary_directory_gives_no_verdict(data_dir, capsys, monkeyp
     assert main([str(data_dir)]) == NOT_CHECKED
     output = capsys.readouterr()
     assert "could not check" in output.err and not output.out
+
+
+def test_wal_dir_that_does_not_exist_gives_no_verdict(data_dir, capsys):
+    assert main([str(data_dir), "--wal-dir", str(data_dir / "mistyped")]) == NOT_CHECKED
+    output = capsys.readouterr()
+    assert "--wal-dir" in output.err and not output.out

@@ -59,6 +59,8 @@ def check_directory(path: str, wal_dir: str = "", *, original: bool = False, pro
     """
     if not os.path.isdir(path):
         raise CannotCheck(f"{path} is not a data directory: no directory exists at that path")
+    if wal_dir and not os.path.isdir(wal_dir):
+        raise CannotCheck(f"could not check {path}: {wal_dir} is not a directory. Correct --wal-dir, or mount its disk")
     try:
         lock = lock_directory(path)
     except DirectoryInUse as error:
