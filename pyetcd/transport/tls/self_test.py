@@ -93,7 +93,8 @@ def remedy(error: OSError) -> str:
         return "Reissue the certificate with the usages digitalSignature, serverAuth and clientAuth, and no nsCertType"
     return (
         "etcd may accept this certificate, but OpenSSL is stricter. Reissue the certificate from a trusted CA, with a "
-        "subject that differs from the CA's subject, and with an authority key identifier that has only the key ID"
+        "subject that differs from the CA's subject, and with an authority key identifier that has only the key ID. "
+        "If an intermediate CA is cross-signed, keep only the copy from a trusted CA in the certificate file"
     )
 
 
