@@ -20,8 +20,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from ..case_format.case import Step, StepKind
 from ..case_format.id_mapping import IdMapping
 from ..case_format.text_format import MEMBER_ID
-from ..wire.client import Credentials, close_channel, connect
-from ..wire.probe_endpoint import ResponseT, call_rpc
+from ..wire.client import Credentials, ResponseT, close_channel, connect
+from ..wire.probe_endpoint import call_rpc
 from .cleanup import ROOT_PASSWORD, root_token
 
 ELECTION = ("--heartbeat-interval=200", "--election-timeout=2000")

@@ -18,8 +18,8 @@ from pyetcd.launch.program import STOP_SECONDS, NotReady
 from pyetcd.pb import rpc_pb2
 
 from ...targets.server_process import ServerProcess
-from ...wire.client import close_channel, connect
-from ...wire.probe_endpoint import ResponseT, call_rpc
+from ...wire.client import ResponseT, close_channel, connect
+from ...wire.probe_endpoint import call_rpc
 from .exit_reason import extract_exit_reason
 from .network import Machine
 from .provisioning import MemberSandbox
