@@ -149,3 +149,32 @@ def test_repeated_backlogs_open_a_limited_number_of_streams_that_end_with_the_cl
     assert len({each.stream for each in watches}) == MAX_BUSY_STREAMS + 1
     transport.close()
     assert all(each.failure for each in watches)
+
+
+def time_out_new_watch(transport):
+    """Let a new watch wait for a member that does not respond."""
+    waiting = transport.watch(b"new")
+    waiting.stream.last_progress_at = -1.0
+    with pytest.raises(CallFailed, match="before the timeout"):
+        read(waiting)
+
+
+def test_new_watch_that_times_out_leaves_the_other_watches_of_its_stream_open(transport):
+    idle = transport.watch(b"a")
+    receive(idle.stream, watch_id=0, created=True)
+    time_out_new_watch(transport)
+    assert idle.failure is None
+    assert transport.watch(b"later").stream is not idle.stream
+    receive(idle.stream, watch_id=1, created=True)
+    assert rpc.WatchRequest.FromString(*idle.stream._call.send.call_args.args).cancel_request.watch_id == 1
+    receive(idle.stream, watch_id=0, events=[{"kv": {"key": b"a"}}])
+    assert read(idle).created and read(idle).events
+
+
+def test_repeated_timeouts_leave_a_limited_number_of_streams_open(transport):
+    watches = []
+    for _ in range(MAX_BUSY_STREAMS + 2):
+        watches.append(transport.watch(b"a"))
+        receive(watches[-1].stream, watch_id=0, created=True)
+        time_out_new_watch(transport)
+    assert sum(each.failure is None for each in watches) == MAX_BUSY_STREAMS

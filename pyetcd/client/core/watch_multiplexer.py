@@ -92,12 +92,12 @@ class Subscription:
                 return await self._inbox.get(left)
             failure = CallFailed(DEADLINE_EXCEEDED, f"{self.target.endpoint} did not respond before the timeout")
             with self._owner.guard:
-                left = self.stream.last_progress_at + timeout - self._owner.transport.now()
-                if self.id is None and left <= 0:
-                    self.stream.end(failure)
-                elif self.id is None and not self.target.background:
+                left = max(0.0, self.stream.last_progress_at + timeout - self._owner.transport.now())
+                is_waiting = self.id is None and self.failure is None
+                if is_waiting and not left:
+                    self.stream.time_out(failure)
+                elif is_waiting and not self.target.background:
                     self.end(failure)
-                left = max(0.0, left)
 
     def cancel(self) -> None:
         """End the watch without taking a lock, because garbage collection can exit a generator's ``with`` block."""
@@ -159,6 +159,33 @@ class SharedStream:
         self._by_id.clear()
         self._call.cancel()
 
+    def time_out(self, failure: CallFailed) -> None:
+        """Fail the waiting watches. The others stay, because an idle watch cannot resume after a compaction."""
+        if not self._can_retire():
+            self.end(failure)
+            return
+        waiting = self._waiting()
+        self._retire(waiting)
+        for subscription in waiting:
+            subscription.end(failure)
+
+    def _waiting(self) -> list[Subscription]:
+        return [each for each in (*self._batch, *self._queued) if not each.failure]
+
+    def _can_retire(self) -> bool:
+        return len(self._owner.busy_streams) < MAX_BUSY_STREAMS
+
+    def _retire(self, waiting: list[Subscription]) -> None:
+        """Accept no more watches, and drop the ``waiting`` watches, which the caller must end or move."""
+        del self._owner.streams[self._key]
+        self._owner.busy_streams.add(self)
+        self._subscriptions.difference_update(waiting)
+        for watch_id in self._early:
+            self._send_cancel(watch_id)
+        self._queued, self._batch, self._outcomes, self._early = deque(), [], [], {}
+        if not self._subscriptions:
+            self.end(CANCELED)
+
     def _send_cancel(self, watch_id: int | None) -> None:
         cancel = rpc.WatchCancelRequest(watch_id=watch_id)
         self._call.send(rpc.WatchRequest(cancel_request=cancel).SerializeToString())
@@ -196,7 +223,7 @@ class SharedStream:
                 self._early[response.watch_id] = []
             if len(self._outcomes) == len(self._batch):
                 self._finish_batch()
-        elif response.created and self in self._owner.busy_streams:  # the watch has moved to a new stream
+        elif response.created and self in self._owner.busy_streams:  # the watch has moved or timed out
             if not response.canceled:
                 self._send_cancel(response.watch_id)
         elif response.watch_id in self._early:
@@ -208,24 +235,19 @@ class SharedStream:
                 if response.canceled or is_lagging:
                     self.remove(subscription)
             self._bytes_ahead += max(len(body), MIN_RESPONSE_BYTES)
-            if self._batch and self._bytes_ahead > MAX_BYTES_AHEAD and len(self._owner.busy_streams) < MAX_BUSY_STREAMS:
+            if self._batch and self._bytes_ahead > MAX_BYTES_AHEAD and self._can_retire():
                 self._move_waiting_watches()
 
     def _move_waiting_watches(self) -> None:
         """Create the waiting watches on a new stream, because no response can overtake the backlog of this stream."""
-        waiting = [each for each in (*self._batch, *self._queued) if not each.failure]
+        waiting = self._waiting()
         if not waiting:
             return
-        successor = self._owner.streams[self._key] = SharedStream(self._owner, waiting[0].target, WATCH.path)
-        self._owner.busy_streams.add(self)
+        successor = SharedStream(self._owner, waiting[0].target, WATCH.path)
+        self._retire(waiting)
+        self._owner.streams[self._key] = successor
         for subscription in waiting:
-            self._subscriptions.remove(subscription)
             successor.add(subscription)
-        for watch_id in self._early:
-            self._send_cancel(watch_id)
-        self._queued, self._batch, self._outcomes, self._early = deque(), [], [], {}
-        if not self._subscriptions:
-            self.end(CANCELED)
 
     def _finish_batch(self) -> None:
         batch, outcomes, early = self._batch, sorted(self._outcomes, key=lambda each: each.watch_id), self._early
