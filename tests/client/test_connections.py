@@ -65,7 +65,11 @@ def relay(path: Path, port: int) -> Iterator[str]:
 
     async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         far_reader, far_writer = await asyncio.open_connection("127.0.0.1", port)
-        await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer), return_exceptions=True)
+        try:
+            await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer), return_exceptions=True)
+        finally:  # a reset or a cancellation leaves the sockets open
+            writer.transport.abort()
+            far_writer.transport.abort()
 
     async def serve() -> None:
         async with await asyncio.start_unix_server(accept, path):
