@@ -11,8 +11,9 @@ import pytest
 from pyetcd.api.rpc import range_stream
 from pyetcd.errors import DamagedState
 from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.pb.mirror_pb2 import MirrorRequest
 from pyetcd.state.apply.result import SlicedWork
-from pyetcd.state.mvcc import Bucket, Query, Store, value_loader, watch_history
+from pyetcd.state.mvcc import Bucket, Query, Store, key_tree, value_loader, watch_history
 from pyetcd.state.mvcc.key_value_codec import value_of
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.revision import to_key
@@ -311,3 +312,34 @@ def test_large_chunk_of_a_range_stream_holds_few_values(store, without_read_ahea
         chunk = last(cursor.next_steps(len(KEYS)))
     range_stream.send(call, b"", chunk.kvs, b"")
     assert [each.value for each in call.take()[0].range_response.kvs] == VALUES
+
+
+@pytest.mark.parametrize("cache_bytes", [0, 10_000_000])
+@pytest.mark.parametrize("kind", ["delete_range", "lease_revoke", "mirror", "list", "gets"])
+def test_request_on_few_large_values_runs_in_steps_whether_or_not_they_are_cached(kind, cache_bytes):
+    machine, keys = load_machine(MemoryBackend(), cache_bytes=cache_bytes), KEYS[:5]
+    apply(machine, "lease_grant", rpc.LeaseGrantRequest(ID=1, TTL=60))
+    for key in keys:
+        apply(machine, "put", rpc.PutRequest(key=key, value=bytes(1_000_000), lease=1))
+    deletions = [{"type": "DELETE", "kv": {"key": key}} for key in keys]
+    field, request = {
+        "delete_range": (kind, rpc.DeleteRangeRequest(**RANGE)),
+        "lease_revoke": (kind, rpc.LeaseRevokeRequest(ID=1)),
+        "mirror": (kind, MirrorRequest(revision=machine.store.revision + 1, events=deletions)),
+        "list": ("txn", rpc.TxnRequest(success=[{"request_range": RANGE}])),
+        "gets": ("txn", rpc.TxnRequest(success=[{"request_range": {"key": key}} for key in keys])),
+    }[kind]
+    work = machine.apply(field, request, 0.0)
+    assert isinstance(work, SlicedWork)
+    assert len(last(work.steps).changes) == (0 if field == "txn" else len(keys))
+    machine.store.check()
+
+
+def test_small_write_in_steps_frees_only_the_leaves_that_it_replaced(backend, monkeypatch):
+    monkeypatch.setattr(key_tree, "INITIAL_LEAF_KEYS", 4)
+    machine = load_machine(backend)
+    operations = [{"request_range": {**RANGE, "revision": 2}}, {"request_put": {"key": KEYS[0]}}]
+    work = machine.apply("txn", rpc.TxnRequest(success=operations), 0.0)
+    last(work.steps)
+    assert len(list(itertools.chain(*work.cleanup))) <= 3
+    machine.store.check()

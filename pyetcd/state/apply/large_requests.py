@@ -8,7 +8,7 @@ draft), which readers cannot see until the request has finished.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -18,15 +18,16 @@ from pyetcd.state.apply.result import ApplyResult, LargeApplyResult, SlicedWork
 from pyetcd.state.mvcc import bulk_delete, key_value_codec
 from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.incremental_write import RevisionDraft, free_tree
-from pyetcd.state.mvcc.range import entries_cost, range_cost
+from pyetcd.state.mvcc.range import keys_cost, range_cost
 from pyetcd.state.mvcc.response_chunks import Rope
 from pyetcd.state.mvcc.value_loader import ValueLoader
 
 if TYPE_CHECKING:
     from pyetcd.state.apply.kv import KVApplier
+    from pyetcd.state.mvcc.store import Store
 
 MAX_SINGLE_STEP_KEYS: Final = 1000
-"""The maximum number of keys that are deleted in one step. A key counts several times if its value is on disk."""
+"""The maximum number of keys that one step deletes. A key counts several times if its value is large or on disk."""
 KEYS_PER_SLICE: Final = 2000
 """The number of keys that are detached from their leases, or freed from memory, in one time slice."""
 PREV_KVS_PER_CHUNK: Final = 16
@@ -90,12 +91,12 @@ def revoke(applier: KVApplier, lease_id: int) -> SlicedWork | None:
     Return None if the lease has at most MAX_SINGLE_STEP_KEYS keys, because such a lease can be revoked in one step.
     """
     keys = applier.lessor.keys_view(lease_id)
-    store, cost = applier.store, len(keys)
-    if cost <= MAX_SINGLE_STEP_KEYS and store.values.has_references:  # Watchers may need the previous values.
-        cost = entries_cost([entry for entry in map(store.live.get, keys) if entry is not None])
-    if cost <= MAX_SINGLE_STEP_KEYS:
-        return None
-    return SlicedWork(partial(_revoke, applier, lease_id))
+    return None if fits_one_step(applier.store, len(keys), keys) else SlicedWork(partial(_revoke, applier, lease_id))
+
+
+def fits_one_step(store: Store, count: int, keys: Iterable[bytes]) -> bool:
+    """Return whether one step can change ``count`` ``keys``, and send their previous values to the watchers."""
+    return count <= MAX_SINGLE_STEP_KEYS and keys_cost(store, keys) <= MAX_SINGLE_STEP_KEYS
 
 
 def _revoke(applier: KVApplier, lease_id: int, work: SlicedWork) -> Iterator[ApplyResult | None]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from functools import partial
+from operator import attrgetter
 from typing import Final
 
 from pyetcd.pb.kv_pb2 import Event
@@ -50,7 +51,8 @@ class MirrorApplier:
         changes: list[Change] = []
         diverged: list[bytes] = []
         if r.revision > self.store.revision:
-            if len(r.events) > large_requests.MAX_SINGLE_STEP_KEYS:
+            keys = map(attrgetter("kv.key"), r.events)  # mypyc would evaluate a generator expression at once.
+            if not large_requests.fits_one_step(self.store, len(r.events), keys):
                 return SlicedWork(partial(self._apply_steps, r, now))
             changes, diverged = replay_revision(self.store, r.revision, r.events)
             self._attach(r.events, now)

@@ -111,10 +111,7 @@ class TxnBudget:
 
         Raises NeedsSlices if the transaction is now too large to apply in one step.
         """
-        if r.range_end:
-            self.add(range_cost(store, r.key, r.range_end, self.left))
-        elif store.values.has_references:
-            self.add(value_cost(store, r.key))
+        self.add(range_cost(store, r.key, r.range_end, self.left) if r.range_end else value_cost(store, r.key))
 
 
 # -- compares ---------------------------------------------------------------------------------------------------

@@ -51,6 +51,8 @@ class RevisionDraft:
         """
         base, store = self.base, self.store
         old_tree, base.live = base.live, store.live
+        kept = set(base.live.leaves)  # The next write waits for free_tree, so it must not visit the shared leaves.
+        old_tree.leaves = [leaf for leaf in old_tree.leaves if leaf not in kept]
         base.history.deleted_keys = store.history.deleted_keys
         base.history.deleted_keys.shared_chunks = None
         base.revision = store.revision

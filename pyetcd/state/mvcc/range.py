@@ -21,7 +21,7 @@ from pyetcd.errors import Compacted
 from pyetcd.state.mvcc.backend import BATCH_BYTES
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.key_tree import KeyTree
-from pyetcd.state.mvcc.key_value_codec import REFERENCE, full_size, key_of, total_size, without_values
+from pyetcd.state.mvcc.key_value_codec import REFERENCE, any_reference, full_size, key_of, total_size, without_values
 from pyetcd.state.mvcc.range_sorting import filter_by_revision, sort_steps
 from pyetcd.state.mvcc.range_types import TARGET_KEY, TARGET_VALUE, Query, RangeResult
 from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
@@ -32,9 +32,9 @@ from pyetcd.state.mvcc.value_sorting import value_sort_keys
 BATCH_KEYS: Final = 256  # the number of keys read per slice
 SLICE: Final = 400  # the number of entries processed per slice
 BATCH_OVERHEAD: Final = 50  # the work of reading an empty part, in entries
-ENTRY_BYTES: Final = 4096  # reading this many bytes from the backend is as much work as one entry
+ENTRY_BYTES: Final = 4096  # reading or copying this many bytes is as much work as one entry
 REFERENCE_COST: Final = 8  # reading a value from the backend is as much work as this many entries
-MAX_DIRECT_COST: Final = 8  # a key with a higher value_cost is read like a range, because a transaction can read many
+MAX_DIRECT_COST: Final = 8  # a costlier value on disk is read like a range, because a transaction can read many
 
 Entry = bytes | int  # an entry of the key tree, or the packed revision of an older KeyValue
 
@@ -85,20 +85,30 @@ def range_cost(index: Index, key: bytes, end: bytes, limit: int) -> int:
     """Estimate the work of reading a key range, in entries. Above ``limit``, the estimate can be too low."""
     stop = exclusive_end(key, end)
     cost = index.live.count_between(key, stop)
-    if cost <= limit and index.values.has_references:
-        return sum(map(entries_cost, _current_chunks(index.live, key, stop, cost)))
-    return cost
+    return cost if cost > limit else sum(map(_entries_cost, _current_chunks(index.live, key, stop, cost)))
+
+
+def keys_cost(index: Index, keys: Iterable[bytes]) -> int:
+    """Estimate the work of reading those ``keys`` that exist, in entries."""
+    return _entries_cost([entry for entry in map(index.live.get, keys) if entry is not None])
 
 
 def value_cost(index: Index, key: bytes) -> int:
-    """Estimate the work that the size of a value on disk adds to an operation on ``key``, in entries."""
+    """Estimate the work that the size of its value adds to an operation on ``key``, in entries."""
+    entry = index.live.get(key)
+    return 0 if entry is None else full_size(entry) // ENTRY_BYTES
+
+
+def _entries_cost(entries: Chunk) -> int:
+    # The size of a cached value counts too, because a single step copies the value for each response and watcher.
+    if not any_reference(entries):
+        return len(entries) + sum(map(len, entries)) // ENTRY_BYTES
+    return sum([REFERENCE_COST if each[0] == REFERENCE else 1 for each in entries]) + total_size(entries) // ENTRY_BYTES
+
+
+def _needs_large_read(index: Index, key: bytes) -> bool:
     entry = index.live.get(key) if index.values.has_references else None
-    return full_size(entry) // ENTRY_BYTES if entry is not None and entry[0] == REFERENCE else 0
-
-
-def entries_cost(entries: Chunk) -> int:
-    """Estimate the work of reading entries of the key tree. An entry whose value is in memory counts as 1."""
-    return sum([REFERENCE_COST + full_size(each) // ENTRY_BYTES if each[0] == REFERENCE else 1 for each in entries])
+    return entry is not None and entry[0] == REFERENCE and full_size(entry) // ENTRY_BYTES > MAX_DIRECT_COST
 
 
 def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | None]:
@@ -111,7 +121,7 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
     revision = index.resolve(q.revision, current)
     values = index.values
     if q.plain and revision == current:
-        is_direct = not q.end and value_cost(index, q.key) <= MAX_DIRECT_COST
+        is_direct = not q.end and not _needs_large_read(index, q.key)
         result = range_at(index, q, current) if is_direct else _plain_range(index, q, current)
         if result.kvs.load is not None:
             result.kvs = yield from _read_ahead(index, ValueLoader(index), q, result.kvs)
