@@ -27,6 +27,8 @@ POLL_TIMEOUT_SECONDS = 1.0  # timeout for reading the revision of a source that 
 SILENCE_SECONDS = 5.0  # an endpoint that is silent for this long is abandoned
 BATCH = 256  # maximum number of transactions per WAL write
 MAX_PENDING = 512  # maximum number of transactions that are received but not applied
+BATCH_BYTES = 8 << 20  # the size of the events at which a WAL write takes no further transaction
+MAX_PENDING_BYTES = 16 << 20  # the size of the responses after which the reader waits for an empty queue
 
 
 class ReplicationSession:
@@ -132,12 +134,16 @@ class ReplicationSession:
 
     def _read(self) -> None:
         failure: Any = ClusterUnavailable(f"{self.endpoint} closed the watch stream")
+        pending = 0  # the bytes received since the queue was last seen empty
         try:
             for body in self._call:
                 self._last_response_at = time.monotonic()
                 if self._stopped.is_set():
                     break
+                pending = len(body) + (0 if self._inbox.empty() else pending)
                 self._handle_response(rpc.WatchResponse.FromString(body))
+                while pending > MAX_PENDING_BYTES and not self._inbox.empty() and not self._stopped.wait(0.01):
+                    self._last_response_at = time.monotonic()  # The source is not to blame for this pause.
         except grpc.RpcError as error:
             self.source.record_failure(self.endpoint, error)
             failure = ClusterUnavailable(f"{self.endpoint}: {error_message(error)}")
@@ -206,12 +212,13 @@ class ReplicationSession:
 
     def _batch(self, first: Any) -> tuple[list[Transaction], Exception | None]:
         batch: list[Transaction] = []
-        item = first
+        item, size = first, 0
         while True:
             if isinstance(item, Exception):
                 return batch, item
             batch.append(item)
-            if len(batch) >= BATCH:
+            size += sum(event.ByteSize() for event in item.events)
+            if len(batch) >= BATCH or size >= BATCH_BYTES:
                 return batch, None
             try:
                 item = self._inbox.get_nowait()
