@@ -45,7 +45,7 @@ from pyetcd.storage.rocksdb_reader import RocksReader, Row
 from pyetcd.storage.rocksdb_stalls import CommitTimer, writes_must_wait
 
 if HAS_ROCKSDB:
-    from rocksdict import AccessType, CompactOptions, Rdict, WriteBatch, WriteOptions
+    from rocksdict import AccessType, BottommostLevelCompaction, CompactOptions, Rdict, WriteBatch, WriteOptions
 
 _PREFIX: Final = {bucket: bytes((n,)) for n, bucket in enumerate(Bucket, start=1)}
 _AFTER: Final = {bucket: bytes((n + 1,)) for n, bucket in enumerate(Bucket, start=1)}
@@ -366,6 +366,8 @@ class RocksBackend:
         """
         compact_options = CompactOptions()
         compact_options.set_exclusive_manual_compaction(False)
+        # The last level also has deleted rows if a reader still needed them when they were compacted.
+        compact_options.set_bottommost_level_compaction(BottommostLevelCompaction.force_optimized())
         self.flush()
         self._db.compact_range(None, None, compact_options)
         self._tables.check_background()

@@ -233,6 +233,23 @@ def test_database_size_is_counted_in_pages_and_survives_a_restart(tmp_path: Path
     backend.close()
 
 
+def test_defragmentation_frees_the_rows_that_a_view_kept_during_an_earlier_one(tmp_path: Path) -> None:
+    backend, rows = RocksBackend(str(tmp_path)), [n.to_bytes(17, "big") for n in range(100)]
+    for row in rows:
+        backend.put(Bucket.KEY, row, Random(row).randbytes(10_000))
+    backend.commit()
+    view = backend.view()
+    for row in rows:
+        backend.delete(Bucket.KEY, row)
+    backend.commit()
+    backend.compact_files()
+    del view
+    backend.compact_files()
+    size = backend.size_on_disk()
+    backend.close()
+    assert size < 20 * PAGE
+
+
 def test_deleting_rows_reduces_the_reported_database_size_in_use(tmp_path: Path) -> None:
     backend = RocksBackend(str(tmp_path))
     empty = backend.size_in_use()
