@@ -46,7 +46,7 @@ class TracksCallers:
 
     _locking: ReusableLock[Any]
     _looked_up_by: tuple[Caller, ...] = ()
-    _is_reacquiring = False
+    _looked_up_in: tuple[Acquisition, ...] = ()  # the blocks that had released the lock at that time
 
     if not TYPE_CHECKING:  # a type checker would otherwise accept every attribute name
 
@@ -58,7 +58,7 @@ class TracksCallers:
                 if name == "acquire":
                     self = copy.copy(self)  # shares the lock's state
                     self._looked_up_by = (caller,)
-                    self._is_reacquiring = any(each.state is State.RELEASED_EARLY for each in blocks)
+                    self._looked_up_in = tuple(each for each in blocks if each.state is State.RELEASED_EARLY)
                 elif blocks:
                     blocks += [each for each in _RELEASED_BLOCKS.get() if each.state in BLOCK_IS_OPEN]
                     _RELEASED_BLOCKS.set(tuple(set(blocks)))
@@ -75,7 +75,7 @@ class TracksCallers:
         ownership = self._locking.ownership
         if action is Action.ENTER:
             acquisition.callers, acquisition.follows = [current_caller()], ()
-        elif self._is_reacquiring:
+        elif any(each.state is State.RELEASED_EARLY for each in self._looked_up_in):
             acquisition.callers = self._looked_up_by
         else:
             caller = requester() if action is Action.AWAIT else current_caller()

@@ -183,6 +183,18 @@ def test_block_that_released_early_releases_only_its_own_acquisition(server, oth
     assert not lock.locked()
 
 
+def test_acquire_method_from_an_ended_block_does_not_acquire_for_a_later_block(server):
+    with ThreadPoolExecutor(1) as pool:
+        with server.client().lock("job") as lock:
+            lock.release()
+            acquire = lock.acquire
+        with lock:
+            lock.release()
+            assert pool.submit(acquire).result()
+        assert lock.locked()
+        lock.release()
+
+
 @pytest.mark.asyncio
 @pytest.mark.usefixtures("frequent_renewals")
 async def test_leader_whose_key_is_deleted_is_canceled(client):
