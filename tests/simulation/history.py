@@ -45,7 +45,8 @@ class History:
         self.denied: Counter[Request] = Counter()  # requests whose error said that they had no effect
         self.outcomes: dict[Request, list[Outcome]] = {}
         self._elected: dict[int, float] = {}  # when the leader of each term was elected
-        self._renewable: dict[int, dict[int, float]] = {}  # by term and lease, the latest expiry that could be promised
+        # By term, the leader and the latest expiry that it could promise for each lease.
+        self._renewable: dict[int, tuple[int, dict[int, float]]] = {}
         self.leases = LeaseRules(report)
         self._disks: dict[str, Durability] = {}  # by node
         self.model = Model()
@@ -207,9 +208,12 @@ class History:
     def _check_lease_handover(self, node: Node, term: int) -> None:
         """Check that a leader's deadlines cover every renewal that its predecessor could have acknowledged."""
         leases, until = node.member.lessor._leases.values(), node.member.leadership.confirmed_until
-        self._renewable[term] = {lease.id: until + lease.ttl for lease in leases}
+        self._renewable[term] = node.id, {lease.id: until + lease.ttl for lease in leases}
+        predecessor, promised = self._renewable.get(term - 1, (0, {}))
+        if predecessor == node.id:  # The terms of one member cannot overlap.
+            return
         for lease in leases:
-            if (early := self._renewable.get(term - 1, {}).get(lease.id, -inf) - lease.deadline) > 0:
+            if (early := promised.get(lease.id, -inf) - lease.deadline) > 0:
                 self.report(f"lease {lease.id} would expire {early:.3f} s too early if the previous leader renewed it")
 
     def is_confirmed(self, leaders: Iterable[int], since: float) -> bool:

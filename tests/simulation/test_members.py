@@ -19,6 +19,10 @@ def test_random_cluster_simulations_keep_invariants(seeds: range) -> None:
     assert not first_failure(swarm_script, seeds)
 
 
+def test_only_voter_that_restarts_is_not_reported_to_overlap_its_own_term() -> None:
+    assert not first_failure(swarm_script, [880360])
+
+
 @pytest.mark.all
 def test_random_seeds_overlap_every_pair_of_background_activities() -> None:
     overlaps = Counter()
