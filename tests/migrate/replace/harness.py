@@ -14,7 +14,7 @@ from typing import Any
 import grpc
 
 from tests.clusters.cluster import Cluster, eventually
-from tests.migrate.workload import Client, Watcher, Writer
+from tests.migrate.workload import UNSURE, Client, Watcher, Writer
 from tests.servers import command_under_test, free_ports
 
 PATIENCE = 600.0
@@ -103,6 +103,17 @@ class ReplaceCommand:
         return shown
 
 
+def _has_caught_up(client: Client) -> bool:
+    """Return whether the member serves a linearizable read, which waits until all earlier writes are applied."""
+    try:
+        client.revision()
+    except grpc.RpcError as error:
+        if error.code() in UNSURE:  # the member is restarting or has no leader
+            return False
+        raise
+    return True
+
+
 class Load:
     """Writers and one watcher that run during membership changes. ``settle`` checks their results."""
 
@@ -160,6 +171,7 @@ class Load:
         eventually(lambda: self.acknowledged > 50)
         self._finish()
         clients = [Client(each, credentials=self.credentials) for each in endpoints]
+        eventually(lambda: _has_caught_up(clients[0]))
         answer = clients[0].get_all()
         assert answer.header.cluster_id == self.cluster_id
         assert not [key for writer in self.writers for key in writer.lost(answer)]
@@ -169,4 +181,5 @@ class Load:
         assert seen == sorted(seen)
         assert set(seen) == set(range(self.start, answer.header.revision + 1)), "a revision was missed"
         assert len({event[:3:2] for event in events}) == len(events), "an event was delivered twice"
+        eventually(lambda: all(map(_has_caught_up, clients)))  # HashKV rejects a revision that is not applied yet
         eventually(lambda: len({each.hash_kv(answer.header.revision).hash for each in clients}) == 1)
