@@ -12,6 +12,7 @@ from __future__ import annotations
 import base64
 import re
 from collections.abc import Callable, Iterable, Iterator
+from enum import Enum, auto
 from typing import Any
 
 from pyetcd.api.http.json_gateway.message_schema import Field, MessageSchema
@@ -127,33 +128,36 @@ class Encoder:
     def encode_chunks(self, body: Iterable[bytes], schema: MessageSchema) -> Iterator[bytes]:
         """Convert an encoded protobuf message that arrives in chunks to JSON, and yield the JSON in chunks.
 
-        The input is converted one top-level field at a time, so the entire message is never buffered. The top-level
-        fields must arrive in the order of the .proto file, and the elements of a repeated field must be adjacent. The
-        server writes all messages in that order.
+        The input is converted one field at a time, so the entire message is never buffered. The fields must arrive in
+        the order of the .proto file, and the elements of a repeated field must be adjacent. The server writes all
+        messages in that order.
         """
-        out: list[bytes] = []
+        out = [b"{"]
         gathered = 0
-        before = b"{"
-        list_of: Field | None = None
-        for field, value in _top_level(body, schema):
-            if list_of is not None and field is not list_of:
-                out.append(b"]")
-                list_of = None
-            opening = b'%s"%s":' % (before, field.name.encode())
-            if field.repeated:
-                opening = self.comma if field is list_of else opening + b"["
-                list_of = field
-            out.append(opening)
-            self._item_writer(field)(value, out)
-            before = self.comma
+        last: Field | None = None  # the latest field of the innermost unfinished message
+        for field, value in _fields(body, schema):
+            if value is _Nested.END:
+                out.append(_closing(last))
+            else:
+                out.append(self._opening(last, field))
+                if value is _Nested.START:
+                    out.append(b"{")
+                else:
+                    self._item_writer(field)(value, out)
+            last = None if value is _Nested.START else field
             gathered += len(value) if isinstance(value, bytes) else 16
             if gathered > PIECE_BYTES:
                 yield b"".join(out)
                 out, gathered = [], 0
-        if list_of is not None:
-            out.append(b"]")
-        out.append(b"{}" if before == b"{" else b"}")
+        out.append(_closing(last))
         yield b"".join(out)
+
+    def _opening(self, last: Field | None, field: Field) -> bytes:
+        """Return the JSON between a value of the field ``last`` and a value of ``field``."""
+        if field is last and field.repeated:
+            return self.comma
+        before = b"" if last is None else b"]" * last.repeated + self.comma
+        return b'%s"%s":%s' % (before, field.name.encode(), b"[" * field.repeated)
 
     def _item_writer(self, field: Field) -> Write:
         if field.kind != "message":
@@ -164,30 +168,49 @@ class Encoder:
         return lambda value, out: write(parse(value), out)
 
 
-def _top_level(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[Field, Any]]:
-    """Yield each top-level field of the encoded protobuf message in ``body``, together with the field's value.
+class _Nested(Enum):
+    """The bounds of a nested message that is converted one field at a time."""
 
-    The value of a nested message is its encoded bytes. Raises ValueError if the message is truncated.
+    START = auto()
+    END = auto()
+
+
+def _closing(last: Field | None) -> bytes:
+    return b"]}" if last is not None and last.repeated else b"}"
+
+
+def _fields(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[Field, Any]]:
+    """Yield each field of the encoded protobuf message in ``body``, together with the field's value.
+
+    The value of a nested message is its encoded bytes. A large message that contains further messages, such as a
+    range response in a transaction, is yielded as START, its own fields and END instead. Raises ValueError if the
+    message is truncated.
     """
     buffer = bytearray()
+    offset = 0  # the position of the buffer in the message
+    unfinished: list[tuple[MessageSchema, Field, int]] = []  # the parent, the field and the end position
     for piece in body:
         buffer += piece
         at = 0
-        while True:
-            found = _next_field(buffer, at, schema)
-            if found is None:
-                break
-            field, value, at = found
+        while (found := _next_field(buffer, at, schema)) is not None:
+            field, value, at, size = found
             yield field, value
+            if value is _Nested.START:
+                unfinished.append((schema, field, offset + at + size))
+                schema = field.message
+            while unfinished and unfinished[-1][2] == offset + at:
+                schema, field, _ = unfinished.pop()
+                yield field, _Nested.END
         del buffer[:at]
-    if buffer:
+        offset += at
+    if buffer or unfinished:
         raise ValueError("cannot encode a truncated protobuf message as JSON")
 
 
-def _next_field(buffer: bytearray, at: int, schema: MessageSchema) -> tuple[Field, Any, int] | None:
-    """Return the next protobuf field, its value and its end offset, or None if the field is incomplete.
+def _next_field(buffer: bytearray, at: int, schema: MessageSchema) -> tuple[Field, Any, int, int] | None:
+    """Return the next protobuf field, its value, the offset after the parsed bytes, and the size of its unparsed rest.
 
-    Packed lists are not supported, because responses do not contain them.
+    Return None if the field is incomplete. Packed lists are not supported, because responses do not contain them.
     """
     try:
         tag, start = read_varint(buffer, at)
@@ -197,14 +220,16 @@ def _next_field(buffer: bytearray, at: int, schema: MessageSchema) -> tuple[Fiel
     field = schema.by_number[tag >> 3]
     if tag & 7 != 2:
         if field.kind == "bool":
-            return field, bool(value), end
+            return field, bool(value), end, 0
         if field.kind not in ("uint64", "uint32") and value >> 63:
             value -= 1 << 64
-        return field, value, end
+        return field, value, end, 0
+    if value > PIECE_BYTES and field.kind == "message" and any(each.kind == "message" for each in field.message.fields):
+        return field, _Nested.START, end, value
     if len(buffer) < end + value:
         return None
     content = bytes(memoryview(buffer)[end : end + value])
-    return field, content.decode() if field.kind == "string" else content, end + value
+    return field, content.decode() if field.kind == "string" else content, end + value, 0
 
 
 UNARY = Encoder(b", ", _SPECIAL)
