@@ -35,9 +35,9 @@ class ScriptedTransport(SyncTransport):
     def cancel(self):
         self.active.clear()
 
-    def watch(self, key):
+    def watch(self, key, token=""):
         request = rpc.WatchRequest(create_request={"key": key}).SerializeToString()
-        return run(self.open(Target("member", "", 0.001), WATCH.path, request))
+        return run(self.open(Target("member", token, 0.001), WATCH.path, request))
 
     def respond(self, rejected=()):
         """Respond until no request is left, with one event for each watch. Return the number of round trips."""
@@ -171,10 +171,20 @@ def test_new_watch_that_times_out_leaves_the_other_watches_of_its_stream_open(tr
     assert read(idle).created and read(idle).events
 
 
-def test_repeated_timeouts_leave_a_limited_number_of_streams_open(transport):
+def test_repeated_timeouts_end_no_open_watch(transport):
     watches = []
     for _ in range(MAX_BUSY_STREAMS + 2):
         watches.append(transport.watch(b"a"))
         receive(watches[-1].stream, watch_id=0, created=True)
         time_out_new_watch(transport)
-    assert sum(each.failure is None for each in watches) == MAX_BUSY_STREAMS
+    assert all(each.failure is None for each in watches)
+
+
+def test_new_auth_tokens_end_no_open_watch_and_each_stream_ends_with_its_last_watch(transport):
+    watches = [transport.watch(b"a", token=str(number)) for number in range(50)]
+    for watch in watches:
+        receive(watch.stream, watch_id=0, created=True)
+        assert watch.failure is None
+        watch.stream.remove(watch)
+        watch.stream._call.cancel.assert_called()
+    assert not transport._watches.streams

@@ -14,18 +14,20 @@ from .transport import CANCELLED, DEADLINE_EXCEEDED, CallFailed, Target, Transpo
 
 MAX_UNREAD_BYTES = 4 << 20
 """A watch with a larger backlog is canceled on the server. It resumes when its consumer has caught up."""
-MAX_STREAMS = 8
-"""A stream keeps its auth token, so each new token needs a new stream. Beyond this limit, the oldest watches move."""
 MAX_BYTES_AHEAD = 8 << 20
 """New watches move to a new stream after they have waited behind this much data for other watches."""
 MIN_RESPONSE_BYTES = 8 << 10  # a smaller response counts as this size, because each read has a fixed cost
-MAX_BUSY_STREAMS = 3
+MAX_BUSY_STREAMS = 3  # with this many busy streams, new watches wait behind a backlog
 MAX_BATCH = 256  # the number of watches that are created in one round trip
 CANCELED = CallFailed(CANCELLED, "the watch was canceled")
 
 
 class WatchMultiplexer:
-    """The watch streams of a client. ``guard`` is a reentrant lock that protects all state in this module."""
+    """The watch streams of a client. ``guard`` is a reentrant lock that protects all state in this module.
+
+    A stream keeps its auth token, so each new token needs a new stream. An open watch never moves to save a stream,
+    because an idle watch cannot resume after a compaction.
+    """
 
     def __init__(self, transport: Transport, guard: AbstractContextManager[object]) -> None:
         self.transport, self.guard = transport, guard
@@ -37,8 +39,6 @@ class WatchMultiplexer:
         with self.guard:
             key = target.endpoint, target.token
             if key not in self.streams:
-                if len(self.streams) == MAX_STREAMS:
-                    next(iter(self.streams.values())).end(CANCELED)
                 self.streams[key] = SharedStream(self, target, path)
             subscription = Subscription(self, self.streams[key], request, target)
             self.streams[key].add(subscription)
@@ -160,10 +160,7 @@ class SharedStream:
         self._call.cancel()
 
     def time_out(self, failure: CallFailed) -> None:
-        """Fail the waiting watches. The others stay, because an idle watch cannot resume after a compaction."""
-        if not self._can_retire():
-            self.end(failure)
-            return
+        """Fail the waiting watches, and keep the open watches."""
         waiting = self._waiting()
         self._retire(waiting)
         for subscription in waiting:
@@ -171,9 +168,6 @@ class SharedStream:
 
     def _waiting(self) -> list[Subscription]:
         return [each for each in (*self._batch, *self._queued) if not each.failure]
-
-    def _can_retire(self) -> bool:
-        return len(self._owner.busy_streams) < MAX_BUSY_STREAMS
 
     def _retire(self, waiting: list[Subscription]) -> None:
         """Accept no more watches, and drop the ``waiting`` watches, which the caller must end or move."""
@@ -235,7 +229,7 @@ class SharedStream:
                 if response.canceled or is_lagging:
                     self.remove(subscription)
             self._bytes_ahead += max(len(body), MIN_RESPONSE_BYTES)
-            if self._batch and self._bytes_ahead > MAX_BYTES_AHEAD and self._can_retire():
+            if self._batch and self._bytes_ahead > MAX_BYTES_AHEAD and len(self._owner.busy_streams) < MAX_BUSY_STREAMS:
                 self._move_waiting_watches()
 
     def _move_waiting_watches(self) -> None:
