@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import re
 
+from pyetcd.go_compat.quote import quote as quote
+
 _TRUE = frozenset(("1", "t", "T", "TRUE", "true", "True"))
 _FALSE = frozenset(("0", "f", "F", "FALSE", "false", "False"))
 
@@ -144,26 +146,3 @@ def _decimal(value: int, unit: int) -> str:
         return str(whole)
     digits = str(rest).rjust(len(str(unit)) - 1, "0").rstrip("0")
     return f"{whole}.{digits}"
-
-
-_SHORT_ESCAPES = {"\a": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v"}
-
-
-def quote(text: str) -> str:
-    """Quote a string like Go's ``%q``, with double quotes, backslash escapes and numeric escapes."""
-    out = ['"']
-    for character in text:
-        if character in '"\\':
-            out.append("\\" + character)
-        elif character in _SHORT_ESCAPES:
-            out.append(_SHORT_ESCAPES[character])
-        elif character == " " or character.isprintable():
-            out.append(character)
-        elif "\udc80" <= character <= "\udcff":
-            out.append(f"\\x{ord(character) - 0xDC00:02x}")
-        elif ord(character) < 0x80:
-            out.append(f"\\x{ord(character):02x}")
-        else:
-            out.append(f"\\u{ord(character):04x}" if ord(character) < 0x10000 else f"\\U{ord(character):08x}")
-    out.append('"')
-    return "".join(out)

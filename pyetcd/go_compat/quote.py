@@ -2,13 +2,7 @@
 
 from __future__ import annotations
 
-import unicodedata
-
 _NAMED = {7: "\\a", 8: "\\b", 9: "\\t", 10: "\\n", 11: "\\v", 12: "\\f", 13: "\\r", 0x5C: "\\\\"}
-
-
-def _printable(char: str) -> bool:
-    return char == " " or unicodedata.category(char)[0] not in "CZ"
 
 
 def _escaped(char: str, quote: str) -> str:
@@ -19,16 +13,22 @@ def _escaped(char: str, quote: str) -> str:
         return "\\" + quote
     if code in _NAMED:
         return _NAMED[code]
-    if _printable(char):
+    if char.isprintable():
         return char
     if code < 0x20 or code == 0x7F:
         return f"\\x{code:02x}"
     return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
 
+def quote(text: str) -> str:
+    """Quote a string like Go's ``%q``, with double quotes, backslash escapes and numeric escapes."""
+    # A client can send a megabyte, so each distinct character is escaped only once.
+    return '"' + text.translate({ord(char): _escaped(char, '"') for char in set(text)}) + '"'
+
+
 def quoted(raw: bytes) -> str:
     """Return ``raw`` as a quoted string, in the same format as Go's ``%q``."""
-    return '"' + "".join(_escaped(char, '"') for char in raw.decode("utf-8", "surrogateescape")) + '"'
+    return quote(raw.decode("utf-8", "surrogateescape"))
 
 
 def quoted_byte(byte: int) -> str:
