@@ -6,7 +6,7 @@ from itertools import islice
 
 import pytest
 
-from pyetcd.client import AsyncClient, TooManyRequests
+from pyetcd.client import AsyncClient, RequestTooLarge, TooManyRequests
 from pyetcd.client.aio.transport import STARTS_PER_ITERATION
 from pyetcd.client.core import watch_multiplexer
 from pyetcd.client.core.session import Session
@@ -65,6 +65,18 @@ def test_refused_watch_on_an_open_stream_fails_and_the_other_watch_resumes(metho
         revision = client.put("a", "1")
         assert next(changes).revision == revision
         eventually(lambda: watchers(server) == 1)
+
+
+def test_oversized_watch_fails_without_reconnecting_an_idle_or_a_large_watch():
+    with Etcd() as server:
+        client, large_key = server.client(timeout=TIMEOUT), "k" * 600_000
+        idle, large = client.watch("a"), client.watch(large_key)
+        with pytest.raises(RequestTooLarge):
+            client.watch("k" * 3_000_000)
+        for watch, key in ((idle, "a"), (large, large_key)):
+            revision = client.put(key, "")
+            assert watch.next(TIMEOUT).revision == revision
+            assert watch._watching._connections == 1
 
 
 @pytest.mark.asyncio

@@ -188,3 +188,13 @@ def test_new_auth_tokens_end_no_open_watch_and_each_stream_ends_with_its_last_wa
         watch.stream.remove(watch)
         watch.stream._call.cancel.assert_called()
     assert not transport._watches.streams
+
+
+def test_request_above_the_smallest_server_limit_fails_no_other_watch(transport):
+    idle, waiting, oversized, later = map(transport.watch, [b"a", b"b", bytes(512 << 10), b"c"])
+    receive(idle.stream, watch_id=0, created=True)
+    oversized.stream.end(CallFailed(8, "grpc: received message larger than max"))
+    with pytest.raises(CallFailed, match="larger than max"):
+        read(oversized)
+    assert [each.failure for each in (idle, waiting, later)] == [None] * 3
+    assert idle.stream is waiting.stream is later.stream

@@ -6,6 +6,7 @@ from collections import deque
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from math import inf
+from typing import NamedTuple
 
 from pyetcd.pb import rpc_pb2 as rpc
 
@@ -14,12 +15,22 @@ from .transport import CANCELLED, DEADLINE_EXCEEDED, CallFailed, Target, Transpo
 
 MAX_UNREAD_BYTES = 4 << 20
 """A watch with a larger backlog is canceled on the server. It resumes when its consumer has caught up."""
+MAX_SHARED_REQUEST_BYTES = 512 << 10
+"""Every server accepts a request of this size. A larger request can end its stream (docs/protocol/grpc.md#limits)."""
 MAX_BYTES_AHEAD = 8 << 20
 """New watches move to a new stream after they have waited behind this much data for other watches."""
 MIN_RESPONSE_BYTES = 8 << 10  # a smaller response counts as this size, because each read has a fixed cost
 MAX_BUSY_STREAMS = 3  # with this many busy streams, new watches wait behind a backlog
 MAX_BATCH = 256  # the number of watches that are created in one round trip
 CANCELED = CallFailed(CANCELLED, "the watch was canceled")
+
+
+class StreamKey(NamedTuple):
+    """The values that watches must have in common to share a stream."""
+
+    endpoint: str
+    token: str
+    large_request: bytes | None
 
 
 class WatchMultiplexer:
@@ -31,15 +42,15 @@ class WatchMultiplexer:
 
     def __init__(self, transport: Transport, guard: AbstractContextManager[object]) -> None:
         self.transport, self.guard = transport, guard
-        self.streams: dict[tuple[str, str], SharedStream] = {}
+        self.streams: dict[StreamKey, SharedStream] = {}
         self.busy_streams: set[SharedStream] = set()  # these streams keep their watches, but get no new watches
         self.is_closed = False
 
     def subscribe(self, target: Target, path: str, request: bytes) -> Subscription:
         with self.guard:
-            key = target.endpoint, target.token
+            key = StreamKey(target.endpoint, target.token, request if len(request) > MAX_SHARED_REQUEST_BYTES else None)
             if key not in self.streams:
-                self.streams[key] = SharedStream(self, target, path)
+                self.streams[key] = SharedStream(self, key, target, path)
             subscription = Subscription(self, self.streams[key], request, target)
             self.streams[key].add(subscription)
             return subscription
@@ -118,9 +129,9 @@ class SharedStream:
     outcomes is canceled and repeated in smaller parts.
     """
 
-    def __init__(self, owner: WatchMultiplexer, target: Target, path: str) -> None:
+    def __init__(self, owner: WatchMultiplexer, key: StreamKey, target: Target, path: str) -> None:
         self.last_progress_at = 0.0
-        self._owner, self._key = owner, (target.endpoint, target.token)
+        self._owner, self._key = owner, key
         self._subscriptions: set[Subscription] = set()
         self._queued: deque[Subscription] = deque()
         self._batch: list[Subscription] = []
@@ -237,7 +248,7 @@ class SharedStream:
         waiting = self._waiting()
         if not waiting:
             return
-        successor = SharedStream(self._owner, waiting[0].target, WATCH.path)
+        successor = SharedStream(self._owner, self._key, waiting[0].target, WATCH.path)
         self._retire(waiting)
         self._owner.streams[self._key] = successor
         for subscription in waiting:
