@@ -15,7 +15,6 @@ The test requires permission to create network namespaces.
 from __future__ import annotations
 
 import argparse
-import os
 import random
 import shlex
 import shutil
@@ -34,7 +33,7 @@ from pyetcd.conformance.fault_injection.sandbox.provisioning import NAMES, Membe
 from pyetcd.migrate.replace.state_file import NAME
 
 from tests.clusters.cluster import eventually
-from tests.migrate.replace.harness import PATIENCE, Load
+from tests.migrate.replace.harness import PATIENCE, Load, command_lines, signal_member
 from tests.migrate.unrelated_clusters import start_diverged_copy
 from tests.migrate.workload import Client, until
 from tests.namespaces import enter
@@ -148,15 +147,15 @@ class Scenario:
     def kill_member(self, verb: str) -> None:
         """Kill a member, and restart it with the same command line, as a supervisor would."""
         name, pid = self.random.choice(eventually(self.running))
-        os.kill(pid, signal.SIGKILL)
+        signal_member(pid, signal.SIGKILL)
         time.sleep(self.random.uniform(0.0, 2.0))
         self.revive(name)
 
     def freeze_member(self, verb: str) -> None:
         _, pid = self.random.choice(eventually(self.running))
-        os.kill(pid, signal.SIGSTOP)
+        signal_member(pid, signal.SIGSTOP)
         time.sleep(self.random.uniform(0.2, 5.0))
-        os.kill(pid, signal.SIGCONT)
+        signal_member(pid, signal.SIGCONT)
 
     def cut_network(self, verb: str) -> None:
         """Partition one machine from the other machines, but not from the clients."""
@@ -175,12 +174,10 @@ class Scenario:
     def running(self) -> list[tuple[str, int]]:
         """Return the names and PIDs of the members. The PID namespace hides unrelated processes."""
         found = []
-        for process in Path("/proc").iterdir():
-            if process.name.isdigit():
-                argv = (process / "cmdline").read_bytes().decode().split("\0")
-                names = [arg.removeprefix("--name=") for arg in argv if arg.startswith("--name=")]
-                if names and str(self.copy.data_dir) not in " ".join(argv):
-                    found.append((names[-1], int(process.name)))
+        for pid, argv in command_lines().items():
+            names = [arg.removeprefix("--name=") for arg in argv if arg.startswith("--name=")]
+            if names and str(self.copy.data_dir) not in " ".join(argv):
+                found.append((names[-1], pid))
         return sorted(found)
 
     def revive(self, name: str) -> None:

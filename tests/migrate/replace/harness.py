@@ -8,6 +8,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,22 @@ from tests.migrate.workload import UNSURE, Client, Watcher, Writer
 from tests.servers import command_under_test, free_ports
 
 PATIENCE = 600.0
+
+
+def command_lines() -> dict[int, list[str]]:
+    """Return the command line of each process, by PID."""
+    found = {}
+    for process in Path("/proc").iterdir():
+        if process.name.isdigit():
+            with suppress(OSError):  # the process has exited since the listing
+                found[int(process.name)] = (process / "cmdline").read_bytes().decode(errors="replace").split("\0")
+    return found
+
+
+def signal_member(pid: int, number: int) -> None:
+    """Send a signal to a member, unless the member has exited, as a removed member does by itself."""
+    with suppress(ProcessLookupError):
+        os.kill(pid, number)
 
 
 class FailoverWatcher(Watcher):
@@ -57,20 +74,11 @@ class ReplaceCommand:
 
     def __exit__(self, *_: object) -> None:
         for pid in self._members():
-            os.kill(pid, signal.SIGKILL)
+            signal_member(pid, signal.SIGKILL)
 
-    def _members(self) -> list[int]:
-        """Return the PIDs of the processes whose data directory is inside this replacement's directory."""
-        found = []
-        for process in Path("/proc").iterdir():
-            if process.name.isdigit():
-                try:
-                    words = (process / "cmdline").read_bytes().decode(errors="replace")
-                except OSError:
-                    continue
-                if f"--data-dir={self.data_dir}/" in words:
-                    found.append(int(process.name))
-        return found
+    def _members(self) -> dict[int, list[str]]:
+        """Return the command lines, by PID, of the processes whose data directory is inside this replacement's."""
+        return {pid: argv for pid, argv in command_lines().items() if f"--data-dir={self.data_dir}/" in " ".join(argv)}
 
     def launch(self, verb: str, *flags: str) -> subprocess.Popen[str]:
         command = [*command_under_test(), "migrate", "replace", verb, f"--data-dir={self.data_dir}", *flags]
