@@ -144,10 +144,10 @@ def on_select_reactor(monkeypatch):
 def test_timers_run_in_order_while_the_wall_clock_goes_back(on_select_reactor):
     async def scene(reactor):
         order, done = [], [Deferred() for _ in range(3)]
+        reactor.soon(done[2].callback, "soon")  # This call comes first, so that a pause cannot let a timer overtake it.
         reactor.callLater(0, order.append, "canceled").cancel()
         reactor.callLater(3600, done[0].callback, "rescheduled").reset(0.01)
         reactor.callLater(0.02, done[1].callback, "later")
-        reactor.soon(done[2].callback, "soon")
         await gatherResults([each.addCallback(order.append) for each in done])
         assert order == ["soon", "rescheduled", "later"]
 
