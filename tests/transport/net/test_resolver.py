@@ -14,7 +14,7 @@ from twisted.internet.protocol import Factory, Protocol
 
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.transport.net.reactor.reactor import GlobalReactor, LoopReactor
-from tests.transport.net.on_reactor import Kind, run
+from tests.transport.net.on_reactor import Kind, run, until
 
 KINDS = pytest.mark.parametrize("kind", ["uvloop", "asyncio"])
 MANY = 50
@@ -57,6 +57,7 @@ def test_unanswered_dns_lookups_do_not_delay_other_connections(kind: Kind, names
         waiting.pop().addErrback(lambda _: None).cancel()
         connected = await connect("known")
         assert connected.transport.getPeer().host == "127.0.0.1"
+        await until(reactor, lambda: len(names.asked) > MANY // 2)  # Each lookup starts on its own thread.
         assert len(names.asked) == MANY // 2 + 1
         names.released.set()
         for each in waiting:
