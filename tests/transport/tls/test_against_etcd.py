@@ -96,15 +96,17 @@ def test_client_with_an_invalid_certificate_is_rejected_and_logged_as_in_etcd(
     assert logged["ours"] == logged["official"]
 
 
-def test_plaintext_client_on_the_tls_port_is_rejected_as_in_etcd(sides: Sides) -> None:
-    logged = {}
-    for side, server in sides.items():
-        before = len(server.lines(REJECTED, 0))
+def test_plaintext_client_on_the_tls_port_is_rejected_as_in_etcd(world: World, tmp_path: Path) -> None:
+    """The test has its own servers, because the shared servers may still log the rejections of an earlier test."""
+
+    def refused(server: TLSServer) -> set[tuple[str, str]]:
         assert server.etcdctl("http://127.0.0.1:{client}", "get", "a", patience=REJECTION_TIMEOUT).returncode == 1
-        heard, last = server.rejected("http://127.0.0.1:{client}/version")
+        heard, _ = server.rejected("http://127.0.0.1:{client}/version")
         assert "Empty reply from server" in heard
-        lines = [last, *server.lines(REJECTED, before + 2)[before:]]
-        logged[side] = {(line["error"], line["level"]) for line in lines}
+        return {(line["error"], line["level"]) for line in server.lines(REJECTED, 2)}
+
+    with both(tmp_path, *world.flags()) as sides:
+        logged = run_on_both(sides, refused)
     assert logged["ours"] == logged["official"] != set()
 
 
