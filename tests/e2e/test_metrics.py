@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from pyetcd.client import Client
+from tests.clusters.cluster import eventually
 from tests.e2e.metrics_page import Page, scrape
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test, etcdctl
 from tests.upstream_tools import TOOLS_DIRECTORY
@@ -104,6 +105,17 @@ def _watch_one(server: Server) -> None:
     watch.communicate()
 
 
+def scrape_when_applied(server: Server) -> Page:
+    """Wait for the count of applied entries, which etcd updates after it has responded to a request."""
+
+    def settled() -> Page | None:
+        page = scrape(server)
+        applied, committed = (page.select(f"etcd_server_proposals_{name}_total") for name in ("applied", "committed"))
+        return page if applied == committed else None
+
+    return eventually(settled)
+
+
 @pytest.fixture(scope="module")
 def pages(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Page, Page]]:
     found = []
@@ -112,7 +124,7 @@ def pages(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Page, Page
         server.start()
         try:
             traffic(server)
-            found.append(scrape(server))
+            found.append(scrape_when_applied(server))
         finally:
             server.stop()
     yield found[0], found[1]
