@@ -41,6 +41,7 @@ def test_workflow_for_non_python_projects_starts_a_healthy_server(tmp_path: Path
     port = str(free_port())
     flags = f"--listen-client-urls=http://127.0.0.1:{port} --advertise-client-urls=http://127.0.0.1:{port}"
     script = start["run"].replace("--unsafe", f"{flags} --listen-peer-urls=http://127.0.0.1:{free_port()} --unsafe")
+    script += '\nuntil grep -qs "ready to serve" "$RUNNER_TEMP/etcd.log"; do sleep 0.1; done'
     address = test["env"]["ETCD_ENDPOINTS"]
     output = run(
         f"RUNNER_TEMP={tmp_path}\n{script}\ncurl --silent {address}/version\n{log['run']}".replace(

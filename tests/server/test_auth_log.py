@@ -6,6 +6,7 @@ from http.client import HTTPConnection
 from unittest.mock import MagicMock
 
 from pyetcd.server.auth_log import warn_about_auth_flags
+from tests.clusters.cluster import eventually
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test
 
 PASSWORD, BAD_TOKEN = "hunter2", "unknowntoken.1"
@@ -41,7 +42,8 @@ def logged_events(server):
             headers = {} if path == "authenticate" else {"Authorization": token}
             connection.request("POST", f"/v3/auth/{path}", json.dumps(body), headers)
             token = json.load(connection.getresponse()).get("token", token)
-    server.stop()
+    eventually(lambda: "disabled authentication" in server.log_text())
+    server.kill()
     text = server.log_text(0)
     assert not [secret for secret in (PASSWORD, BAD_TOKEN, token) if secret in text]
     lines = [json.loads(line) for line in text.splitlines()]
