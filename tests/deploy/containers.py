@@ -78,7 +78,8 @@ class Container(Program):
 
     def execute(self, *command: str) -> subprocess.CompletedProcess[str]:
         """Run another command in the container. By default, etcdctl connects to this container."""
-        environment = dict(self.environment)
+        # A busy machine can exceed etcdctl's default timeouts.
+        environment = self.environment | {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"}
         if not any(word.startswith("--endpoints") for word in command):
             environment["ETCDCTL_ENDPOINTS"] = self._network.address(self.name, 2379)
         words = [*map(self._localize, command)]

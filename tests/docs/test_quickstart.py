@@ -26,6 +26,7 @@ GRANTED = re.compile(r"lease (\w+) granted")
 def calls() -> Iterator[tuple[list[str], str]]:
     """Yield the arguments and the expected output of each etcdctl command."""
     (session,) = blocks(PAGE, "console")
+    session = re.sub(r"(lease grant |TTL\()\d+", r"\g<1>600", session)  # The lease must outlive the next commands.
     for call in session.split("$ etcdctl ")[1:]:
         command, _, printed = call.partition("\n")
         yield shlex.split(command), printed
