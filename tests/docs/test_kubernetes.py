@@ -18,7 +18,4 @@ def test_kubectl_can_store_an_object_if_the_kubernetes_api_server_uses_pyetcd(tm
     port = free_port()
     setup = f"export HOME=$PWD PATH=$PATH:{shlex.quote(str(programs))} port={port}\n"
     script = commands("guides/kubernetes.md", "Try an API server on your machine").replace("6443", "$port")
-    # An API server that is stopped before its post-start hooks have finished exits with status 255.
-    stop = "kill $apiserver_pid;"
-    script = script.replace(stop, f"until kubectl get --raw /readyz >/dev/null; do sleep 0.1; done; {stop}")
     assert run_on_free_ports(setup + script, tmp_path).endswith("configmap/greeting created\nhello\n")
