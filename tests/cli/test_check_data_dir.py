@@ -316,3 +316,30 @@ def test_wal_dir_that_does_not_exist_gives_no_verdict(data_dir, capsys):
     assert main([str(data_dir), "--wal-dir", str(data_dir / "mistyped")]) == NOT_CHECKED
     output = capsys.readouterr()
     assert "--wal-dir" in output.err and not output.out
+
+
+@pytest.mark.parametrize("source", ["ours", "official"])
+def test_wal_in_another_directory_gives_no_verdict_without_the_right_wal_dir(source, request, tmp_path, capsys):
+    data, wal, empty = tmp_path / "data", tmp_path / "wal", tmp_path / "unmounted"
+    shutil.copytree(request.getfixturevalue(source), data)
+    (data / "member/wal").rename(wal)
+    empty.mkdir()
+    capsys.readouterr()
+    for options in ([], ["--json"], ["--wal-dir", str(empty)]):
+        assert main([str(data), *options]) == NOT_CHECKED
+        output = capsys.readouterr()
+        assert "could not check" in output.err and "--wal-dir" in output.err and not output.out
+    assert main([str(data), "--wal-dir", str(wal)]) == CONSISTENT
+
+
+def test_wal_directory_that_has_lost_its_segments_is_not_consistent(data_dir, capsys):
+    (segment,) = (data_dir / "member/wal").glob("*.wal")
+    segment.unlink()
+    assert "no WAL segment found" in problems(data_dir, capsys)
+
+
+def test_corrupt_snapshot_file_is_reported_even_if_the_wal_is_not_found(data_dir, capsys):
+    shutil.rmtree(data_dir / "member/wal")
+    (snap,) = (data_dir / "member/snap").glob("*.snap")
+    snap.write_bytes(b"corrupt")
+    assert f"snapshot files: {snap}: " in problems(data_dir, capsys)

@@ -30,7 +30,7 @@ from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
 from pyetcd.storage.replace_database import current_database
 from pyetcd.storage.rocksdb_backend import RocksBackend
-from pyetcd.storage.wal_reader import CorruptWal, WalContents
+from pyetcd.storage.wal_reader import CorruptWal, WalContents, list_segments
 
 _ENVIRONMENT_ERRORS = (
     errno.EACCES,
@@ -42,6 +42,8 @@ _ENVIRONMENT_ERRORS = (
     errno.EDQUOT,
     errno.EROFS,
 )
+_WAL_PART = "log"
+_WAL_ADVICE = "If the server ran with --wal-dir, pass the same directory, and make sure that its disk is mounted"
 
 
 class CannotCheck(Exception):
@@ -54,13 +56,11 @@ def check_directory(path: str, wal_dir: str = "", *, original: bool = False, pro
     If the directory was imported from etcd and ``original`` is true, check etcd's original files instead of the
     imported copy.
 
-    Corruption is reported in the result. Raises CannotCheck if ``path`` is not a data directory or another process is
-    using the directory. Raises OSError if the directory cannot be accessed.
+    Corruption is reported in the result. Raises CannotCheck if ``path`` is not a data directory, another process is
+    using the directory, or the WAL may be elsewhere. Raises OSError if the directory cannot be accessed.
     """
     if not os.path.isdir(path):
         raise CannotCheck(f"{path} is not a data directory: no directory exists at that path")
-    if wal_dir and not os.path.isdir(wal_dir):
-        raise CannotCheck(f"could not check {path}: {wal_dir} is not a directory. Correct --wal-dir, or mount its disk")
     try:
         lock = lock_directory(path)
     except DirectoryInUse as error:
@@ -89,10 +89,21 @@ def _add_corruption(part: Part, error: DiskFailure) -> None:
 def _check(path: str, wal_dir: str, original: bool, progress: Progress) -> Report:
     found = classify_directory(path, wal_dir)
     if found.kind is DirKind.OFFICIAL or (original and os.path.exists(etcd_database_path(path))):
-        return _check_etcd(path, wal_dir, progress)
-    if not found.has_member and found.kind is not DirKind.UNCLEAR:
-        raise CannotCheck(f"{path} is not a data directory: it {found.kind.value}")
-    return _check_pyetcd(path, found.member, wal_path(found, wal_dir), progress)
+        wal = find_segment_directory(wal_dir or os.path.join(path, "member", "wal"))
+        report = _check_etcd(path, wal, progress)
+    elif found.has_member or found.kind is DirKind.UNCLEAR:
+        wal = wal_path(found, wal_dir)
+        report = _check_pyetcd(path, found.member, wal, progress)
+    else:  # Until its first database flush, a member is recognized only by its WAL.
+        raise CannotCheck(f"{path} is not a data directory: it {found.kind.value}. {_WAL_ADVICE}")
+    # A server with --wal-dir leaves no trace of that flag, except that it does not create the default WAL directory.
+    may_be_elsewhere = not list_segments(wal) if wal_dir else not os.path.isdir(wal)
+    if may_be_elsewhere and all(part.passed for part in report.parts if part.name != _WAL_PART):
+        raise CannotCheck(
+            f"could not check {path}: no WAL was found in {wal}. The other files show no corruption. {_WAL_ADVICE}. "
+            "If the WAL is lost, replace the member or restore a snapshot"
+        )
+    return report
 
 
 # -- pyetcd's data --------------------------------------------------------------------------------------------------
@@ -105,7 +116,7 @@ def _check_pyetcd(path: str, member: str, wal: str, progress: Progress) -> Repor
         raise CannotCheck(f"{path} is not a data directory: neither {state} nor {etcd_database_path(path)} exists")
     report = Report(path, "pyetcd")
     with lock_member(path, member):
-        wal_part = report.add_part("log")
+        wal_part = report.add_part(_WAL_PART)
         check_snapshots(snap, report.add_part("snapshot files"))
         part = report.add_part("state")
         try:
@@ -137,15 +148,14 @@ def _applied_index(backend: RocksBackend) -> int:
 # -- etcd's data ----------------------------------------------------------------------------------------------------
 
 
-def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
+def _check_etcd(path: str, wal: str, progress: Progress) -> Report:
     report = Report(path, "official etcd")
     try:
-        etcd_directory = EtcdDirectory(path, wal_dir)
+        etcd_directory = EtcdDirectory(path, wal)
     except UnusableDirectory as error:
         raise CannotCheck(str(error)) from None
-    etcd_directory.wal = find_segment_directory(etcd_directory.wal)
     with etcd_directory, tempfile.TemporaryDirectory() as scratch:
-        contents = check_wal(etcd_directory.wal, report.add_part("log"), etcd_directory.applied())
+        contents = check_wal(wal, report.add_part(_WAL_PART), etcd_directory.applied())
         check_snapshots(etcd_directory.snap, report.add_part("snapshot files"))
         part = report.add_part("state")
         try:
