@@ -23,6 +23,7 @@ GATEWAY_PATHS = {
     "kv/put": "KV.Put",
     "kv/txn": "KV.Txn",
     "kv/deleterange": "KV.DeleteRange",
+    "kv/compaction": "KV.Compact",
     "lease/grant": "Lease.LeaseGrant",
     "lock/lock": "Lock.Lock",
     "election/campaign": "Election.Campaign",

@@ -18,7 +18,7 @@ from rich.console import Console
 from ..case_format.case import Case, Step
 from ..execution.runner import select_steps
 from ..targets.external.preflight import Preflight
-from ..targets.external.safe_requests import skip_reason
+from ..targets.external.safe_requests import StepGuard
 from ..targets.external.skip_unsafe_requests import StepSelection
 from ..targets.target import RemoteTarget, Target
 from ..wire.probe_endpoint import CannotTest
@@ -66,7 +66,7 @@ class ServerPair:
 
         If a step is unsafe, the method also increments the counter for the reason in ``self.skip_counts``.
         """
-        reasons = (skip_reason(preflight, step) for preflight in self.external_preflights for step in steps)
+        reasons = (guard.skip_reason(step) for guard in map(StepGuard, self.external_preflights) for step in steps)
         reason = next(filter(None, reasons), "")
         self.skip_counts.update([reason] if reason else [])
         return not reason

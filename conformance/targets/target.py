@@ -25,7 +25,7 @@ from ..wire.client import PLAIN, Credentials, connect
 from ..wire.probe_endpoint import CannotTest, Probe, probe
 from .external.created_resources import CreatedResources
 from .external.preflight import run_preflight
-from .external.safe_requests import skip_reason
+from .external.safe_requests import StepGuard
 from .external.server import ExternalServer
 from .interrupts import single_interrupt, uninterrupted
 from .multi_node_cluster import ClusterSession
@@ -143,6 +143,7 @@ class RemoteSession:
         self.external = external
         self.address, self.credentials = external.preflight.address, external.preflight.credentials
         self.mapping = external.begin()
+        self._guard = StepGuard(external.preflight)
 
     def address_of(self, client: str) -> str:
         return self.address
@@ -152,7 +153,7 @@ class RemoteSession:
 
         Every subcommand sends its steps through this check, so no subcommand can send an unsafe step.
         """
-        if reason := skip_reason(self.external.preflight, step):
+        if reason := self._guard.skip_reason(step):
             raise CannotTest(f"{step.method} was not sent because {reason}")
         if step.method == "Auth.AuthEnable":
             self.external.check_auth_is_reversible()

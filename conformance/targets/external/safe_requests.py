@@ -95,17 +95,10 @@ def _sorting(preflight: Preflight, request: Message | None) -> str:
     return skip_reasons.CRASHES if is_invalid else ""
 
 
-def _transaction(preflight: Preflight, request: rpc_pb2.TxnRequest | None) -> str:
-    puts = [] if request is None else puts_into_deleted_range(request)
-    is_fatal = any(put.ignore_value or put.ignore_lease for put in puts)
-    return skip_reasons.CRASHES if is_fatal else _sorting(preflight, request)
-
-
 SAFETY_CHECKS: Mapping[str, SafetyCheck] = {
     **dict.fromkeys(("KV", "Lease", "Watch", "Lock", "Election", "Health"), _always_allowed),
     **dict.fromkeys(("Cluster", "Maintenance"), unclassified),
-    "KV.Range": _sorting,
-    "KV.Txn": _transaction,
+    **dict.fromkeys(("KV.Range", "KV.Txn"), _sorting),
     "Cluster.MemberList": _single_node_only,
     "Cluster.MemberAdd": _membership,
     "Cluster.MemberRemove": _membership,
@@ -126,19 +119,41 @@ SAFETY_CHECKS: Mapping[str, SafetyCheck] = {
 """The condition for each RPC, or for an entire service if all its RPCs have the same condition."""
 
 
-def skip_reason(preflight: Preflight, step: Step) -> str:
-    """Return why ``step`` must be skipped on an already running server, or an empty string if the step may run.
+class StepGuard:
+    """Decides which steps of one sequence must be skipped on an already running server.
 
     ``preflight`` describes the server, for example whether other clients use it.
     """
-    if step.kind is StepKind.HTTP and (preflight.user or preflight.unix):
-        return skip_reasons.NO_HTTP
-    if preflight.user and "token" in step.options:
-        return skip_reasons.OWN_TOKEN
-    rpc, request = decode_request(step)
-    if request is None and step.request.startswith("raw") and step.method in ("Auth.UserAdd", "Auth.RoleAdd"):
-        return skip_reasons.UNKNOWN  # etcd 3.5 accepts a name that is not UTF-8, which the cleanup cannot delete.
-    return _safety_check_for(rpc)(preflight, request) if rpc is not None else ""
+
+    def __init__(self, preflight: Preflight) -> None:
+        self._preflight = preflight
+        self._has_put_deleted_key = False
+
+    def skip_reason(self, step: Step) -> str:
+        """Return why the next step of the sequence must be skipped, or an empty string if the step may run."""
+        preflight = self._preflight
+        if step.kind is StepKind.HTTP and (preflight.user or preflight.unix):
+            return skip_reasons.NO_HTTP
+        if preflight.user and "token" in step.options:
+            return skip_reasons.OWN_TOKEN
+        rpc, request = decode_request(step)
+        if request is None and step.request.startswith("raw") and step.method in ("Auth.UserAdd", "Auth.RoleAdd"):
+            return skip_reasons.UNKNOWN  # etcd 3.5 accepts a name that is not UTF-8, which the cleanup cannot delete.
+        if rpc is None:
+            return ""
+        return _safety_check_for(rpc)(preflight, request) or self._check_puts_of_deleted_keys(rpc, request)
+
+    def _check_puts_of_deleted_keys(self, rpc: Rpc, request: Message | None) -> str:
+        """Refuse the request that would make such a put crash etcd (see ``puts_into_deleted_range``).
+
+        A plain put is allowed, because the built-in cases test it. Every later compaction is then refused, because
+        the revision of the put is not known in advance.
+        """
+        puts = puts_into_deleted_range(request) if isinstance(request, rpc_pb2.TxnRequest) else []
+        if any(put.ignore_value or put.ignore_lease for put in puts):
+            return skip_reasons.CRASHES
+        self._has_put_deleted_key |= bool(puts)
+        return skip_reasons.CRASHES if self._has_put_deleted_key and rpc.name == "KV.Compact" else ""
 
 
 def _safety_check_for(rpc: Rpc) -> SafetyCheck:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from ...case_format.case import RECORDED_KINDS, Case, Step, StepKind
 from ...skip_reasons import RAFT_INDEX
 from .preflight import Preflight
-from .safe_requests import skip_reason
+from .safe_requests import StepGuard
 
 WITHOUT_EFFECT = frozenset(
     {
@@ -39,9 +39,9 @@ def filter_steps(case: Case, preflight: Preflight) -> StepSelection:
     ``preflight`` describes the server. An unsafe step is left out. If later steps depend on the unsafe step, the entire
     case is skipped instead. The returned StepSelection also gives the reasons for skipping.
     """
-    selection = StepSelection([])
+    selection, guard = StepSelection([]), StepGuard(preflight)
     for step in case.steps:
-        reason = skip_reason(preflight, step) or (
+        reason = guard.skip_reason(step) or (
             RAFT_INDEX if selection.skip_counts and step.method == REPORTS_RAFT_INDEX else ""
         )
         if not reason:
