@@ -33,6 +33,8 @@ def test_simple_token_is_valid_on_every_member(kinds: str, tmp_path: Path) -> No
             assert done == OK, body
             token = (("token", rpc.AuthenticateResponse.FromString(body).token),)
             for endpoint in others:
+                if kinds == "ooo":  # etcd waits only for the entry before the login, so let it catch up
+                    token_of(endpoint)
                 assert call(endpoint, "KV/Range", rpc.RangeRequest(key=b"key"), token)[0] == OK
         revisions = {
             json.loads(cluster.ask(name, "auth", "status", ROOT, "-w", "json"))["authRevision"] for name in "abc"
@@ -72,6 +74,8 @@ def test_jwt_is_valid_on_every_member_until_adding_a_user_changes_the_auth_revis
         eventually(lambda: are_good(old))  # a lagging member has an older auth revision
         cluster.members["c"].kill()
         cluster.members["c"].start()
+        for name in "ab":  # c may have been the leader, and only etcdctl repeats a read that a leader change aborts
+            cluster.ask(name, "get", "key", ROOT)
         assert are_good(old)
         cluster.ask("a", "user", "add", "another:word", ROOT)
         refused = {("INVALID_ARGUMENT", "etcdserver: revision of auth store is old")}

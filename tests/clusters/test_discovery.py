@@ -80,8 +80,7 @@ def test_cluster_bootstraps_through_discovery_service_with_tls_and_auth(checked:
         tls = (f"--cacert={authority.file}", f"--cert={own.cert}", f"--key={own.key}")
         for words in (f"put {SIZE} 2", "user add root:word", "user grant-role root root", "auth enable"):
             assert etcdctl(service.endpoint, *tls, *words.split()).returncode == 0
-        flags = ["--discovery-token=secret", "--discovery-user=root", "--discovery-password=word"]
-        flags += ["--discovery-dial-timeout=60s"]  # the default of two seconds is too short on a busy machine
+        flags = ["--discovery-token=secret", "--discovery-user=root", "--discovery-password=word", *LONG_TIMEOUTS]
         flags += [f"--discovery-cert={own.cert}", f"--discovery-key={own.key}"]
         if checked:
             flags += [f"--discovery-endpoints=https://{service.endpoint}", f"--discovery-cacert={authority.file}"]

@@ -46,7 +46,7 @@ def test_etcd_3_6_can_join_a_cluster_that_was_downgraded_from_3_7(tmp_path: Path
     with Cluster("pp", tmp_path) as cluster:
         eventually(lambda: cluster.is_done("a", "downgrade", "validate", "3.6"))
         cluster.ask("a", "downgrade", "enable", "3.6")
-        eventually(lambda: cluster.status("b")["storageVersion"] == "3.6.0")
+        eventually(lambda: all(cluster.status(name)["storageVersion"] == "3.6.0" for name in "ab"))
         for member in cluster.members.values():
             member.command = command("p", "3.6")
             member.restart()

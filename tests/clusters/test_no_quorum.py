@@ -58,6 +58,8 @@ def test_member_without_quorum_fails_requests_with_etcd_errors(kinds: str, tmp_p
     with Cluster(kinds, tmp_path) as cluster, ThreadPoolExecutor(20) as pool:
         last = next(name for name in cluster.members if name != cluster.leader())
         endpoint = cluster.members[last].endpoint
+        # Without a cluster version, Downgrade fails immediately.
+        eventually(lambda: json.loads(get(endpoint, "/version")[1])["etcdcluster"] != "not_decided")
         waiting = pool.submit(stream_status, endpoint, "Watch/Watch", WATCH, WITH_LEADER)
         eventually(lambda: "etcd_debugging_mvcc_watcher_total 1" in get(endpoint, "/metrics")[1])
         for name in cluster.members:
