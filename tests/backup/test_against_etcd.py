@@ -18,7 +18,7 @@ from tests.backup.archiver import BackupProcess, backup, contents
 from tests.backup.load import Hash, Load
 from tests.backup.programs import source_program
 from tests.backup.restored_data import restored_etcd
-from tests.migrate.workload import Client
+from tests.migrate.workload import Client, until
 from tests.upstream_tools import require_tool
 
 OTHERS = [pytest.param(name, marks=pytest.mark.all) for name in ("etcd-3.6", "etcd-3.5", "etcd-3.4", "pyetcd")]
@@ -85,7 +85,8 @@ def test_gap_is_reported_if_the_source_compacts_revisions_that_were_not_backed_u
         archiver.start()
         after = client.put(b"k", b"after")
         archiver.wait_for(after)
-        assert archiver.metric("gaps") >= 1 and archiver.metric("written_bytes_total") > 0
+        # The new snapshot can contain the put, so the archive may have the revision before a change file is written.
+        assert until(lambda: archiver.metric("gaps") >= 1 and archiver.metric("written_bytes_total") > 0)
         archiver.stop()
         assert f"revisions {before + 1} to {after - 2} are lost" in archiver.log_text()
     assert lost_revisions(archive) == [(before + 1, after - 2)]
