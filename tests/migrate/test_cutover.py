@@ -97,7 +97,7 @@ def test_cutover_checks_preconditions_and_is_reverted_on_failure(
     assert until(lambda: not up.exists())
     revision = client.put(b"after", b"1")
     assert until(lambda: mirror.has(revision))
-    assert mirror.status()["state"] == "following"
+    assert until(lambda: mirror.status()["state"] == "following")  # replication resumes before the state is saved
 
 
 def test_migration_can_be_completed_even_if_its_process_crashes_after_the_cutover(

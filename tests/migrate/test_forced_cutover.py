@@ -16,7 +16,7 @@ import pytest
 from pyetcd.migrate.cutover.forced_cutover import loss_report, state_condition
 from pyetcd.migrate.cutover.health import HealthMonitor
 from pyetcd.migrate.cutover.lost_source import Answer, Probe, judge, source_condition
-from pyetcd.migrate.source_membership import read_members
+from pyetcd.migrate.source_membership import known_members, read_members
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.states import State
 
@@ -144,7 +144,9 @@ def test_forced_cutover_succeeds_only_when_the_unlisted_members_have_no_quorum(t
         for member in members:
             member.launch()
         mirror.start()
-        assert until(lambda: all(member.is_ready() for member in members))  # Two members suffice to start the mirror.
+        # Two members suffice to start the mirror, which learns the client URL of the third member later.
+        assert until(lambda: sum(bool(each["client_urls"]) for each in known_members(StateFile(mirror.data_dir))) == 3)
+        assert until(lambda: all(member.is_ready() for member in members))
         members[0].kill()
         assert force(mirror, check=False)["exit_status"] == 1
         members[1].kill()
