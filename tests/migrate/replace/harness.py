@@ -60,7 +60,8 @@ class ReplaceCommand:
 
     def __init__(self, cluster: Cluster, folder: Path, *flags: str, scheme: str = "http") -> None:
         self.data_dir = folder / "replace"
-        self.old = [member.endpoint for member in cluster.members.values()]
+        self._originals = list(cluster.members.values())
+        self.old = [member.endpoint for member in self._originals]
         ports = [(next(free_ports), next(free_ports)) for _ in self.old]
         self.new = [f"127.0.0.1:{client}" for client, _ in ports]
         self.flags = [
@@ -104,7 +105,19 @@ class ReplaceCommand:
             time.sleep(pause)
             process.kill()
             process.communicate()
+        if verb == "complete":  # it fails while a member is down, and a restart outlives the killed command
+            eventually(self._restarts_have_ended)
         return self.run(verb, *flags)
+
+    def _restarts_have_ended(self) -> bool:
+        if any("restart" in argv for argv in self._members().values()):
+            return False
+        roles = self.status()["members"].values()
+        return bool(roles) and "does not answer" not in roles
+
+    def await_exits(self, count: int) -> None:
+        """Wait until ``count`` original members have exited. A rollback fails while a removed member has its ports."""
+        eventually(lambda: sum(member.process.poll() is not None for member in self._originals) >= count)
 
     def status(self, *flags: str) -> dict[str, Any]:
         shown: dict[str, Any] = json.loads(self.run("status", "--json", *flags))

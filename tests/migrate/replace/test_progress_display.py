@@ -62,7 +62,7 @@ def test_web_ui_shows_replacement_progress_until_finished(browser: Browser, tmp_
     ):
         process = replacing.launch("start", *replacing.flags, f"--ui=:{port}")
         assert process.stdout is not None
-        browser.open(process.stdout.readline().split("'")[1])
+        browser.open(next(line for line in process.stdout if "web UI" in line).split("'")[1])  # after any warnings
         browser.wait(f"{STEP} === 'start p0'")
         assert "p0\thas not started" in browser.text()
         browser.save_screenshots("replacing", tmp_path)

@@ -64,6 +64,7 @@ def test_rollback_of_partial_replacement_restores_original_members(tmp_path: Pat
         assert process.stdout is not None
         while "a removed member exits" not in process.stdout.readline():
             pass
+        replacing.await_exits(1)
         while "to a voting member" not in process.stdout.readline():
             pass
         assert "finished: " in replacing.run("rollback", program("o"))  # stops the running command
@@ -127,6 +128,7 @@ def test_completing_a_replacement_raises_the_cluster_version_from_3_6_to_3_7(tmp
 @pytest.mark.all
 def test_replacement_with_upstream_etcd_upgrades_by_one_minor_version_only(tmp_path):
     with Cluster("5", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
+        eventually(lambda: cluster_version(replacing.old[0]) == "3.5.0")  # an undecided version is only a warning
         assert "pass a --program with" in replacing.run("start", *replacing.flags, program("o"), status=1)
         with Load([*replacing.old, *replacing.new]) as load:
             assert "replace complete" not in replacing.run("start", *replacing.flags, program("6"))
@@ -156,6 +158,7 @@ def test_full_cluster_rolls_back_after_an_attempt_whose_member_kept_exiting(tmp_
     flags = ["--quota-backend-bytes=200000"]
     with Cluster("o", tmp_path, flags) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         replacing.run("start", *replacing.flags)
+        replacing.await_exits(1)
         eventually(lambda: b"space exceeded" in etcdctl(replacing.new[0], "put", "k", "v" * 50000).stderr)
         taken = f"--listen-peer-urls=http://{replacing.new[0]}"
         assert "keeps exiting" in replacing.run("rollback", program("o"), taken, status=1)
