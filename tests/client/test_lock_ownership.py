@@ -196,6 +196,22 @@ def test_acquire_method_from_an_ended_block_does_not_acquire_for_a_later_block(s
 
 
 @pytest.mark.asyncio
+async def test_block_that_released_early_leaves_the_acquisition_of_a_running_thread(new_lock):
+    lock, loop, steps = new_lock(), asyncio.get_running_loop(), asyncio.Barrier(2)
+
+    def work():
+        for step in (lock.acquire, steps.wait, steps.wait):
+            asyncio.run_coroutine_threadsafe(step(), loop).result(TIMEOUT)
+
+    async with lock:
+        await lock.release()
+        worker = asyncio.create_task(asyncio.to_thread(work))
+        await steps.wait()
+    await asyncio.gather(steps.wait(), worker)
+    assert lock.locked()
+
+
+@pytest.mark.asyncio
 @pytest.mark.usefixtures("frequent_renewals")
 async def test_leader_whose_key_is_deleted_is_canceled(client):
     with pytest.raises(LeaseLost):

@@ -317,9 +317,9 @@ class AsyncLock(TracksCallers):
     for it can also enter the lock object itself, with a ``RuntimeWarning``. If no running task was waiting, the task
     that created the lock can do so.
 
-    A block can call ``release`` early. The end of the block then releases the lock only if the block acquired it again,
-    itself or in a finished helper task that it started after the release. A different task can exit the block, as in a
-    pytest-asyncio fixture.
+    After an early ``release``, a block's end releases the lock only if the block reacquired it, itself or in a finished
+    helper task that it started afterward. A thread that calls ``acquire`` must call ``release``. Another task can exit
+    the block, as in a pytest-asyncio fixture.
 
     If the lock is lost, the ``async with`` block is cancelled and raises ``LeaseLost``.
     """
