@@ -64,10 +64,17 @@ def client(etcd: EtcdProcess, request: pytest.FixtureRequest) -> Iterator[Client
 
 
 @pytest.fixture(autouse=True)
-def long_timeouts(request, monkeypatch):
-    """Extend the client's built-in timeouts and TTLs in tests with a server, because a busy machine can exceed them."""
-    if {"etcd", "own_etcd", "guarded", "server"}.isdisjoint(request.fixturenames):
-        return
+def long_timeouts_with_a_server_fixture(request):
+    if not {"etcd", "own_etcd", "guarded", "server"}.isdisjoint(request.fixturenames):
+        request.getfixturevalue("long_timeouts")
+
+
+@pytest.fixture
+def long_timeouts(monkeypatch):
+    """Extend the client's built-in timeouts and TTLs, because a busy machine can exceed them.
+
+    A test that starts a server without a fixture must request this fixture.
+    """
     for kind in (Client, AsyncClient):
         monkeypatch.setitem(kind.__init__.__kwdefaults__, "timeout", TIMEOUT)
         for method in (kind.lock, kind.campaign, kind.register):

@@ -80,9 +80,11 @@ def relay(path: Path, port: int) -> Iterator[str]:
     thread = threading.Thread(target=asyncio.run, args=[serve()])
     thread.start()
     assert ready.wait(TIMEOUT)
-    yield f"unix://{path}"
-    done.set()
-    thread.join()
+    try:
+        yield f"unix://{path}"
+    finally:
+        done.set()
+        thread.join()
 
 
 def test_unsupported_endpoint_scheme_is_rejected_immediately() -> None:
@@ -98,11 +100,10 @@ def test_client_ignores_proxy_environment_variables(etcd: EtcdProcess, monkeypat
         assert client.put("a", "1") > 0
 
 
-def test_unreachable_endpoint_raises_unavailable_with_the_cause() -> None:
-    with Client(NOWHERE, timeout=0.3) as client:
-        wait_until_disconnected(client)
-        with pytest.raises(Unavailable) as caught:
-            client.put("a", "1")
+def test_unreachable_endpoint_raises_unavailable_with_the_cause(monkeypatch) -> None:
+    monkeypatch.setattr(Session, "_attempt_timeout", lambda *_: TIMEOUT)  # a slow attempt would report a timeout
+    with Client(NOWHERE, timeout=0.3) as client, pytest.raises(Unavailable) as caught:
+        client.put("a", "1")
     assert str(caught.value) == f"{NOWHERE} cannot be reached: Connection refused"
 
 

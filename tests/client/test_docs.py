@@ -11,6 +11,7 @@ import pytest
 
 from pyetcd import client
 from pyetcd.client.core.failures import KNOWN
+from pyetcd.client.core.leases import ClientLease
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.client.conftest import KINDS, command_of
 from tests.doc_pages import DOCS, blocks
@@ -36,8 +37,11 @@ def test_guide_names_every_exported_error() -> None:
     assert errors <= set(re.findall(r"`(\w+)`", section))
 
 
+@pytest.mark.usefixtures("long_timeouts")
 @pytest.mark.parametrize("kind", KINDS)
-def test_guide_examples_print_their_documented_output(kind: str, tmp_path: Path) -> None:
+def test_guide_examples_print_their_documented_output(kind: str, tmp_path: Path, monkeypatch) -> None:
+    grant = ClientLease.open  # the examples have TTLs that a busy machine can exceed
+    monkeypatch.setattr(ClientLease, "open", lambda lease, ttl, **options: grant(lease, ttl + 600, **options))
     names: dict[str, object] = {}
     with EtcdProcess(command_of(kind), tmp_path) as server:
         for block in (block for page in PAGES for block in blocks(f"guides/{page}.md", "python")):

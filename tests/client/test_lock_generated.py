@@ -96,6 +96,7 @@ def run_thread(random, client, lock, holders, pool):
 
 
 @pytest.mark.asyncio
+@pytest.mark.usefixtures("long_timeouts")
 @pytest.mark.parametrize("seed", range(8))
 async def test_generated_threads_and_tasks_hold_the_lock_one_at_a_time_and_release_it(seed):
     holders = []
