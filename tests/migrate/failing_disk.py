@@ -53,12 +53,15 @@ class FailingDisk(GuardedDisk):
     def change(self) -> None:
         with self.lock:
             try:
-                left = int(self.full.read_text())
+                counter = self.full.open("r+")  # opening it again for the write could undo the test's deletion
             except FileNotFoundError:
                 return
-            if left:
-                self.full.write_text(str(left - 1))
-                return
+            with counter:
+                if left := int(counter.read()):
+                    counter.seek(0)
+                    counter.write(str(left - 1))
+                    counter.truncate()
+                    return
         self.refused.touch()
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 

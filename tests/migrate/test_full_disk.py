@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -37,10 +36,7 @@ class Disk:
         scratch.replace(self.full)
 
     def free(self) -> None:
-        """Allow writes again. This loops because the process may be rewriting the counter file."""
-        while self.full.exists():
-            self.full.unlink(missing_ok=True)
-            time.sleep(0.01)
+        self.full.unlink()
 
 
 @pytest.fixture
