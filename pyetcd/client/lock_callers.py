@@ -50,18 +50,24 @@ class TracksCallers:
 
     if not TYPE_CHECKING:  # a type checker would otherwise accept every attribute name
 
+        def __init_subclass__(cls, **options: object) -> None:
+            super().__init_subclass__(**options)
+            if TracksCallers in cls.__bases__:
+                cls._original_acquire = cls.acquire
+
         def __getattribute__(self, name: str) -> object:
             # In ``shield(lock.acquire())`` or ``pool.submit(lock.acquire)``, only this lookup runs in the requester.
             if name in ("acquire", "release"):
                 caller = current_caller()
                 blocks = self._locking.ownership.blocks_of(caller)
-                if name == "acquire":
+                if name == "release" and blocks:
+                    blocks += [each for each in _RELEASED_BLOCKS.get() if each.state in BLOCK_IS_OPEN]
+                    _RELEASED_BLOCKS.set(tuple(set(blocks)))
+                # An override or a mock must receive the lock itself, and not a copy.
+                elif getattr(type(self), name) is type(self)._original_acquire:
                     self = copy.copy(self)  # shares the lock's state
                     self._looked_up_by = (caller,)
                     self._looked_up_in = tuple(each for each in blocks if each.state is State.RELEASED_EARLY)
-                elif blocks:
-                    blocks += [each for each in _RELEASED_BLOCKS.get() if each.state in BLOCK_IS_OPEN]
-                    _RELEASED_BLOCKS.set(tuple(set(blocks)))
             return object.__getattribute__(self, name)
 
     @property

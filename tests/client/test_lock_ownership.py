@@ -3,6 +3,7 @@
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack
+from unittest import mock
 
 import pytest
 import pytest_asyncio
@@ -181,6 +182,14 @@ def test_block_that_released_early_releases_only_its_own_acquisition(server, oth
             assert pool.submit(stack.enter_context, lock).result() if other_thread_acquires else lock.acquire()
         assert lock.locked() == other_thread_acquires
     assert not lock.locked()
+
+
+def test_replaced_acquire_method_receives_the_lock_itself(server):
+    lock = server.client().lock("job")
+    with mock.patch.object(type(lock), "acquire", autospec=True, side_effect=type(lock).acquire) as acquire:
+        assert lock.acquire()
+    assert acquire.call_args.args[0] is lock and lock.locked()
+    lock.release()
 
 
 def test_acquire_method_from_an_ended_block_does_not_acquire_for_a_later_block(server):
