@@ -105,7 +105,7 @@ def test_replacement_requires_the_credentials_of_the_root_user_when_auth_is_enab
 
 @pytest.mark.all  # requires an earlier etcd version
 def test_completing_a_replacement_raises_the_cluster_version_from_3_6_to_3_7(tmp_path: Path) -> None:
-    """The command fails while upstream etcd members remain, and it resumes after being killed at any point."""
+    """The command fails while upstream etcd members remain, and resumes after a kill once every member responds."""
     chance = random.Random(6)
     with Cluster("666", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         process = replacing.launch("start", *replacing.flags)
