@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 
-from pyetcd.go_compat.quote import quote as quote
+from pyetcd.go_compat.quote import quote
 
 _TRUE = frozenset(("1", "t", "T", "TRUE", "true", "True"))
 _FALSE = frozenset(("0", "f", "F", "FALSE", "false", "False"))

@@ -12,8 +12,8 @@ from pyetcd.go_compat.flag_values import (
     format_duration,
     parse_int,
     parse_uint,
-    quote,
 )
+from pyetcd.go_compat.quote import quote
 
 
 @pytest.mark.parametrize(

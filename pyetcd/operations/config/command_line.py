@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError
+from pyetcd.go_compat.quote import quote
 from pyetcd.operations.config.flags import FLAGS
 from pyetcd.operations.config.raw_flag_values import Settings
 

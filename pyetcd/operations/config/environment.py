@@ -6,7 +6,8 @@ from collections.abc import Mapping
 
 from pyetcd.command_line.redact_args import redact_value
 from pyetcd.errors import ConfigError
-from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError
+from pyetcd.go_compat.quote import quote
 from pyetcd.operations.config.flags import FLAGS
 from pyetcd.operations.config.raw_flag_values import FatalExit, Settings
 from pyetcd.operations.logs.logger import Logger

@@ -5,7 +5,8 @@ See docs/protocol/flags.md#feature-gates.
 
 from __future__ import annotations
 
-from pyetcd.go_compat.flag_values import ValueSyntaxError, parse_bool, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError, parse_bool
+from pyetcd.go_compat.quote import quote
 
 ALPHA = (
     "CompactHashCheck",

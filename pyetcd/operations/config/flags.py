@@ -11,7 +11,8 @@ from enum import Enum
 from typing import NamedTuple
 
 from pyetcd.go_compat import flag_values
-from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError
+from pyetcd.go_compat.quote import quote
 from pyetcd.operations.config.feature_gates import KNOWN_GATES, WITHOUT_EFFECT, parse_gates
 from pyetcd.operations.config.urls import Url, parse_urls
 

@@ -10,7 +10,8 @@ import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from pyetcd.errors import BadMemberURLs, ConfigError
-from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError
+from pyetcd.go_compat.quote import quote
 from pyetcd.operations.config.urls import Url, parse_urls
 from pyetcd.state.cluster.membership import MemberInfo
 

@@ -12,7 +12,8 @@ from importlib.util import find_spec
 
 from pyetcd.command_line.redact_args import without_secrets
 from pyetcd.errors import ConfigError
-from pyetcd.go_compat.flag_values import format_duration, quote
+from pyetcd.go_compat.flag_values import format_duration
+from pyetcd.go_compat.quote import quote
 from pyetcd.operations.config.config import Config, build_config
 from pyetcd.operations.config.config_file import read_config_file
 from pyetcd.operations.config.default_host import default_host, with_default_host

@@ -6,7 +6,7 @@ import os
 from typing import TYPE_CHECKING
 
 from pyetcd.errors import ConfigError
-from pyetcd.go_compat.flag_values import quote
+from pyetcd.go_compat.quote import quote
 from pyetcd.operations.config.raw_flag_values import FatalExit, Settings
 from pyetcd.operations.logs.logger import Logger, LogOutput, Sink, parse_level
 from pyetcd.operations.logs.systemd_journal import SystemdJournal

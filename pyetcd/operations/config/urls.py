@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
-from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError
+from pyetcd.go_compat.quote import quote
 
 _SCHEME = re.compile(r"([a-zA-Z][a-zA-Z0-9+.-]*):")
 _HOST_CHARACTERS = re.compile(r"[^\x00-\x20#/?@\\^`{|}\x7f]*")

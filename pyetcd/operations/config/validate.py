@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.errors import ConfigError
-from pyetcd.go_compat.flag_values import ValueSyntaxError, format_duration, quote
+from pyetcd.go_compat.flag_values import ValueSyntaxError, format_duration
+from pyetcd.go_compat.quote import quote
 from pyetcd.operations.config.feature_gates import enabled
 from pyetcd.operations.config.raw_flag_values import Settings, UnsetAdvertiseClientUrls
 from pyetcd.operations.config.urls import Url, check_bind_urls, check_host_urls

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.errors import ConfigError
-from pyetcd.go_compat.flag_values import quote
+from pyetcd.go_compat.quote import quote
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import bootstrap_ids, format_initial_cluster, parse_initial_cluster
 from pyetcd.operations.logs.logger import Logger
