@@ -60,14 +60,14 @@ class TracksCallers:
             if name in ("acquire", "release"):
                 caller = current_caller()
                 blocks = self._locking.ownership.blocks_of(caller)
-                if name == "release" and blocks:
-                    blocks += [each for each in _RELEASED_BLOCKS.get() if each.state in BLOCK_IS_OPEN]
-                    _RELEASED_BLOCKS.set(tuple(set(blocks)))
                 # An override or a mock must receive the lock itself, and not a copy.
-                elif getattr(type(self), name) is type(self)._original_acquire:
+                if name == "acquire" and type(self).acquire is type(self)._original_acquire:
                     self = copy.copy(self)  # shares the lock's state
                     self._looked_up_by = (caller,)
                     self._looked_up_in = tuple(each for each in blocks if each.state is State.RELEASED_EARLY)
+                elif name == "release" and blocks:
+                    blocks += [each for each in _RELEASED_BLOCKS.get() if each.state in BLOCK_IS_OPEN]
+                    _RELEASED_BLOCKS.set(tuple(set(blocks)))
             return object.__getattribute__(self, name)
 
     @property
