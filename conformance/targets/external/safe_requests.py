@@ -144,7 +144,7 @@ class StepGuard:
         return _safety_check_for(rpc)(preflight, request) or self._check_puts_of_deleted_keys(rpc, request)
 
     def _check_puts_of_deleted_keys(self, rpc: Rpc, request: Message | None) -> str:
-        """Refuse the request that would make such a put crash etcd (see ``puts_into_deleted_range``).
+        """Refuse a request that crashes etcd together with a put of a deleted key (see ``puts_into_deleted_range``).
 
         A plain put is allowed, because the built-in cases test it. Every later compaction is then refused, because
         the revision of the put is not known in advance.
