@@ -16,7 +16,9 @@ from tests import fast_start
 from tests.examples import load_profiles
 from tests.servers import GO_GC_ENVIRONMENT
 
-pytest_plugins = [f"tests.plugins.{name}" for name in ("cleanup", "hangs", "leaks", "offline", "passes", "skips")]
+pytest_plugins = [
+    f"tests.plugins.{name}" for name in ("cleanup", "hangs", "leaks", "offline", "passes", "selection", "skips")
+]
 
 load_profiles()
 os.environ.update(exceptions(os.environ))  # Test servers run on localhost, so they must bypass any proxy.
