@@ -1,7 +1,9 @@
 # Build other etcd versions and kine, and run the conformance tools against them.
-#   make releases           Build etcd-3.7.5, etcd-3.6 and etcd-3.5 into .peers/bin.
+#   make releases           Build etcd-3.7.5, etcd-3.6, etcd-3.6.0, etcd-3.5 and etcd-3.5.16 into .peers/bin.
 #   make release-reports    Write build/conformance-pyetcd.html, conformance-3.6.html and conformance-3.5.html.
 #+  Other servers:
+#+  make histories           Migrate 30 generated clusters of old etcd releases with every method.
+#+                             Example: HISTORIES="--first 100 --seeds 5"
 #+  make hunt                Reproduce known bugs in old etcd versions with fault injection.
 #+                             Example: HUNT="--only 3.5.5 --seed 2"
 #+  make kine-binary         Build .peers/bin/kine, which the tests of a migration from kine need. Requires Go.
@@ -9,8 +11,8 @@
 
 RELEASES := .peers/bin
 
-.PHONY: releases release-reports hunt kine kine-binary
-releases: $(RELEASES)/.releases
+.PHONY: releases release-reports histories hunt kine kine-binary
+releases: $(RELEASES)/.releases $(RELEASES)/etcd-3.5.16 $(RELEASES)/etcd-3.6.0
 
 $(RELEASES)/.releases: $(wildcard peers/etcd-*/go.mod peers/etcd-*/go.sum) peers/build_older_versions.sh
 	bash peers/build_older_versions.sh $(RELEASES)
@@ -24,6 +26,12 @@ release-reports: releases
 
 $(RELEASES)/etcd-3.5.%:
 	CGO_ENABLED=0 bash peers/build_release.sh go.etcd.io/etcd/server/v3 v3.5.$* $@
+
+$(RELEASES)/etcd-3.6.%:
+	CGO_ENABLED=0 bash peers/build_release.sh go.etcd.io/etcd/server/v3 v3.6.$* $@
+
+histories: $(VENV)/.installed-test bytecode $(PEERS)/.built releases backup-peers
+	$(BIN)/python -m tests.histories $(HISTORIES)
 
 hunt: $(VENV)/.installed-test $(addprefix $(RELEASES)/etcd-,3.5.2 3.5.5 3.5.17)
 	$(BIN)/python -m tests.conformance.old_releases $(HUNT)
