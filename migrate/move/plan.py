@@ -100,7 +100,8 @@ def make_move_plan(options: MoveOptions, fence: str, data_dir_problem: str) -> M
     source.retry_timeout = target.retry_timeout = TIMEOUT_SECONDS
     facts = connected_facts(source, "--from")
     context = move_context("plan", options, facts, None if options.seed else connected_facts(target, "--to"), fence)
-    findings, usage = run_checks(replace(context, data_dir_problem=data_dir_problem)), facts.collected.get("usage")
+    findings = run_checks(replace(context, data_dir_problem=data_dir_problem, target_client=target))
+    usage = facts.collected.get("usage")
     return MovePlan(
         findings,
         context.fence,

@@ -14,6 +14,7 @@ from ..preflight.context import Step
 from ..preflight.facts import ClusterFacts
 from ..preflight.results import BLOCKER, WARNING
 from ..preflight.table import run_checks
+from ..preflight.target_settings import JWT_FLAG, JWT_KEY, needed_flags
 from ..reverse.cluster_relation import ECHO_SECONDS, require_distinct
 from ..reverse.new_target import check_same_prefix, examine_target
 from ..states import State
@@ -21,7 +22,7 @@ from .link import Link
 from .options import SnapshotReader
 from .plan import connected_facts, move_context, not_kept
 from .security import SecurityComparison
-from .seed import RestoredTarget, restore_commands, save_seed
+from .seed import RestoredTarget, restore_commands, save_seed, start_commands
 
 Announce = Callable[[str, list[str]], object]
 """Shows the operator a sentence, followed by a list of commands or items."""
@@ -90,10 +91,16 @@ class Startup:
         save_seed(link, seed, self._reader)
         if state_file.get("passwords") is None:
             self._security.record_seed(seed)
+        flags = needed_flags(source)
         self._announce(
             f"The seed is in {seed}. Leave this command running. Copy the seed to each member of the target, restore "
             "it there, and start etcd on the restored directory. Adapt the names and peer URLs in these commands:",
             restore_commands(seed, link.options.client_urls, state_file.get("seed")["token"]),
+        )
+        advice = f" The JWT key makes the target reject old auth tokens. {JWT_KEY}." if JWT_FLAG in flags else ""
+        self._announce(
+            f"Then start the members.{advice} Add the source's other settings, such as its TLS flags:",
+            start_commands(link.options.client_urls, flags),
         )
         link.progress.begin_phase("waiting for the target")
         with closing(RestoredTarget(link)) as restored:

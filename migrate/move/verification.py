@@ -8,6 +8,7 @@ from ..compare.clusters import compare_keys, compare_leases
 from ..compare.diff import Diff
 from ..compare.hashes import compare_remote_hashes
 from ..compare.verify import Part, VerificationRunner
+from ..compare.voters import compare_voters
 from ..errors import MigrateError
 from ..reverse.engine import Engine
 from ..reverse.handover import settle
@@ -40,6 +41,13 @@ class TargetVerification(VerificationRunner):
         if engine is None or state is not State.FOLLOWING:
             raise MigrateError(f"a verification needs the state 'following', but the state is '{state.value}'")
         return engine
+
+    def _compare(self, diff: Diff, started: float) -> dict[str, Any]:
+        outcome = super()._compare(diff, started)
+        voters = compare_voters(self._link.target.client)
+        if voters.different:
+            raise MigrateError("; ".join(voters.different))
+        return {**outcome, "warnings": voters.unchecked} if voters.unchecked else outcome
 
     def _compare_parts(self, diff: Diff) -> tuple[Part, Part, Part]:
         link, target = self._link, self._link.target.client

@@ -16,6 +16,7 @@ from pyetcd.remote_cluster.metrics import samples
 from pyetcd.remote_cluster.recent_errors import describe_error
 
 from ..errors import MigrateError
+from ..replace.member_http_client import fetch_argv
 from ..source_membership import list_members
 from .detect_source_clients import SourceUsage, observe_usage
 from .tls_comparison import read_tls_flags
@@ -89,6 +90,11 @@ class ClusterFacts:
     @Fact
     def metrics(self) -> bytes | None:
         return None if self.client.is_kine else self.client.http_get("/metrics")
+
+    @Fact
+    def argv(self) -> list[str]:
+        """The member's command line, which is empty if the member does not show it."""
+        return list(fetch_argv(self.client.url, self.client.access))
 
     @Fact
     def quota(self) -> int | None:

@@ -262,6 +262,18 @@ def check_migration_lock(context: Context) -> Iterator[Finding]:
         yield Finding("migration lock", BLOCKER, lock_held_message(claim))
 
 
+def check_not_retired(context: Context) -> Iterator[Finding]:
+    """Refuse a source whose clients have moved away. A cutover leaves its lock in that cluster."""
+    key = LOCK_PREFIX + b"%x" % context.source.status.header.cluster_id
+    for claim in context.source.client.range(rpc.RangeRequest(key=key, range_end=key + b"0")).kvs:
+        if (b"%s/%s" % (key, context.prefix.hex().encode())).startswith(claim.key):
+            text = (
+                "the source has already had a cutover, so its data may be outdated. Check that --from names the "
+                f"current primary; {lock_held_message(claim)}"
+            )
+            yield Finding("migration lock", BLOCKER, text)
+
+
 def check_leases(context: Context) -> Iterator[Finding]:
     source = context.source.client
     ids = lease_ids(source)

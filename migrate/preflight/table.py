@@ -20,8 +20,10 @@ from . import machine_checks as machine
 from . import replacement_checks as replacement
 from . import source_checks as source
 from . import target_checks as target
+from . import target_settings as settings
 from .context import Context, Step
 from .facts import UNKNOWN
+from .replication_rate import check_rate
 from .results import BLOCKER, WARNING, Finding
 from .v2_usage import check_v2
 
@@ -36,6 +38,7 @@ BLOCKS_START: Severities = {"plan": BLOCKER, "start": BLOCKER, "rollback": WARNI
 BLOCKS_ROLLBACK: Severities = {**BLOCKS_START, "rollback": BLOCKER}
 BEFORE_COPY: Severities = {"plan": BLOCKER, "start": BLOCKER}
 BEFORE_WRITES: Severities = {**BEFORE_COPY, "cutover": BLOCKER}
+UNTIL_CUTOVER: Severities = {"plan": WARNING, "start": WARNING, "cutover": WARNING}
 EVERY_STEP: Severities = {**BLOCKS_ROLLBACK, "resume": BLOCKER, "complete": BLOCKER}
 
 
@@ -88,7 +91,8 @@ CHECKS = (
     Check("auth", source.check_auth_changes, if_quorum, mirror=WARNS_AT_START),
     Check("fence", source.check_fence, mirror=BLOCKS_CUTOVER, move=BLOCKS_CUTOVER),
     Check("leases", source.check_leases, if_etcd, mirror=WARNS_AT_START, move=WARNS_AT_START),
-    Check("migration lock", source.check_migration_lock, if_quorum, mirror=WARNS_AT_START, move=WARNS_AT_START),
+    Check("migration lock", source.check_migration_lock, if_quorum, mirror=WARNS_AT_START),
+    Check("migration lock", source.check_not_retired, if_quorum, move=BEFORE_COPY),
     Check("clocks", replacement.check_clocks, replace=BLOCKS_START),
     Check("new members", replacement.check_new_members, replace=BLOCKS_ROLLBACK),
     Check("program", replacement.check_etcd_version, replace=EVERY_STEP),
@@ -108,6 +112,12 @@ CHECKS = (
     Check("target keys", target.check_contents, target.if_new, move=BEFORE_COPY),
     Check("target revision", target.check_revision, target.if_new, move=BEFORE_COPY),
     Check("target quota", target.check_quota, target.if_usable, move=BEFORE_COPY),
+    Check("target quota", settings.check_lower_quota, if_etcd, WARNING, move=UNTIL_CUTOVER),
+    Check("compaction", settings.check_compaction, if_quorum, WARNING, move=UNTIL_CUTOVER),
+    Check("auth tokens", settings.check_tokens, if_quorum, WARNING, move=UNTIL_CUTOVER),
+    Check("auth tokens", settings.check_tokens_at_rollback, target.if_usable, WARNING, move={"rollback": WARNING}),
+    Check("target members", target.check_voters, target.if_usable, WARNING, move={**PLAN_ONLY, "cutover": BLOCKER}),
+    Check("write rate", check_rate, if_unknown=WARNING, move=PLAN_ONLY),
     Check("users", target.check_users, target.if_new, if_unknown=WARNING, move=WARNS_AT_START),
     Check(
         "TLS",

@@ -9,6 +9,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
+from pyetcd.grpc_client.key_ranges import prefix_range
 from pyetcd.log_interface import NO_LOG
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.endpoint_selection import explain_unusable
@@ -17,10 +18,11 @@ from pyetcd.remote_cluster.versions import parse_version
 
 from ..compare.clusters import compare_auth
 from ..compare.hashes import equal_hashes
+from ..compare.voters import compare_voters
 from ..copy.range_copy import require_complete_listing
 from ..reverse.cluster_relation import may_be_same_cluster, same_cluster_error
 from ..reverse.new_target import examine_target, require_not_kine
-from ..reverse.origin import read_keys
+from ..reverse.origin import count_keys, read_keys
 from ..reverse.remote_origin import RemoteOrigin
 from ..reverse.revision_floor import MAX_PADDING
 from ..source_membership import list_members
@@ -40,11 +42,11 @@ PAGE_OVERHEAD = 1.4  # etcd's pages are not full.
 class MoveContext(Context):
     target: ClusterFacts | None  # None until the target has been restored from the seed.
     seed: Path | None
-    prefix: bytes
     overwrite: bool
     accept_renumbering: bool
     allow_shared_fence: bool
     has_target_login: bool
+    target_client: ClusterClient | None = None  # A plan has this client even before the target is restored.
 
     @property
     def running_target(self) -> ClusterFacts:
@@ -127,7 +129,22 @@ def check_contents(context: MoveContext) -> Iterator[Finding]:
     require_complete_listing(source)
     with closing(RemoteOrigin(source, context.prefix, ErrorTracker(NO_LOG))) as origin:
         examine_target(origin, target, overwrite=context.overwrite, replays=False)
-    yield Finding("target keys", OK, "replaced, because of --overwrite" if context.overwrite else "none are in the way")
+    wanted, found = (count_keys(each.range, *prefix_range(context.prefix)) for each in (source, target))
+    if context.overwrite and found > wanted:
+        text = (
+            f"--overwrite replaces the target's {found:,} keys with only {wanted:,} from the source. Check that --from "
+            "and --to are not swapped"
+        )
+        yield Finding("target keys", WARNING, text)
+    else:
+        text = "replaced, because of --overwrite" if context.overwrite else "none are in the way"
+        yield Finding("target keys", OK, text)
+
+
+def check_voters(context: MoveContext) -> Iterator[Finding]:
+    report = compare_voters(context.running_target.client)
+    yield from (Finding("target members", BLOCKER, text) for text in report.different)
+    yield from (Finding("target members", WARNING, text) for text in report.unchecked)
 
 
 def _look_identical(source: ClusterClient, target: ClusterClient) -> bool:

@@ -30,7 +30,14 @@ def examine_target(origin: RemoteOrigin, target: ClusterClient, *, overwrite: bo
     if may_be_copy and _is_copy(origin, target, revision, has_keys):
         leases = [each.ID for each in describe_leases(target, lease_ids(target), keys=True) if each.keys]
         return starting_state(revision, revision, leases, lockstep=True)
-    if has_keys and not overwrite:
+    if has_keys and not count_keys(origin.range, *prefix_range(prefix)):
+        # A target that was restored before the source deleted its last keys is still a copy.
+        if prefix or find_own_data(origin, target):
+            raise MigrateError(
+                f"the source {origin.cluster.endpoint} has no keys to replicate, but the target {target.endpoint} "
+                "has keys, so --from and --to may be swapped. To erase the target, delete its keys with etcdctl first"
+            )
+    elif has_keys and not overwrite:
         if prefix:
             raise _occupied(f"with the prefix {format_key(prefix)}")
         if reason := find_own_data(origin, target):
@@ -61,7 +68,10 @@ def _is_copy(origin: RemoteOrigin, target: ClusterClient, revision: int, has_key
 
 
 def _occupied(detail: str) -> MigrateError:
-    return MigrateError(f"the target already contains keys {detail}; pass --overwrite to replace those keys")
+    return MigrateError(
+        f"the target already contains keys {detail}. Check that --from and --to are not swapped, and pass --overwrite "
+        "to replace those keys"
+    )
 
 
 def has_only_sent_writes(state_file: StateFile, cluster: ClusterClient) -> bool | None:

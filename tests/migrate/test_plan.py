@@ -134,7 +134,7 @@ def plan_and_migrate(situation: Situation, fence: str) -> tuple[dict[str, Any], 
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", [pytest.param(n, marks=[pytest.mark.release] * (2 < n < 10)) for n in range(SEEDS)])
 def test_plan_command_correctly_predicts_whether_the_migration_succeeds(
     situation: Callable[[str, list[str]], Situation], seed: int
 ) -> None:
@@ -150,7 +150,11 @@ def test_plan_command_correctly_predicts_whether_the_migration_succeeds(
 @pytest.mark.all
 @pytest.mark.parametrize(
     ("program", "circumstances"),
-    [("etcd", ["behind_proxy", "login"]), ("etcd-3.4", ["login"]), ("etcd-3.5", ["range_copy", "login"])],
+    [
+        ("etcd", ["behind_proxy", "login"]),
+        ("etcd-3.4", ["login"]),
+        pytest.param("etcd-3.5", ["range_copy", "login"], marks=pytest.mark.release),
+    ],
 )
 def test_migration_succeeds_if_the_cutover_uses_auth_to_block_writes_to_the_source_cluster(
     situation: Callable[[str, list[str]], Situation], program: str, circumstances: list[str]
