@@ -12,6 +12,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,13 +21,15 @@ from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from .errors import MigrateError
 from .state_file import STATE_DIR
+from .switch.pause import caller_has_canceled
 
 CommandHandler = Callable[[dict[str, Any]], dict[str, Any]]
 SOCKET_NAME = "control"
 DRAIN_SECONDS = 2.0
 REQUEST_SECONDS = 0.5  # how long ``handle_request`` waits for a connection
-RESPONSE_TIMEOUT_SECONDS = 30
+RESPONSE_TIMEOUT_SECONDS = 120
 EXIT_TIMEOUT_SECONDS = 60
+CANCEL = b"cancel\n"
 CLOSED = {"ok": False, "error": "the migration is shutting down, so the command was not run", "closed": True}
 
 
@@ -45,8 +48,11 @@ class ControlSocket:
         self._path.unlink(missing_ok=True)
 
         class Handler(socketserver.StreamRequestHandler):
+            rbufsize = 0  # A buffer would hide a cancellation that follows the request at once.
+
             def handle(self) -> None:
                 line = self.rfile.readline()
+                caller_has_canceled.set(partial(_has_canceled, self.connection))
                 with answering as accepting:
                     response = handle_line(handlers, line) if accepting else CLOSED
                     self.wfile.write(json.dumps(response).encode() + b"\n")
@@ -67,6 +73,15 @@ class ControlSocket:
             if os.path.samestat(self._path.lstat(), self._file):  # otherwise the directory has been replaced
                 self._path.unlink()
         self._in_flight.close(DRAIN_SECONDS)
+
+
+def _has_canceled(connection: socket.socket) -> bool:
+    """Return whether the caller has sent CANCEL or has exited. A caller that only stops sending still waits."""
+    poller = select.poll()
+    poller.register(connection, select.POLLIN)
+    return any(
+        event & select.POLLHUP or connection.recv(1, socket.MSG_PEEK) == CANCEL[:1] for _, event in poller.poll(0)
+    )
 
 
 class _InFlightCounter:
@@ -147,6 +162,19 @@ def send_command(data_dir: Path, verb: str, timeout: float | None = None, **argu
         return _send_request(connection, {"verb": verb, **arguments})
 
 
+def send_switch(data_dir: Path, verb: str, on_interrupt: Callable[[], object], **arguments: Any) -> dict[str, Any]:
+    """Send a cutover or a rollback. The first Ctrl-C asks for an undo, and the function still waits for the outcome."""
+    with _connect(data_dir, None) as connection:
+        _write_request(connection, {"verb": verb, **arguments})
+        try:
+            connection.recv(1, socket.MSG_PEEK)
+        except KeyboardInterrupt:
+            with suppress(OSError):  # The response may have just arrived.
+                connection.sendall(CANCEL)
+            on_interrupt()
+        return _read_response(connection)
+
+
 def stop_process(data_dir: Path, **arguments: Any) -> dict[str, Any]:
     """Stop the migration process that uses ``data_dir``, and return its response to the stop request.
 
@@ -191,8 +219,17 @@ def _connect(data_dir: Path, timeout: float | None) -> Iterator[socket.socket]:
 
 
 def _send_request(connection: socket.socket, request: dict[str, Any]) -> dict[str, Any]:
+    _write_request(connection, request)
+    return _read_response(connection)
+
+
+def _write_request(connection: socket.socket, request: dict[str, Any]) -> None:
     connection.sendall(json.dumps(request).encode() + b"\n")
-    with connection.makefile("rb") as lines:
+
+
+def _read_response(connection: socket.socket) -> dict[str, Any]:
+    line = b""
+    with suppress(ConnectionResetError), connection.makefile("rb") as lines:
         line = lines.readline()
     if not line:
         raise RequestInterrupted(

@@ -98,7 +98,7 @@ class Migration:
         self._auth = AuthReader(self.source, state_file, builder, options.max_rate)
         self._lock = OperationLock(self.errors)
         self.fence = ActiveFence(options, self.source, state_file, self.errors, self._lock.shutdown)
-        self._target = MirrorTarget(state_file, self.fence, self._lock, options.listen_urls)
+        self._target = MirrorTarget(state_file, self.fence, self._lock, options.listen_urls, options.client_urls)
         self.coordinator = CutoverCoordinator(self._target, state_file, self.fence, self._lock, self.errors)
         self._tasks: list[SupervisedThread] = []
         self._has_begun = threading.Event()
@@ -148,6 +148,8 @@ class Migration:
         """
         self.fence.primary_lease.check_no_other_primary()
         self._remove_leftover_fence()
+        if self.state_file.state is not State.REVERSING:  # Otherwise, held clients wait until the member serves.
+            self.coordinator.router.try_route()
         self.preparer.run()
 
     def _remove_leftover_fence(self) -> None:
@@ -254,6 +256,7 @@ class Migration:
             ("inspecting the source", self._inspect_source),
         ):
             self._tasks.append(SupervisedThread(name, work, self.errors, interval=RENEW_SECONDS))
+        self._tasks.append(self.coordinator.router.retries())
         for each in self._tasks:
             each.start()
 
@@ -365,7 +368,7 @@ class Migration:
         if request.get("complete"):
             self.wait_until_serving()
             return {
-                **self.coordinator.complete(bool(request.get("unfence"))),
+                **self.coordinator.complete(request),
                 "start_command": self.options.start_command,
             }
         self.request_shutdown()

@@ -5,13 +5,8 @@ Before the cutover, changes flow from the source cluster to the new member. Afte
 
 from __future__ import annotations
 
-from functools import partial
-from typing import Unpack
-
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
 
-from .background_task_names import SAVE_STATE
 from .compare.hashes import same_history
 from .cutover.fence_removal import ActiveFence
 from .cutover.health import HealthMonitor
@@ -20,7 +15,7 @@ from .replication.access_guard import AccessGuard
 from .replication.source_replicator import SourceReplicator
 from .replication.write_forwarding import WriteForwarder
 from .reverse.reverse_replication import ReverseReplicator
-from .states import State, StateRecord
+from .states import State
 
 
 class Replication:
@@ -76,19 +71,12 @@ class Replication:
         if self.state_file.state is not State.FOLLOWING:
             self.state_file.enter_state(State.FOLLOWING)
 
-    def start_reverse(self) -> None:
+    def start_reverse(self) -> ReverseReplicator:
         """Start replicating to the old cluster, now that this member accepts writes."""
         self.reverse = ReverseReplicator(self.source, self.member, self.state_file, self.errors)
         self.fence.try_remove()
         self.reverse.start()
-
-    def save_best_effort(self, **values: Unpack[StateRecord]) -> None:
-        """Save the keyword arguments in the state file.
-
-        If the write fails, the method returns normally and retries in the background. The values may therefore never
-        reach the disk, so use this method only for values that are safe to lose.
-        """
-        run_or_retry_later(SAVE_STATE, partial(self.state_file.save, **values), self.errors)
+        return self.reverse
 
     def shares_history(self, cluster: ClusterClient) -> bool | None:
         """Return whether ``cluster`` has the same revision history as this member, or None if that is unknown."""

@@ -4,6 +4,7 @@ The directory DATA_DIR/migrate/ contains:
 
 - ``state.json``: the state file.
 - ``control``: the control socket of the running process.
+- ``command.pid``: the process of the last hold or route command.
 - ``base.db``: the snapshot that is being copied.
 - ``next/``: the data directory that is being built from the snapshot.
 - ``log.jsonl``: the log, if the migration was started on a terminal.

@@ -66,6 +66,16 @@ class Membership(TypedDict):
     members: list[SourceMember]
 
 
+class Routing(TypedDict):
+    """The operator's commands for moving the clients, their working directory, and the client URLs of both sides."""
+
+    hold_command: str
+    route_command: str
+    directory: str
+    source: list[str]
+    target: list[str]
+
+
 class DestinationRecord(TypedDict, total=False):
     """What the engine knows about the cluster to which it writes."""
 
@@ -113,6 +123,8 @@ class StateRecord(TypedDict, total=False):
     left_fence: dict[str, Any] | None  # The fence of a source that --overwrite abandoned. Only users read it.
     cutover: dict[str, Any] | None  # The report of the last cutover.
     rollback: dict[str, Any] | None  # The report of the last rollback.
+    routing: Routing | None  # The commands of the last committed switch.
+    pending_route: Routing | None  # The commands of a switch whose clients may still be held.
 
     # Replication to the old cluster or to the target of an export
     reverse_at: int | None  # The last revision that the old cluster has received.
@@ -137,6 +149,6 @@ StateKey = Literal[
     "is_etcd", "is_kine", "base", "next_ready", "moved_in", "recopies", "synced_at", "suspended", "claim", "fence",
     "closed", "left_fence", "cutover", "rollback", "reverse_at", "lockstep", "foreign_writes", "unmended", "position",
     "prefix_hex", "target", "source_tls", "destination", "move_to", "seed", "passwords", "target_fence",
-    "target_closed",
+    "target_closed", "routing", "pending_route",
 ]  # fmt: skip
 """The keys of StateRecord, which a type checker cannot derive."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from pyetcd.pb import rpc_pb2 as rpc
 
+from .background_task_names import ROUTE
 from .errors import MigrateError
 from .state_file import StateFile
 from .states import PRIMARY_STATES, State, StateKey
@@ -23,6 +24,9 @@ if TYPE_CHECKING:
     from .options import MigrationOptions
     from .replication_direction import Replication
 
+SECRET_FIELDS = ("password", "passwords", "command", "undo", "hold_command", "route_command")
+"""A user-supplied command can contain a password."""
+NOT_ROUTED = "the clients may still be held, because --route-command has not succeeded. Fix the cause, and check again"
 SAVED_FIELDS: tuple[StateKey, ...] = ("cutover", "rollback", "failure", "warnings", "suspended")
 
 
@@ -64,6 +68,7 @@ def _fields(m: RunningMigration) -> Iterator[tuple[str, Any]]:
     yield from m.target_fields(state)
     yield "verify", None if m.verification is None else m.verification.status()
     yield "old_cluster", m.fence.describe_access() if state in PRIMARY_STATES else None
+    yield "route_error", m.errors.stall_reason(ROUTE) or None
     yield "stands_still", m.errors.stalls() or None
     yield "last_error", m.errors.last or None
     yield "last_error_at", m.errors.last_at
@@ -106,7 +111,8 @@ def recorded_status(data_dir: Path) -> dict[str, Any]:
     state_file = StateFile(data_dir)
     if not state_file.path.exists():
         raise MigrateError(f"no migration found in {data_dir}")
-    return {"running": False, **without_passwords(state_file.as_dict())}
+    status = {"running": False, **without_passwords(state_file.as_dict())}
+    return {**status, "route_error": NOT_ROUTED} if "pending_route" in status else status
 
 
 def without_passwords(record: dict[str, Any]) -> dict[str, Any]:
@@ -115,6 +121,6 @@ def without_passwords(record: dict[str, Any]) -> dict[str, Any]:
 
 
 def _redact(name: str, value: Any) -> Any:
-    if name in ("password", "passwords", "command", "undo") and value:  # a user-supplied command can contain a password
+    if name in SECRET_FIELDS and value:
         return "not shown"
     return without_passwords(value) if isinstance(value, dict) else value

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from functools import partial
-from typing import Any, Literal, NamedTuple, Protocol
+from typing import Any, Protocol
 
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
@@ -13,41 +13,56 @@ from ..background_task_names import SAVE_STATE
 from ..errors import MigrateError
 from ..reverse.save_overwritten_values import describe_undone_writes
 from ..state_file import StateFile
-from ..states import State
+from ..states import PRIMARY_STATES, State
+from ..switch.pause import raise_if_canceled
+from ..switch.procedure import Switch
+from ..switch.remaining_clients import ACCEPT, review_completion
+from ..switch.routing import Router
+from ..switch.sides import Side
+from ..switch.streams import Stream
 from .fence_removal import ActiveFence
+from .health import is_unavailable
 from .operation_mutex import OperationLock
-from .options import CutoverOptions
-from .preconditions import Precondition, all_blockers_transient, conditions_as_json, require_all
+from .options import CutoverOptions, Direction
+from .preconditions import (
+    REQUIRED_STATES,
+    Inspection,
+    Names,
+    Precondition,
+    Readings,
+    all_blockers_transient,
+    blocking_stalls,
+    conditions_as_json,
+    require_all,
+    switch_conditions,
+)
 
 SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear
+RECOVERY_SECONDS = 15.0  # Tasks can need this long to retry after both clusters have become available again.
 POLL_SECONDS = 0.1
-Switch = Literal["cutover", "rollback"]
-
-
-class Inspection(NamedTuple):
-    blockers: list[str]
-    warnings: list[str]
 
 
 class Target(Protocol):
     """The side to which a migration moves the clients: a local mirror or a remote cluster."""
+
+    names: Names
 
     def steps(self, options: CutoverOptions) -> list[str]:
         """Return the steps of a cutover. Raises MigrateError if the options do not suit this target."""
 
     def poll_health(self) -> None: ...
 
-    def conditions(self, switch: Switch, options: CutoverOptions) -> list[Precondition]:
-        """Return the preconditions that are monitored. This method sends no request."""
+    def readings(self) -> Readings | None:
+        """Return None unless replication has begun. This method sends no request."""
 
-    def inspect(self, switch: Switch, options: CutoverOptions) -> Inspection:
+    def inspect(self, switch: Direction, options: CutoverOptions) -> Inspection:
         """Run the checks that query the clusters. Checks that an unmet precondition prevents are left out."""
 
-    def find_clients(self, fence: str) -> dict[str, Any]:
-        """Observe the source for a few seconds, and return the fields ``warnings`` and ``usage`` of a dry run."""
+    def switch_parts(self, options: CutoverOptions) -> tuple[Side, Side, Stream]:
+        """Return the primary, the other side, and the stream between them."""
 
-    def switch(self, switch: Switch, options: CutoverOptions) -> dict[str, Any]:
-        """Switch the primary, and return a report. After a failure, undo the steps and raise MigrateError."""
+    def replicated_leases(self) -> list[int]:
+        """Return the leases that replication keeps alive in the old cluster, shortest TTL first."""
 
     def end_replication(self) -> None:
         """Make the target an ordinary cluster. Repeated calls are harmless."""
@@ -64,48 +79,81 @@ class CutoverCoordinator:
         self._fence = fence
         self._lock = lock
         self._errors = errors
+        self.router = Router(state_file, errors)
 
-    def handle(self, switch: Switch, request: dict[str, Any]) -> dict[str, Any]:
+    def handle(self, switch: Direction, request: dict[str, Any]) -> dict[str, Any]:
         """Handle the command ``cutover`` or ``rollback``, and return its report or its dry run.
 
         Raises MigrateError in these cases:
 
         - An option is invalid, or a precondition is not met.
         - The previous cutover or rollback has not finished, or the process is shutting down.
-        - A step fails. The operation is then undone.
+        - A step fails. The operation is then undone, unless it was committed.
         """
-        options = CutoverOptions.from_request(request)
-        steps = {"steps": self.target.steps(options)} if switch == "cutover" else {}
+        options = self.router.with_saved_commands(CutoverOptions.from_request(request))
+        is_repeated = (self._state_file.state in PRIMARY_STATES) == (switch == "cutover")
+        if is_repeated and request.get("route_command") and not request.get("dry_run") and self._has_failed_route():
+            self.router.correct_route(options)
+            return {**self._state_file.get(switch), "old_cluster": self._fence.describe_access()}
+        steps = {"steps": with_routing(self.target.steps(options), options)} if switch == "cutover" else {}
         conditions = self._wait_for_conditions(switch, options)
         if request.get("dry_run"):
-            blockers, warnings = self.target.inspect(switch, options)
-            clients = self.target.find_clients(options.fence) if switch == "cutover" else {"warnings": []}
-            conditions += [Precondition(False, text) for text in blockers]
-            return {**steps, **conditions_as_json(conditions), **clients, "warnings": warnings + clients["warnings"]}
+            return {**steps, **self._dry_run(switch, options, conditions)}
         require_all(conditions)  # The periodic tasks hold the lock while they wait for an unavailable cluster.
         with self._lock.operation():
-            require_all(self.target.conditions(switch, options))
-            blockers, warnings = self.target.inspect(switch, options)
+            require_all(self.conditions(switch, options))
+            old, new, stream = self.target.switch_parts(options)
+            blockers, warnings = self._inspect(switch, options, old, new)
             require_all([Precondition(False, text) for text in blockers])
-            report = self.target.switch(switch, options)
+            report = Switch(switch, old, new, stream, options, self.router, self._lock).run()
+        report = {**report, "old_cluster": self._fence.describe_access()}
         warnings = list(dict.fromkeys([*warnings, *report.get("warnings", ())]))
         return {**report, "warnings": warnings} if warnings else report
 
-    def _wait_for_conditions(self, switch: Switch, options: CutoverOptions) -> list[Precondition]:
-        """Return the preconditions, after waiting up to SETTLE_SECONDS if waiting can fix the unmet ones."""
+    def conditions(self, switch: Direction, options: CutoverOptions) -> list[Precondition]:
+        return switch_conditions(switch, self._state_file.state, self.target.names, self.target.readings(), options)
+
+    def _has_failed_route(self) -> bool:
+        return self.router.is_pending and self._state_file.get("pending_route") == self._state_file.get("routing")
+
+    def _dry_run(self, switch: Direction, options: CutoverOptions, conditions: list[Precondition]) -> dict[str, Any]:
+        if self._state_file.state is not REQUIRED_STATES[switch] or not self._are_both_available():
+            return {**conditions_as_json(conditions), "warnings": []}
+        self._lock.wait_for_background()  # Those renewals would look like the work of clients.
+        old, new, _ = self.target.switch_parts(options)
+        blockers, warnings = self._inspect(switch, options, old, new)
+        clients = old.describe_clients(new.name) if switch == "cutover" else {"warnings": []}
+        found = conditions_as_json([*conditions, *(Precondition(False, text) for text in blockers)])
+        return {**found, **clients, "warnings": list(dict.fromkeys(warnings + clients["warnings"]))}
+
+    def _inspect(self, switch: Direction, options: CutoverOptions, old: Side, new: Side) -> Inspection:
+        clients, clusters = old.review_clients(), self.target.inspect(switch, options)
+        return Inspection(
+            clusters.blockers + clients.blockers, clusters.warnings + clients.warnings + new.review_opening()
+        )
+
+    def _are_both_available(self) -> bool:
+        readings = self.target.readings()
+        return readings is not None and not is_unavailable(readings.source_problems + readings.target_problems)
+
+    def _wait_for_conditions(self, switch: Direction, options: CutoverOptions) -> list[Precondition]:
+        """Return the preconditions, after a short wait if waiting can fix the unmet ones."""
         # Write the state file now, so that a disk error shows up as an unmet precondition.
         run_or_retry_later(SAVE_STATE, self._state_file.save, self._errors)
         self.target.poll_health()
-        deadline = time.monotonic() + SETTLE_SECONDS
-        while all_blockers_transient(found := self.target.conditions(switch, options)) and time.monotonic() < deadline:
+        began, seconds = time.monotonic(), SETTLE_SECONDS
+        while all_blockers_transient(found := self.conditions(switch, options)) and time.monotonic() < began + seconds:
+            if blocking_stalls(self._errors) and self._are_both_available():
+                seconds = RECOVERY_SECONDS
+            raise_if_canceled(self._lock)
             time.sleep(POLL_SECONDS)
             self.target.poll_health()
         return found
 
-    def complete(self, unfence: bool) -> dict[str, Any]:
+    def complete(self, request: dict[str, Any]) -> dict[str, Any]:
         """Complete the migration by stopping replication to the old cluster, and return a report for the user.
 
-        The target keeps serving. If ``unfence`` is true, the method also unblocks writes to the old cluster.
+        The target keeps serving. If the request has ``unfence``, the method also unblocks writes to the old cluster.
 
         A forced cutover completes the migration by itself, and so does a cutover from kine (an etcd API layer on an SQL
         database). After either of those cutovers, the method only returns the report.
@@ -113,6 +161,7 @@ class CutoverCoordinator:
         Raises MigrateError in these cases:
 
         - No cutover has finished, or an earlier call to this method has completed the migration.
+        - Clients still renew leases in the old cluster, or have not been routed to the target.
         - The previous cutover or rollback has not finished, or the process is shutting down.
         """
         with self._lock.operation():
@@ -124,14 +173,28 @@ class CutoverCoordinator:
                 raise MigrateError(
                     f"cannot complete the migration in the state '{self._state_file.state.value}'. {reason}"
                 )
-            self._state_file.commit_state(State.DONE, next_ready=None)
-            self._lock.run_final_step(partial(self._end_reverse, unfence))
-            return self._completion_report()
+            warnings = self._require_clients_moved(request)
+            self._state_file.commit_state(State.DONE, next_ready=None, routing=None, pending_route=None)
+            self._lock.run_final_step(partial(self._end_reverse, bool(request.get("unfence"))))
+            return self._completion_report(*warnings)
 
-    def _completion_report(self) -> dict[str, Any]:
+    def _require_clients_moved(self, request: dict[str, Any]) -> list[str]:
+        self.target.poll_health()
+        if request.get("unfence") and (readings := self.target.readings()) and is_unavailable(readings.target_problems):
+            return ["The target is unavailable. If it is lost, point the clients at the old cluster"]
+        prefix = bytes.fromhex(self._state_file.get("prefix_hex", ""))
+        found = review_completion(self._fence.source, prefix, self.target.replicated_leases())
+        if problem := self.router.try_route():
+            found.blockers.append(problem)
+        if found.blockers and not request.get("accept_unfenced_clients"):
+            advice = f"Point those clients at the new primary, and close their old connections. {ACCEPT}"
+            raise MigrateError(f"cannot complete the migration: {found.with_advice(advice).blockers[0]}")
+        return found.accepted().warnings
+
+    def _completion_report(self, *notices: str) -> dict[str, Any]:
         fenced = self._state_file.get("fence") is not None
         report = {"state": State.DONE.value, "source_fenced": fenced, "old_cluster": self._fence.describe_access()}
-        warnings = describe_undone_writes(self._state_file.get("foreign_writes", 0))
+        warnings = [*notices, *describe_undone_writes(self._state_file.get("foreign_writes", 0))]
         return {**report, "warnings": warnings} if warnings else report
 
     def _end_reverse(self, unfence: bool) -> None:
@@ -139,3 +202,10 @@ class CutoverCoordinator:
         if unfence:
             self._fence.remove()
         run_or_retry_later(SAVE_STATE, self._state_file.save, self._errors)
+
+
+def with_routing(steps: list[str], options: CutoverOptions) -> list[str]:
+    checks, *others = steps
+    hold = ["run --hold-command, and wait until the clients have left the source"] if options.hold_command else []
+    route = ["run --route-command with the URLs of the primary, also after an undo"] if options.route_command else []
+    return [checks, *hold, *others, *route]

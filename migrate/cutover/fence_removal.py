@@ -9,6 +9,7 @@ A cutover makes two changes to the source cluster:
 from __future__ import annotations
 
 import os
+import shlex
 import time
 from dataclasses import asdict
 from threading import Event
@@ -16,7 +17,7 @@ from typing import Any
 
 from pyetcd.command_line.redact_args import program_only
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.recent_errors import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 
 from ..background_task_names import UNFENCE
 from ..options import MigrationOptions
@@ -25,6 +26,11 @@ from ..states import PRIMARY_STATES, State
 from .fences import PASSWORD_FILE, RESPONSE_TIMEOUT_SECONDS, ROOT, CommandFence, Fence, make_fence
 from .migration_lock import MigrationLock
 from .split_brain_guard import PrimaryLease
+
+UNDO = (
+    "To unblock writes, either return to the old cluster with 'pyetcd migrate rollback', or complete the migration "
+    "with 'pyetcd migrate stop --complete --unfence'"
+)
 
 
 class ActiveFence:
@@ -65,17 +71,25 @@ class ActiveFence:
         access = asdict(self._options.access)
         for file in ("ca", "certificate", "key"):
             access[file] = access[file] and os.path.abspath(access[file])
-        return {"closed": {"since": time.time(), "endpoints": list(self._options.endpoints), "access": access}}
+        name = "closed" if self.state_file.side == "source" else "target_closed"
+        return {name: {"since": time.time(), "endpoints": list(self._options.endpoints), "access": access}}
 
-    def try_remove(self) -> None:
+    def try_remove(self) -> str:
         """Unblock writes to the source cluster, unless they must stay blocked at this stage of the migration.
 
-        If unblocking fails, the error is recorded instead of raised. The migration retries periodically.
+        If unblocking fails, the error is recorded and returned instead of "". The migration retries periodically.
         """
         try:
             self.remove_unless_needed()
         except Exception as error:
             self.errors.mark_stalled(UNFENCE, error)
+            return describe_error(error)
+        return ""
+
+    @property
+    def may_block_writes(self) -> bool:
+        record = self.state_file.get("fence")
+        return record is not None and record is not self._removed
 
     def remove_unless_needed(self) -> None:
         """Unblock writes to the source cluster, unless the migration's state requires them to stay blocked.
@@ -128,16 +142,20 @@ class ActiveFence:
             )
         if record.get("kind") != "auth":
             return "not fenced: clients can write to the old cluster"
-        undone = (
-            "To unblock writes, either return to the old cluster with 'pyetcd migrate rollback', or complete the "
-            "migration with 'pyetcd migrate stop --complete --unfence'"
-        )
+        is_done = self.state_file.state is State.DONE
         if "password" not in record:
             exempt = dict.fromkeys((ROOT, self.source.access.user or "the user of the migration's certificate"))
-            return f"fenced: writes are blocked for all users except {' and '.join(exempt)}. {undone}"
-        path, endpoints = self.state_file.state_dir / PASSWORD_FILE, ",".join(self.source.endpoints)
+            advice = f"The revoked permissions are listed under 'fence' in {self.state_file.path}" if is_done else UNDO
+            return f"fenced: writes are blocked for all users except {' and '.join(exempt)}. {advice}"
+        path = str((self.state_file.state_dir / PASSWORD_FILE).absolute())
         return (
-            f"fenced: the cutover enabled authentication to block client writes. The root password is in {path}. "
-            f"{undone}. To remove the fence manually, "
-            f'run: ETCDCTL_USER="root:$(cat {path})" etcdctl --endpoints={endpoints} auth disable'
+            "fenced: the cutover enabled authentication to block client writes. The root password is in "
+            f"{path}; keep a copy on another machine. {self._manual_removal(path) if is_done else UNDO}"
         )
+
+    def _manual_removal(self, password_file: str) -> str:
+        access, urls = self.source.access, [self.source.for_endpoint(each).url for each in self.source.endpoints]
+        files = {"cacert": access.ca, "cert": access.certificate, "key": access.key}
+        flags = [f"--{name}={os.path.abspath(file)}" for name, file in files.items() if file]
+        command = shlex.join(["etcdctl", f"--endpoints={','.join(urls)}", *flags, "auth", "disable"])
+        return f'To remove the fence manually, run: ETCDCTL_USER="root:$(cat {shlex.quote(password_file)})" {command}'

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import secrets
-import time
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from threading import Event
@@ -23,8 +23,8 @@ from pyetcd.remote_cluster.client import ALARM, ClusterClient
 from pyetcd.remote_cluster.errors import ClusterUnavailable
 
 from ..errors import MigrateError
-from ..mirror_interface import MirrorMember
 from ..state_file import StateFile
+from ..switch.pause import Pause
 from .run_fence_command import run_command
 
 GET, ACTIVATE, DEACTIVATE = 0, 1, 2
@@ -59,7 +59,7 @@ class Fence(Protocol):
         For example, ``--fence auth`` requires a cluster that reports its authentication status.
         """
 
-    def block_writes(self) -> None:
+    def block_writes(self, pause: Pause) -> None:
         """Block writes to the source cluster, and return once they are blocked.
 
         Raises MigrateError if the method cannot confirm that writes are blocked. Possible causes include:
@@ -84,7 +84,6 @@ def make_fence(
     kind: str,
     command: str = "",
     undo: str = "",
-    member: MirrorMember | None = None,
     shutdown: Event | None = None,
 ) -> Fence:
     """Return the ``Fence`` object that blocks writes to the source cluster during the cutover.
@@ -92,9 +91,7 @@ def make_fence(
     ``kind`` selects how writes are blocked. It is the value of ``--fence``, such as "auth".
 
     The kind "command" requires ``command``, the shell command that blocks writes. ``undo`` is the shell command that
-    unblocks them. Both commands get less time to finish once the event ``shutdown`` is set.
-
-    The kind "none" requires ``member``, the pyetcd member that forwards client writes to the source cluster.
+    unblocks them. That command gets less time to finish once the event ``shutdown`` is set.
 
     Raises MigrateError if ``kind`` is unknown or a required argument is missing.
     """
@@ -109,13 +106,7 @@ def make_fence(
             )
         return CommandFence(source, state_file, command, undo, shutdown)
     if kind == "none":
-        if member is None:
-            raise MigrateError(
-                "'--fence none' requires --forward-writes. With '--fence none', a cutover can pause only the writes "
-                "that clients send through the new pyetcd member. Choose a different --fence value, or restart "
-                "'pyetcd migrate start' with --forward-writes"
-            )
-        return HoldFence(member)
+        return NoFence()
     raise MigrateError(f"unknown --fence value {kind!r}: expected one of {', '.join(KINDS)}")
 
 
@@ -138,7 +129,7 @@ class AlarmFence:
         member = self.source.status().header.member_id
         self.state_file.save(fence={"kind": self.kind, "member": member, "stood": was_active})
 
-    def block_writes(self) -> None:
+    def block_writes(self, pause: Pause) -> None:
         self._request(ACTIVATE, self.state_file.get("fence")["member"])
 
     def unblock_writes(self) -> None:
@@ -193,9 +184,11 @@ class AuthFence:
     def __init__(self, source: ClusterClient, state_file: StateFile) -> None:
         self.source = source
         self.state_file = state_file
+        self._auth_revision = 0
+        self._record: dict[str, Any] = {}
 
     def prepare(self) -> None:
-        """Create the ``root`` user in the source cluster, unless authentication is already enabled.
+        """Read the permissions to revoke, or create the ``root`` user if authentication is disabled.
 
         The new user has no effect until the cutover enables authentication to block client writes.
         """
@@ -205,41 +198,47 @@ class AuthFence:
                 "cannot block writes with '--fence auth', because the source does not report its authentication "
                 "status; choose another --fence"
             )
-        if not status[0]:
+        if status[0]:
+            self._auth_revision, self._record = status[1], self._read_write_access()
+        else:
             self._create_root()
 
-    def block_writes(self) -> None:
+    def block_writes(self, pause: Pause) -> None:
         record = self.state_file.get("fence") or {}
         if "password" in record:
             # Switch to root first. If the response is lost, only root can retry the request or undo it.
             self.source.log_in_as(ROOT, record["password"])
             self._request("AuthEnable", rpc.AuthEnableRequest())
             return
-        before = auth_status(self.source)
-        changes = self._revoke_write_permissions()
-        after = auth_status(self.source)
+        self._require_revision(self._auth_revision)
+        self.state_file.save(fence=self._record)
+        self._require_revision(self._auth_revision + self._revoke_write_permissions(pause))
+
+    def _require_revision(self, expected: int) -> None:
+        status = auth_status(self.source)
         # etcd 3.4 does not report its auth revision, which is then 0.
-        if before is None or after is None or (before[1] and after[1] != before[1] + changes):
+        if status is None or (self._auth_revision and status[1] != expected):
             raise MigrateError(
-                "the users or roles of the source changed while the cutover was revoking write permissions; retry "
-                "the cutover"
+                f"the users or roles of the {self.state_file.side} changed while their write permissions were being "
+                "revoked; run the command again"
             )
 
     # -- authentication is enabled: revoke write permissions --------------------------------------------------------
 
-    def _revoke_write_permissions(self) -> int:
-        """Revoke write permissions from all roles except ``root``, and return the number of auth changes made.
-
-        The method also revokes the ``root`` role from all users except ``root`` and the migration's own user.
-        """
+    def _read_write_access(self) -> dict[str, Any]:
+        """Return the write permissions of the roles, and the users with the root role who are not exempt."""
         users, roles, exempt = self._users(), self._roles(), (ROOT, own_user(self.source))
         writing = {name: self._write_permissions(name) for name in roles if name != ROOT}
         roots = [name for name in users if name not in exempt and self._is_root(name)]
-        record = {"kind": "auth", "roles": {n: p for n, p in writing.items() if p}, "roots": roots}
-        self.state_file.save(fence=record)
+        return {"kind": "auth", "roles": {n: p for n, p in writing.items() if p}, "roots": roots}
+
+    def _revoke_write_permissions(self, pause: Pause) -> int:
+        """Return the number of changes. With JWT tokens, each change costs a login, so this can be slow."""
+        roots = self._record["roots"]
         changes = len(roots)
-        for name, permissions in writing.items():
+        for name, permissions in self._record["roles"].items():
             for kind, key, end in permissions:
+                pause.check()
                 request = rpc.AuthRoleRevokePermissionRequest(
                     role=name, key=bytes.fromhex(key), range_end=bytes.fromhex(end)
                 )
@@ -249,6 +248,7 @@ class AuthFence:
                     self._grant(name, READ, key, end)
                     changes += 1
         for name in roots:
+            pause.check()
             self._request("UserRevokeRole", rpc.AuthUserRevokeRoleRequest(name=name, role=ROOT))
         return changes
 
@@ -299,11 +299,15 @@ class AuthFence:
         if "password" in record:
             self._disable_auth()
         else:
+            # An interrupted fence has revoked only a part, and a needless change would invalidate JWT tokens.
             for role, permissions in record["roles"].items():
+                present = self._write_permissions(role)
                 for kind, key, end in permissions:
-                    self._grant(role, kind, key, end)
+                    if (kind, key, end) not in present:
+                        self._grant(role, kind, key, end)
             for name in record["roots"]:
-                self._request("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=ROOT))
+                if not self._is_root(name):
+                    self._request("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=ROOT))
 
     def _disable_auth(self) -> None:
         """Disable authentication on the source, and delete the root user and its password file.
@@ -337,24 +341,24 @@ class CommandFence:
         self.state_file = state_file
         self.command = command
         self.undo = undo
-        self.shutdown = shutdown
+        self.shutdown = shutdown or Event()
 
-    def prepare(self) -> None:
+    def prepare(self) -> None: ...
+
+    def block_writes(self, pause: Pause) -> None:
         self.state_file.save(fence={"kind": "command", "command": self.command, "undo": self.undo})
-
-    def block_writes(self) -> None:
-        self._run(self.command, 4 * self.source.retry_timeout, SHUTDOWN_FENCE_SECONDS)
+        self._run(self.command, pause.remaining, pause.is_canceled, SHUTDOWN_FENCE_SECONDS)
 
     def unblock_writes(self) -> None:
         if self.state_file.get("fence") is not None and self.undo:
-            self._run(self.undo, UNDO_SECONDS, SHUTDOWN_UNDO_SECONDS)
+            self._run(self.undo, UNDO_SECONDS, self.shutdown.is_set, SHUTDOWN_UNDO_SECONDS)
 
-    def _run(self, command: str, seconds: float, grace: float) -> None:
+    def _run(self, command: str, seconds: float, is_canceled: Callable[[], bool], grace: float) -> None:
         """Run the user's command for blocking or unblocking writes to the source cluster.
 
         If a different cluster now responds at the source cluster's endpoint, raise an error instead.
 
-        ``seconds`` is the command's timeout. If this process begins to shut down, the command has at most ``grace``
+        ``seconds`` is the command's timeout. Once ``is_canceled`` returns true, the command has at most ``grace``
         more seconds to finish.
         """
         # Run the command even if the source is unreachable. The user's --fence-command may have cut off the source, and
@@ -362,32 +366,16 @@ class CommandFence:
         with suppress(ClusterUnavailable):
             self.source.identity.check_still_same()
         environment = {**os.environ, "PYETCD_SOURCE": ",".join(self.source.endpoints)}
-        run_command(command, environment, seconds, self.shutdown, grace)
+        run_command(command, environment, seconds, is_canceled, grace)
 
 
-class HoldFence:
-    """Blocks writes to the source cluster by pausing write forwarding in the new pyetcd server.
-
-    This approach works only if all clients send their writes through the new pyetcd server.
-    """
+class NoFence:
+    """Blocks nothing, because the clients are stopped or held, or send their writes through the mirror."""
 
     stays_after_cutover = True
 
-    def __init__(self, member: MirrorMember) -> None:
-        self.member = member
-
     def prepare(self) -> None: ...
 
-    def block_writes(self) -> None:
-        self.member.set_write_policy("hold")
-        deadline = time.monotonic() + RESPONSE_TIMEOUT_SECONDS
-        while self.member.poll_forwarded_requests():
-            if time.monotonic() > deadline:
-                raise MigrateError(
-                    f"the source did not respond within {RESPONSE_TIMEOUT_SECONDS:g} seconds to writes that the "
-                    "mirror forwarded. Check the health of the source, and retry the cutover"
-                )
-            time.sleep(0.002)
+    def block_writes(self, pause: Pause) -> None: ...
 
-    def unblock_writes(self) -> None:
-        self.member.set_write_policy("forward")
+    def unblock_writes(self) -> None: ...

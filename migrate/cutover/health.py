@@ -11,7 +11,7 @@ from pyetcd.remote_cluster.recent_errors import describe_error
 
 from ..errors import MigrateError
 from ..mirror_interface import MirrorMember
-from .migration_lock import MigrationLock, lock_held_message
+from .migration_lock import MigrationLock
 
 # Each problem in this module is printed after a subject, such as "the source" or "this member".
 ALARMS = {
@@ -59,8 +59,9 @@ class HealthMonitor:
         If the source cluster is unreachable, record the problem instead of waiting for the cluster to recover.
         """
         self.mirror_problems = find_problems(self.member.status())
-        found = self._migration_lock.find_other_holder(self.member)
-        self.lock_conflict = lock_held_message(found) if found else ""
+        self.lock_conflict = self._migration_lock.describe_conflict(
+            lambda request: rpc.RangeResponse.FromString(self.member.range(request))
+        )
         endpoint, asked_at = self.source.endpoint, time.time()
         try:
             status = self.source.for_endpoint(endpoint).status()

@@ -66,6 +66,7 @@ def source_condition(
     own_urls: Sequence[str] = (),
     *,
     is_assumed: bool = False,
+    target: str = "the new member",
 ) -> Precondition:
     """Check that the source cannot accept writes.
 
@@ -74,6 +75,7 @@ def source_condition(
         source: The running migration's client. Without its credentials, only connections are tested.
         own_urls: The mirror's listen URLs, which a source with default settings can also advertise.
         is_assumed: Whether the user has passed --assume-source-lost.
+        target: What the message calls the side that would be promoted.
     """
     if is_assumed:
         return Precondition(True, "the source was not checked, because you passed --assume-source-lost")
@@ -97,10 +99,10 @@ def source_condition(
         ask([*endpoints, *(url for each in members for url in each["client_urls"])], query)
         members += [each for probe in probes.values() for each in probe.members]
     ask([url for each in members if not _has_reported(each, members, probes) for url in each["peer_urls"]], _connect)
-    return judge(probes, members)
+    return judge(probes, members, target)
 
 
-def judge(probes: Mapping[str, Probe], members: Sequence[SourceMember]) -> Precondition:
+def judge(probes: Mapping[str, Probe], members: Sequence[SourceMember], target: str = "the new member") -> Precondition:
     """Decide from the answer of each address whether the source is lost."""
     texts = {address: f"{address} {probe.answer.value}" for address, probe in sorted(probes.items())}
     alive = [text for address, text in texts.items() if probes[address].answer not in CANNOT_WRITE]
@@ -112,9 +114,7 @@ def judge(probes: Mapping[str, Probe], members: Sequence[SourceMember]) -> Preco
             alive.append(f"{len(running)} of {len(voters)} voting members are running, so they can elect a leader")
             break
     if alive:
-        return Precondition(
-            False, f"the source and the new member could both accept writes: {'; '.join(alive)}. {ADVICE}"
-        )
+        return Precondition(False, f"the source and {target} could both accept writes: {'; '.join(alive)}. {ADVICE}")
     return Precondition(
         True, f"a forced cutover is allowed, because the source is unavailable: {'; '.join(texts.values())}"
     )

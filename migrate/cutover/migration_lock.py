@@ -17,7 +17,7 @@ from __future__ import annotations
 import json
 import secrets
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import grpc
@@ -27,11 +27,11 @@ from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, er
 from pyetcd.remote_cluster.errors import ClusterUnavailable, WriteOutcomeUnknown
 
 from ..errors import MigrateError
-from ..mirror_interface import MirrorMember
 from ..state_file import StateFile
 from ..ui.formatting import format_time
 
 LOCK_PREFIX = b"pyetcd/migrate/claim/"
+COMPLETED_PREFIX = b"pyetcd/migrate/completed/"
 IN_DOUBT_SECONDS = 8.0  # after this time, etcd has abandoned a request that got no response
 
 
@@ -93,30 +93,28 @@ class MigrationLock:
                 "free; retry the cutover"
             )
 
-    def check_held(self, member: MirrorMember) -> None:
-        """Raise MigrateError unless this migration still holds the migration lock.
-
-        The lock is a key in the source cluster. The method reads the replicated copy of that key from ``member``.
-        """
-        # Read the mirror's copy of the lock key. The source is already fenced, and a fence can also block reads.
-        found = self._read_from_mirror(member)
+    def check_held(self) -> None:
+        """Raise MigrateError unless this migration still holds the migration lock."""
+        found = self._read_from(self.source)
         if found is None or found.value != self._value():
             raise MigrateError(
                 "the migration lock was deleted or replaced on the source during the cutover; check that no other "
                 "migration is running, and retry"
             )
 
-    def find_other_holder(self, member: MirrorMember) -> kvpb.KeyValue | None:
-        """Return the lock key and its value if another migration holds the lock, or None otherwise.
+    def describe_conflict(self, read: Callable[[rpc.RangeRequest], rpc.RangeResponse]) -> str:
+        """Return a message if another migration holds the lock, or "". ``read`` reads the source or its mirror."""
+        for found in read(rpc.RangeRequest(key=self.key)).kvs:
+            if not any(each.encode() in found.value for each in self._own_ids):
+                return lock_held_message(found)
+        return ""
 
-        The value identifies the holder. The key is stored in the source cluster, but this method reads the replicated
-        copy from ``member``, the local pyetcd server.
-        """
-        found = self._read_from_mirror(member)
-        return None if found is None or any(each.encode() in found.value for each in self._own_ids) else found
-
-    def _read_from_mirror(self, member: MirrorMember) -> kvpb.KeyValue | None:
-        return next(iter(rpc.RangeResponse.FromString(member.range(rpc.RangeRequest(key=self.key))).kvs), None)
+    def mark_completed(self) -> None:
+        """Record in the source that its data is outdated, so that no later move copies it by mistake."""
+        request = rpc.TxnRequest()
+        key = COMPLETED_PREFIX + self.key.removeprefix(LOCK_PREFIX)
+        request.success.add().request_put.CopyFrom(rpc.PutRequest(key=key, value=self._value()))
+        self.source.call(TXN, request, bytes)
 
     def is_held_at(self, cluster: ClusterClient) -> bool | None:
         """Return True if ``cluster`` has this migration's lock key, or None (unknown) if the key is missing.

@@ -5,37 +5,34 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
-
 from ..compare.verify import Verification
+from ..errors import MigrateError
+from ..methods.mirror.switch import FromMember, MemberSide, ToMember
 from ..plan import KINE_STEPS, cutover_steps
 from ..preflight.context import Context
-from ..preflight.detect_source_clients import observe_usage
 from ..preflight.facts import ClusterFacts
-from ..preflight.source_checks import KINE_WARNING
 from ..preflight.table import find_blockers
 from ..replication_direction import Replication
 from ..reverse.handover import review_switch, settle
 from ..state_file import StateFile
 from ..states import State
-from .coordinator import Inspection, Switch
-from .cutover import Cutover
+from ..switch.remaining_clients import RemainingClients
+from ..switch.sides import EtcdSide, KineSide, RemoteSide, Side
+from ..switch.streams import Stream
 from .fence_removal import ActiveFence
-from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, HoldFence, make_fence
+from .fences import RESPONSE_TIMEOUT_SECONDS, make_fence
 from .forced_cutover import STEPS, current_loss, force_cutover, state_condition
-from .health import is_unavailable
-from .kine_cutover import can_fence_kine, cut_over_from_kine
 from .lost_source import source_condition
 from .operation_mutex import OperationLock
-from .options import CutoverOptions
+from .options import CutoverOptions, Direction
 from .preconditions import (
+    Inspection,
+    Names,
     Precondition,
+    Readings,
     conditions_as_json,
-    cutover_preconditions,
     require_all,
-    rollback_preconditions,
 )
-from .rollback import Rollback
 
 
 class MirrorTarget:
@@ -45,14 +42,18 @@ class MirrorTarget:
     source cluster. Both attributes are None until the new member serves clients.
     """
 
+    names = Names("the mirror", "this member")
+
     def __init__(
         self,
         state_file: StateFile,
         fence: ActiveFence,
         lock: OperationLock,
         listen_urls: Sequence[str] = (),
+        client_urls: Sequence[str] = (),
     ) -> None:
         self._listen_urls = listen_urls
+        self._client_urls = client_urls
         self.replication: Replication | None = None
         self.verification: Verification | None = None
         self._state_file = state_file
@@ -60,19 +61,40 @@ class MirrorTarget:
         self._lock = lock
 
     def steps(self, options: CutoverOptions) -> list[str]:
-        self._make_fence(options)
-        return list(KINE_STEPS) if self._fence.source.is_kine else cutover_steps(options.fence)
+        make_fence(self._fence.source, self._state_file, options.fence, options.command)
+        if self._fence.source.is_kine:
+            return list(KINE_STEPS)
+        if options.fence == "none" and not (options.hold_command or (self.replication and self.replication.forwards)):
+            raise MigrateError(
+                "'--fence none' requires --forward-writes or --hold-command, because nothing else would pause the "
+                "clients. Choose a different --fence value, or restart 'pyetcd migrate start' with --forward-writes"
+            )
+        return cutover_steps(options.fence)
 
     def poll_health(self) -> None:
         if self.replication is not None:
             self.replication.health.poll()
 
-    def conditions(self, switch: Switch, options: CutoverOptions) -> list[Precondition]:
-        if switch == "rollback":
-            return rollback_preconditions(self._state_file.state, self.replication, options.max_lag)
-        return cutover_preconditions(self._state_file.state, self.replication, self.verification, options)
+    def readings(self) -> Readings | None:
+        replication = self.replication
+        if replication is None or self.verification is None:
+            return None
+        lag, reverse = replication.replicator.lag, replication.reverse
+        if self._state_file.state is State.REVERSING:
+            behind = None if reverse is None else (reverse.lag, 0.0)
+        else:
+            behind = None if lag is None else (lag.revisions, lag.seconds)
+        return behind and Readings(
+            source_problems=replication.health.source_problems,
+            target_problems=replication.health.mirror_problems,
+            lag_revisions=behind[0],
+            lag_seconds=behind[1],
+            verification=self.verification.last(),
+            lock_conflict=replication.health.lock_conflict,
+            errors=replication.errors,
+        )
 
-    def inspect(self, switch: Switch, options: CutoverOptions) -> Inspection:
+    def inspect(self, switch: Direction, options: CutoverOptions) -> Inspection:
         replication, state = self.replication, self._state_file.state
         if replication is None or replication.health.source_problems:
             return Inspection([], [])
@@ -89,56 +111,24 @@ class MirrorTarget:
             return Inspection(review.blockers(options.accept_renumbering), review.notices(options.accept_renumbering))
         return Inspection([], [])
 
-    def find_clients(self, fence: str) -> dict[str, Any]:
-        """Observe the source cluster for a few seconds to find out which clients still use it.
-
-        ``fence`` is the ``--fence`` value, which selects how the cutover will block the writes of those clients.
-
-        Return a dictionary with these fields:
-
-        - ``warnings``: Messages for the user about those clients.
-        - ``usage``: The clients' activity (see SourceUsage). This field is present only if the observation succeeded.
-        """
+    def switch_parts(self, options: CutoverOptions) -> tuple[Side, Side, Stream]:
         replication = self.replication
-        if replication is None or self._state_file.state is not State.FOLLOWING:
-            return {"warnings": []}
-        if is_unavailable(replication.health.source_problems):  # An unmet precondition reports the outage.
-            return {"warnings": []}
+        assert replication is not None  # Otherwise, a precondition would have failed.
+        if self._state_file.state is State.REVERSING:
+            old_cluster = RemoteSide("the old cluster", self._fence, options, "none")
+            return MemberSide(replication, self._client_urls), old_cluster, FromMember(replication, options)
+        stream, lag = ToMember(replication), replication.replicator.lag
+        member = MemberSide(replication, self._client_urls, stream.remaining_ttls)
         if replication.source.is_kine:
-            return {"warnings": [KINE_WARNING]}
-        try:
-            usage = observe_usage(replication.source, own_watches=1, own_renewals=replication.forwarder.count_streams)
-            auth_enabled = replication.member.auth().enabled
-        except EXPECTED_ERRORS as error:
-            return {"warnings": [f"Cannot determine whether clients still use the source: {describe_error(error)}"]}
-        warnings = usage.cutover_warnings(fence, auth_enabled=auth_enabled, forwards=replication.forwards)
-        return {"warnings": warnings, "usage": usage.as_dict()}
+            assert lag is not None
+            return KineSide(self._fence, options, lag, forwards=replication.forwards), member, stream
+        forwarded = replication.forwarder.count_streams if replication.forwards else None
+        clients = RemainingClients("the source", replication.source, options, forwarded_renewals=forwarded)
+        return EtcdSide(self._fence, options, clients, replication.replicator.leases.source_ids), member, stream
 
-    def switch(self, switch: Switch, options: CutoverOptions) -> dict[str, Any]:
-        assert self.replication is not None  # otherwise a precondition would have failed
-        if switch == "rollback":
-            assert self.replication.reverse is not None
-            return Rollback(self.replication, self.replication.reverse, options).run()
-        fence = self._make_fence(options)
-        if fence is None or self._fence.source.is_kine:
-            hold = HoldFence(self.replication.member) if self.replication.forwards else None
-            return cut_over_from_kine(self.replication, options, fence, hold)
-        return Cutover(self.replication, options, fence).run()
-
-    def _make_fence(self, options: CutoverOptions) -> Fence | None:
-        """Return the object that blocks writes to the source cluster, as selected by ``--fence``.
-
-        Return None if the source runs kine (an etcd API layer on an SQL database) and kine does not support the
-        ``--fence`` value. The cutover then only checks that clients have stopped writing.
-
-        Raises MigrateError if the ``--fence`` value requires an option that is missing.
-        """
-        replication = self.replication
-        forwarder = replication.member if replication is not None and replication.forwards else None
-        if self._fence.source.is_kine and not can_fence_kine(options, forwards=forwarder is not None):
-            return None
-        wanted = options.fence, options.command, options.undo
-        return make_fence(self._fence.source, self._state_file, *wanted, forwarder, self._lock.shutdown)
+    def replicated_leases(self) -> list[int]:
+        ttls = {} if self.replication is None else self.replication.member.leases()
+        return sorted(ttls, key=ttls.__getitem__)
 
     def end_replication(self) -> None:
         if self.replication is not None:

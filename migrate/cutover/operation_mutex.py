@@ -7,16 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from threading import Event, Lock, RLock
+from threading import Event, Lock, RLock, Thread
 
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
 
-from ..background_task_names import FINISH_OPERATION
+from ..background_task_names import FINISH_OPERATION, LONG_LEASES
 from ..errors import MigrateError
 
 SHUTDOWN_TIMEOUT_SECONDS = 2.0
+FOREGROUND_SECONDS = 0.1
 
 
 class OperationLock:
@@ -35,6 +36,7 @@ class OperationLock:
         self.shutdown = Event()
         self._in_progress = Lock()  # separate from ``mutex``, so that shutdown does not wait for periodic tasks
         self._errors = errors
+        self._background: Thread | None = None
 
     @contextmanager
     def operation(self) -> Iterator[None]:
@@ -42,6 +44,7 @@ class OperationLock:
 
         Raises MigrateError if the previous operation has not finished, or if the process is shutting down.
         """
+        self.wait_for_background()
         with self._in_progress, self.mutex:
             self.raise_if_shutting_down()
             if why := self._errors.stall_reason(FINISH_OPERATION):
@@ -78,6 +81,7 @@ class OperationLock:
         if not self._in_progress.acquire(timeout=seconds):
             return False
         self._in_progress.release()
+        self.wait_for_background(SHUTDOWN_TIMEOUT_SECONDS)
         return True
 
     def run_final_step(self, action: Callable[[], object]) -> None:
@@ -92,3 +96,14 @@ class OperationLock:
                 action()
 
         run_or_retry_later(FINISH_OPERATION, alone, self._errors)
+
+    def run_in_background(self, action: Callable[[], object]) -> None:
+        """Run a step for which the next operation must wait, but neither the clients nor the operator."""
+        work = Thread(target=run_or_retry_later, args=(LONG_LEASES, action, self._errors), daemon=True)
+        work.start()
+        self._background = work
+        work.join(FOREGROUND_SECONDS)
+
+    def wait_for_background(self, seconds: float | None = None) -> None:
+        if self._background is not None:
+            self._background.join(seconds)

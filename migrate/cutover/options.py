@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 from ..errors import MigrateError
+
+Direction = Literal["cutover", "rollback"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -20,6 +22,10 @@ class CutoverOptions:
     max_lag_seconds: float = 5.0
     verify_age: float = 3600.0
     max_pause: float = 10.0
+    hold_command: str = ""
+    route_command: str = ""
+    directory: str = ""  # The working directory of the two preceding commands.
+    accept_unfenced_clients: bool = False
     accept_renumbering: bool = False
     accept_auth_differences: bool = False  # This option and the next two apply only to a remote target.
     allow_shared_fence: bool = False

@@ -8,21 +8,22 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any, NamedTuple
 
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
-from ..compare.verify import Verification
+from ..background_task_names import ROUTE
 from ..errors import MigrateError
-from ..states import State
+from ..states import PRIMARY_STATES, State
 from .health import Outage, is_unavailable
-from .options import CutoverOptions
-
-if TYPE_CHECKING:
-    from ..replication_direction import Replication
-
+from .options import CutoverOptions, Direction
 
 VERIFY = "run 'pyetcd migrate verify'"
+REQUIRED_STATES = {"cutover": State.FOLLOWING, "rollback": State.REVERSING}
+IF_TARGET_LOST = (
+    "if the target is permanently lost, reopen the old cluster with 'pyetcd migrate stop --complete --unfence', and "
+    "restart the clients there. The latest writes may be missing"
+)
 IF_LOST = "if the source is permanently lost, run 'pyetcd migrate cutover --force'"
 
 
@@ -41,73 +42,79 @@ class Precondition:
     transient: bool = False
 
 
-def cutover_preconditions(
-    state: State, replication: Replication | None, verification: Verification | None, options: CutoverOptions
+class Inspection(NamedTuple):
+    """The result of the checks that query the clusters."""
+
+    blockers: list[str]
+    warnings: list[str]
+
+    def accepted(self) -> Inspection:
+        return Inspection([], [*(each[0].upper() + each[1:] for each in self.blockers), *self.warnings])
+
+    def with_advice(self, advice: str) -> Inspection:
+        return Inspection([f"{'; '.join(self.blockers)}. {advice}"] if self.blockers else [], self.warnings)
+
+
+class Names(NamedTuple):
+    """What messages call the target as a copy of the source, and as a server."""
+
+    replica: str
+    server: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Readings:
+    """The monitored values of a migration that replicates. The lag belongs to the current direction."""
+
+    source_problems: list[str]
+    target_problems: list[str]
+    lag_revisions: int
+    lag_seconds: float
+    verification: dict[str, Any]
+    lock_conflict: str
+    errors: ErrorTracker
+
+
+def switch_conditions(
+    direction: Direction, state: State, names: Names, readings: Readings | None, options: CutoverOptions
 ) -> list[Precondition]:
-    """Check the preconditions of a cutover, and return one Precondition for each check.
-
-    First, the new pyetcd server must be replicating from the source cluster. If the server is not replicating, the
-    function skips the other checks.
-    """
-    if (
-        state is not State.FOLLOWING
-        or replication is None
-        or replication.replicator.lag is None
-        or verification is None
-    ):
-        return [
-            Precondition(
-                False,
-                f"cannot cut over in the state '{state.value}'. The mirror must be replicating from the source (state "
-                "'following')",
-            )
+    if state is not REQUIRED_STATES[direction] or readings is None:
+        return [Precondition(False, _describe_wrong_state(direction, state, names))]
+    behind, conflict = readings.lag_revisions, readings.lock_conflict
+    if direction == "cutover":
+        conditions = [
+            Precondition(True, f"{names.replica} is replicating from the source"),
+            *verification_conditions(readings.verification, options),
+            lag_condition(names.replica, behind, readings.lag_seconds, options.max_lag, options.max_lag_seconds),
+            *health_conditions("the source", readings.source_problems, f" ({IF_LOST})"),
+            *health_conditions(names.server, readings.target_problems),
+            # The lock of the previous process can still be visible for a moment.
+            Precondition(not conflict, conflict or "no other migration holds the migration lock", transient=True),
         ]
-    lag = replication.replicator.lag
-    conditions = [
-        Precondition(True, "the mirror is replicating from the source"),
-        *verification_conditions(verification.last(), options),
-    ]
-    conditions.append(lag_condition("the mirror", lag.revisions, lag.seconds, options.max_lag, options.max_lag_seconds))
-    conditions += health_conditions("the source", replication.health.source_problems, f" ({IF_LOST})")
-    conditions += health_conditions("this member", replication.health.mirror_problems)
-    claimed = replication.health.lock_conflict
-    # This can be transient, because the mirror briefly has a lock that the previous process has just released at the
-    # source.
-    conditions.append(
-        Precondition(not claimed, claimed or "no other migration holds the migration lock", transient=True)
-    )
-    # Every component stalls while the source is unavailable, and listing them all would hide the cause.
-    return (
-        conditions
-        if is_unavailable(replication.health.source_problems)
-        else [*conditions, *stall_conditions(replication.errors)]
-    )
-
-
-def rollback_preconditions(state: State, replication: Replication | None, max_lag: int) -> list[Precondition]:
-    """Return the preconditions of a rollback.
-
-    A rollback is allowed even if the new member has exceeded its storage quota, because running out of space is a
-    reason to roll back.
-    """
-    if state is not State.REVERSING or replication is None or replication.reverse is None:
-        return [
-            Precondition(
-                False,
-                f"cannot roll back in the state '{state.value}'. A rollback is possible only after the cutover and "
-                "before you complete the migration",
-            )
+        if is_unavailable(readings.source_problems):  # Every task stalls then, and the list would hide the cause.
+            return conditions
+    else:
+        text = f"the old cluster is {behind} revisions behind (limit: {options.max_lag})"
+        # A full target is a reason to roll back, so its alarms are no obstacle.
+        outages: list[str] = [each for each in readings.target_problems if isinstance(each, Outage)]
+        conditions = [
+            Precondition(behind <= options.max_lag, text, transient=True),
+            *health_conditions("the old cluster", readings.source_problems),
+            *(health_conditions(names.server, outages, f" ({IF_TARGET_LOST})") if outages else ()),
         ]
-    conditions = [
-        rollback_lag_condition(replication.reverse.lag, max_lag),
-        *health_conditions("the old cluster", replication.health.source_problems),
-    ]
-    return [*conditions, *stall_conditions(replication.errors)]
+    return [*conditions, *stall_conditions(readings.errors)]
 
 
-def rollback_lag_condition(behind: int, max_lag: int) -> Precondition:
-    text = f"the old cluster is {behind} revisions behind (limit: {max_lag})"
-    return Precondition(behind <= max_lag, text, transient=True)
+def _describe_wrong_state(direction: Direction, state: State, names: Names) -> str:
+    if direction == "rollback":
+        return (
+            f"cannot roll back in the state '{state.value}'. A rollback is possible only after the cutover and before "
+            "you complete the migration"
+        )
+    problem = f"cannot cut over in the state '{state.value}'"
+    if state in PRIMARY_STATES:
+        return f"{problem}, because {names.server} is already the primary"
+    return f"{problem}. {names.replica.capitalize()} must be replicating from the source (state 'following')"
 
 
 def list_blockers(conditions: Iterable[Precondition]) -> list[str]:
@@ -178,6 +185,12 @@ def stall_conditions(errors: ErrorTracker) -> list[Precondition]:
     task would prolong the time for which a cutover or rollback blocks client writes.
     """
     stalled = [
-        Precondition(False, f"stalled: {each['name']}: {each['why']}", transient=True) for each in errors.stalls()
+        Precondition(False, f"stalled: {each['name']}: {each['why']}", transient=True)
+        for each in blocking_stalls(errors)
     ]
     return stalled or [Precondition(True, "no part of the migration is stalled")]
+
+
+def blocking_stalls(errors: ErrorTracker) -> list[dict[str, Any]]:
+    """Return the stalled tasks except for a failed route, which is a reason to switch back."""
+    return [each for each in errors.stalls() if each["name"] != ROUTE]

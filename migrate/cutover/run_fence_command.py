@@ -1,4 +1,4 @@
-"""Run a user-supplied shell command with a timeout. A shutdown of the migration process shortens the timeout."""
+"""Run a user-supplied shell command with a timeout. A cancellation shortens the timeout."""
 
 from __future__ import annotations
 
@@ -6,58 +6,94 @@ import os
 import signal
 import subprocess
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from threading import Event
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import BinaryIO
 
 from pyetcd.command_line.redact_args import program_only
 
 from ..errors import MigrateError
 
-POLL_SECONDS = 0.1
+POLL_SECONDS = 0.005
+MAX_ERROR_BYTES = 4000
 
 
 def run_command(
-    command: str, environment: Mapping[str, str], seconds: float, shutdown: Event | None = None, grace: float = 0.0
+    command: str,
+    environment: Mapping[str, str],
+    seconds: float,
+    is_canceled: Callable[[], bool] = lambda: False,
+    grace: float = 0.0,
+    *,
+    directory: str | None = None,
+    pid_file: Path | None = None,
 ) -> None:
     """Run a shell command. Raises MigrateError unless the command succeeds within ``seconds``.
 
-    If the event ``shutdown`` is set, the command has at most ``grace`` more seconds to finish before it is killed.
+    Once ``is_canceled`` returns true, the command has at most ``grace`` more seconds to finish before it is killed.
+    Commands with the same ``pid_file`` do not overlap, even if the process that started the earlier one was killed.
     """
-    process = subprocess.Popen(
-        command,
-        shell=True,
-        env=environment,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.PIPE,
-        start_new_session=True,  # Ctrl-C must reach only this process, which may have to undo the command
-    )
-    deadline = time.monotonic() + seconds
-    while (stderr := _poll_stderr(process)) is None:
-        if shutdown is not None and shutdown.is_set():
-            # Do not kill the command immediately. An interrupted command can be harder to undo than a completed one.
-            deadline, shutdown = min(deadline, time.monotonic() + grace), None
-        if time.monotonic() > deadline:
-            _kill(process)
-            raise MigrateError(f"the command {program_only(command)} timed out and was killed")
-    if process.returncode:
-        text = stderr.decode("utf-8", "replace").strip()
-        raise MigrateError(f"the command {program_only(command)} exited with status {process.returncode}: {text}")
+    if pid_file is not None:
+        _end_orphan(pid_file, grace)
+    with _error_file() as stderr:
+        process = subprocess.Popen(
+            command,
+            shell=True,
+            env=environment,
+            cwd=directory,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=stderr,
+            start_new_session=True,  # Ctrl-C must reach only this process, which may have to undo the command
+        )
+        if pid_file is not None:
+            with suppress(OSError):
+                pid_file.write_text(_identity(process.pid))
+        deadline = time.monotonic() + seconds
+        while process.poll() is None:
+            if is_canceled():  # An interrupted command can be harder to undo than a completed one, so it gets time.
+                deadline = min(deadline, time.monotonic() + grace)
+            if time.monotonic() > deadline:
+                _kill_group(process.pid)
+                process.wait()
+                reason = "was interrupted" if is_canceled() else "timed out"
+                raise MigrateError(f"the command {program_only(command)} {reason} and was killed")
+            time.sleep(POLL_SECONDS)
+        if process.returncode:
+            stderr.seek(max(0, stderr.seek(0, os.SEEK_END) - MAX_ERROR_BYTES))
+            text = stderr.read(MAX_ERROR_BYTES).decode("utf-8", "replace").strip()
+            failure = f"the command {program_only(command)} exited with status {process.returncode}"
+            raise MigrateError(f"{failure}: {text}" if text else failure)
 
 
-def _poll_stderr(process: subprocess.Popen[bytes]) -> bytes | None:
-    """Return the command's standard error output, or None if the command is still running."""
+def _error_file() -> BinaryIO:
+    """Return a file instead of a pipe, which a daemon would keep open and which would kill it after our exit."""
     try:
-        return process.communicate(timeout=POLL_SECONDS)[1]
-    except subprocess.TimeoutExpired:
-        return None
+        return TemporaryFile()
+    except OSError:  # A full disk must not keep the clients blocked.
+        return open(os.devnull, "r+b")
 
 
-def _kill(process: subprocess.Popen[bytes]) -> None:
-    """Kill ``process`` and all other processes in its process group."""
+def _end_orphan(pid_file: Path, grace: float) -> None:
+    with suppress(OSError, ValueError):
+        saved, deadline = pid_file.read_text(), time.monotonic() + grace
+        pid = int(saved.partition(" ")[0])
+        while _identity(pid) == saved:
+            if time.monotonic() > deadline:
+                _kill_group(pid)
+                return
+            time.sleep(POLL_SECONDS)
+
+
+def _identity(pid: int) -> str:
+    """Return a text that no other process has, even after a reboot, or "" for a zombie. Raises OSError."""
+    state, *fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    started, boot = int(fields[18]), Path("/proc/sys/kernel/random/boot_id").read_text()
+    return "" if state == b"Z" else f"{pid} {started} {boot}"
+
+
+def _kill_group(pid: int) -> None:
     with suppress(ProcessLookupError):
-        os.killpg(process.pid, signal.SIGKILL)
-    process.wait()
-    assert process.stderr is not None
-    process.stderr.close()
+        os.killpg(pid, signal.SIGKILL)

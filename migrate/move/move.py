@@ -9,7 +9,7 @@ from threading import Event
 from typing import Any
 
 from pyetcd.log_interface import NO_LOG
-from pyetcd.remote_cluster.recent_errors import ErrorTracker, Log
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, Log
 from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from ..background_task_names import FINISH_OPERATION, HEALTH_CHECK, IDENTIFIERS, UNFENCE
@@ -17,10 +17,11 @@ from ..compare.diff import format_key
 from ..cutover.coordinator import CutoverCoordinator
 from ..cutover.options import CutoverOptions
 from ..errors import MigrateError
+from ..methods.move.promotion import promote_target
 from ..migration import FENCE_SECONDS, SHUTDOWN_SECONDS, STARTUP_SECONDS
 from ..reverse.engine import Engine
 from ..reverse.handover import hand_over, review_switch, settle
-from ..source_membership import member_discovery
+from ..source_membership import DISCOVERY_SECONDS, address_of, member_discovery, save_membership
 from ..state_file import StateFile
 from ..states import State
 from .link import Link
@@ -28,6 +29,7 @@ from .options import MoveOptions, SnapshotReader
 from .plan import FENCES
 from .remote_target import RemoteTarget
 from .security import SecurityComparison
+from .seed import restore_commands
 from .startup import Announce, Startup
 from .switch import may_compact
 from .verification import TargetVerification, has_equal_data
@@ -56,7 +58,11 @@ class Move:
         self._tasks = [
             SupervisedThread(UNFENCE, self._update_fences, self.errors, interval=FENCE_SECONDS),
             SupervisedThread(HEALTH_CHECK, target.poll_health, self.errors, interval=FENCE_SECONDS),
-            *(member_discovery(side.client, side.fence.state_file, self.errors) for side in (link.source, link.target)),
+            SupervisedThread(
+                "finding the members of the source", self._save_members, self.errors, interval=DISCOVERY_SECONDS
+            ),
+            member_discovery(link.target.client, link.target.fence.state_file, self.errors),
+            self.coordinator.router.retries(),
         ]
 
     @property
@@ -68,6 +74,7 @@ class Move:
 
     def copy(self, announce: Announce) -> None:
         """Return when the target has its initial copy. Raises MigrateError, grpc.RpcError or OSError."""
+        self._require_same_direction()
         Startup(self._link, self._reader, self._security, announce).run()
         for each in self._tasks:
             each.start()
@@ -79,12 +86,25 @@ class Move:
             self.state_file.enter_state(State.FOLLOWING)
         self._has_begun.set()
 
+    def _require_same_direction(self) -> None:
+        """Refuse exchanged URLs, because an exact copy can pass for its source."""
+        pairs = (
+            (self.options.endpoints, self.state_file.get("move_to", ())),
+            (self.options.client_urls, self.state_file.get("source", ())),
+        )
+        if all(set(map(address_of, given)) & set(map(address_of, saved)) for given, saved in pairs):
+            raise MigrateError(
+                f"--from and --to are swapped, compared with the move in {self.state_file.data_dir}. Repeat the "
+                "original command. To return to the old cluster after a cutover, run 'pyetcd migrate rollback'"
+            )
+
     def follow(self) -> None:
         """Return when the move is complete or was asked to stop."""
         while not self.stopping.wait(POLL_SECONDS):
             if self.state_file.state is State.DONE:
                 with self._link.lock.mutex:  # The command that has completed the move may still be running.
-                    if not self.errors.stall_reason(FINISH_OPERATION):
+                    self._link.lock.wait_for_background()
+                    if not (self.errors.stall_reason(FINISH_OPERATION) or self.coordinator.router.is_pending):
                         return
 
     def finish_once(self) -> dict[str, Any]:
@@ -127,6 +147,10 @@ class Move:
                 link.engine.stop()
         link.close()
 
+    def _save_members(self) -> None:
+        with suppress(*EXPECTED_ERRORS):  # Replication reports the same failures.
+            save_membership(self._link.source.client, self.state_file, self.options.endpoints)
+
     def _update_fences(self) -> None:
         with self._link.lock.mutex:
             self._link.update_fences()
@@ -144,6 +168,8 @@ class Move:
 
     def cutover(self, request: dict[str, Any]) -> dict[str, Any]:
         self._wait_until_begun()
+        if request.get("force"):
+            return promote_target(self.state_file, request, self._link)
         return self.coordinator.handle("cutover", request)
 
     def rollback(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -159,7 +185,7 @@ class Move:
     def stop(self, request: dict[str, Any]) -> dict[str, Any]:
         if request.get("complete"):
             self._wait_until_begun()
-            return self.coordinator.complete(bool(request.get("unfence")))
+            return self.coordinator.complete(request)
         self.stopping.set()
         return {"state": self.state_file.state.value}
 
@@ -167,6 +193,8 @@ class Move:
         link, engine = self._link, self._link.engine
         yield "target", link.target.client.endpoints
         yield "prefix", format_key(self.options.prefix) or None
+        if self.options.seed and (seed := self.state_file.get("seed")):
+            yield "restore_commands", restore_commands(self.options.seed, self.options.client_urls, seed["token"])
         if engine is None or state in (State.COPYING, State.DONE) or engine.destination.cluster is link.primary.client:
             return
         lag = link.origin.lag

@@ -28,19 +28,20 @@ RENEWALS_PER_TTL = 3  # etcd's client libraries renew a lease after a third of i
 MAX_LEASES = 200
 MAX_KEYS = 10  # The maximum number of keys that are reported for one lease.
 STREAMS = {"Watch": "watch stream", "LeaseKeepAlive": "lease renewal stream", "Observe": "election observer"}
-LOSE_LOCKS = "These clients lose their leases, locks and leadership unless they connect to the new member"
+NEW_MEMBER = "the new member"
+LOSE_LOCKS = "These clients lose their leases, locks and leadership unless they connect to {target}"
 FENCE_EFFECTS = {
     "auth": "'--fence auth' revokes the write permissions of clients that stay on the source, so their writes fail. "
     f"{LOSE_LOCKS}",
     "nospace": (
         "'--fence nospace' raises etcd's NOSPACE alarm on the source. The alarm rejects put requests from clients "
         "that stay on the source, but only during the cutover. Afterward, their writes succeed on the source but "
-        f"never reach the new member. {LOSE_LOCKS}"
+        f"never reach {{target}}. {LOSE_LOCKS}"
     ),
     "corrupt": (
         "'--fence corrupt' raises etcd's CORRUPT alarm on the source, which damages no data. The alarm rejects "
         "requests from clients that stay on the source, but only during the cutover. Afterward, their writes succeed "
-        f"on the source but never reach the new member. {LOSE_LOCKS}"
+        f"on the source but never reach {{target}}. {LOSE_LOCKS}"
     ),
     "command": (
         "The shell command that you pass to --fence-command determines what happens to clients that stay on the "
@@ -48,7 +49,7 @@ FENCE_EFFECTS = {
     ),
     "none": (
         "'--fence none' does not block clients that stay on the source. After the cutover, their writes succeed on "
-        f"the source but never reach the new member. {LOSE_LOCKS}"
+        f"the source but never reach {{target}}. {LOSE_LOCKS}"
     ),
 }
 ENABLES_AUTH = (
@@ -58,12 +59,12 @@ ENABLES_AUTH = (
 )
 
 
-def fence_effect(fence: str, auth_enabled: bool) -> str:
+def fence_effect(fence: str, auth_enabled: bool, target: str = NEW_MEMBER) -> str:
     """Describe how a cutover affects the clients that are still connected directly to the source cluster.
 
     ``fence`` is the method that the cutover uses to block writes to the source.
     """
-    return ENABLES_AUTH if fence == "auth" and not auth_enabled else FENCE_EFFECTS[fence]
+    return (ENABLES_AUTH if fence == "auth" and not auth_enabled else FENCE_EFFECTS[fence]).format(target=target)
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,14 +115,16 @@ class SourceUsage:
             found.append(("client versions", f"requests by client API version: {versions}"))
         found.append(("renewed leases", self._leases() or f"none within {self.seconds:.0f} s"))
         quiet = f"none within {self.seconds:.0f} s" if self.observed_members else "unknown"
-        return [*found, ("direct clients", "; ".join(filter(None, (self._activity() or quiet, self._blind_spot()))))]
+        return [*found, ("direct clients", "; ".join(filter(None, (self.activity() or quiet, self.blind_spot()))))]
 
-    def cutover_warnings(self, fence: str, *, auth_enabled: bool, forwards: bool) -> list[str]:
+    def cutover_warnings(
+        self, fence: str, *, auth_enabled: bool, forwards: bool, target: str = NEW_MEMBER
+    ) -> list[str]:
         """Return warnings about clients that still use the source cluster, for display before a cutover.
 
         ``forwards`` is true if the new member forwards client writes to the source cluster.
         """
-        activity, blind_spot = self._activity(), self._blind_spot()
+        activity, blind_spot = self.activity(), self.blind_spot()
         # A mirror that forwards writes also forwards lease renewals. In that case, a renewed lease does not prove that
         # a client connects directly to the source.
         if not activity and (forwards or not self.renewed_leases):
@@ -133,17 +136,17 @@ class SourceUsage:
                 "Clients hold leases on the source "
                 f"cluster{' (including clients that connect through the mirror)' * forwards}: {leases}"
             )
-        if auth_enabled:  # A mirror cannot forward writes while authentication is enabled.
-            advice = "Point these clients at the new member immediately after the cutover"
+        if auth_enabled or target != NEW_MEMBER:  # Only a mirror without authentication can forward writes.
+            advice = f"Point these clients at {target} immediately after the cutover, or use --hold-command"
         elif forwards:
             advice = "Move these clients to the mirror before you cut over"
         else:
             advice = (
                 "Restart the mirror with --forward-writes, and move these clients to the mirror before you cut over"
             )
-        return [*warnings, fence_effect(fence, auth_enabled), advice]
+        return [*warnings, fence_effect(fence, auth_enabled, target), advice]
 
-    def _activity(self) -> str:
+    def activity(self) -> str:
         parts = [format_count(number, f"open {STREAMS[method]}") for method, number in self.direct_streams.items()]
         if self.direct_requests:
             requests, versions = (
@@ -157,9 +160,9 @@ class SourceUsage:
         groups = ("being renewed", self.renewed_leases), ("possibly being renewed", self.possibly_renewed_leases)
         return "; ".join(f"{len(leases)} {how}: {format_list(map(str, leases))}" for how, leases in groups if leases)
 
-    def _blind_spot(self) -> str:
+    def blind_spot(self, cluster: str = "the source") -> str:
         if not self.observed_members:
-            return "the source's client URLs do not serve etcd's request metrics (this is common behind a proxy)"
+            return f"{cluster}'s client URLs do not serve etcd's request metrics (this is common behind a proxy)"
         if self.observed_members < self.members:
             return f"metrics are available for only {self.observed_members} of {self.members} members"
         return ""

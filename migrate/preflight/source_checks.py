@@ -297,7 +297,8 @@ def check_clients(context: Context) -> Iterator[Finding]:
     level = WARNING if usage.has_clients else OK
     yield from (Finding(what, level if what == "direct clients" else OK, text) for what, text in usage.describe())
     if context.fence:
-        effect = fence_effect(context.fence, bool(context.source.auth_enabled))
+        target = "the target" if context.method == "move" else "the new member"
+        effect = fence_effect(context.fence, bool(context.source.auth_enabled), target)
         yield Finding("clients that stay connected to the source after the cutover", level, effect)
 
 

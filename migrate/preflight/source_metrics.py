@@ -25,28 +25,32 @@ class Counters:
     """The request counters of one member, accumulated since the member started.
 
     ``started`` counts the RPCs that have begun, and ``handled`` counts the RPCs that have finished, both by method.
-    ``requests`` counts RPCs by the API version that the client declared.
+    ``requests`` counts RPCs by the API version that the client declared, and ``streams`` only the streaming RPCs.
     """
 
     member: str = ""  # The member ID in hexadecimal.
     started: Counter[str] = field(default_factory=Counter)
     handled: Counter[str] = field(default_factory=Counter)
     requests: Counter[str] = field(default_factory=Counter)
+    streams: Counter[str] = field(default_factory=Counter)
 
 
 def parse_counters(page: bytes | None) -> Counters | None:
     """Return the counters in a /metrics page, or None if the page does not come from an etcd member."""
+    # Most lines are zero, and parsing them would prolong the write pause of a cutover.
+    page = b"".join(line for line in (page or b"").splitlines(keepends=True) if not line.endswith(b" 0\n"))
     ids = [each.labels.get("server_id", "") for each in samples(page, SERVER_ID) if each.value]
     if not ids:
         return None
     started, handled = _sums(page, STARTED, "grpc_method"), _sums(page, HANDLED, "grpc_method")
-    return Counters(ids[0], started, handled, _sums(page, REQUESTS, "client_api_version"))
+    streams = _sums(page, REQUESTS, "client_api_version", type="stream")
+    return Counters(ids[0], started, handled, _sums(page, REQUESTS, "client_api_version"), streams)
 
 
-def _sums(page: bytes | None, metric: str, label: str) -> Counter[str]:
+def _sums(page: bytes | None, metric: str, label: str, **only: str) -> Counter[str]:
     sums: Counter[str] = Counter()
     for sample in samples(page, metric):
-        if label in sample.labels and 0 < sample.value < inf:
+        if label in sample.labels and only.items() <= sample.labels.items() and 0 < sample.value < inf:
             sums[sample.labels[label]] += int(sample.value)
     return sums
 

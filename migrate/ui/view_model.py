@@ -70,7 +70,7 @@ def conditions(migration: RunningMigration) -> list[dict[str, Any]]:
     Messages that tell the user to run the verify command are rewritten to refer to the "Verify now" button.
     """
     reversing = migration.state_file.state is State.REVERSING
-    found = migration.coordinator.target.conditions("rollback" if reversing else "cutover", CutoverOptions())
+    found = migration.coordinator.conditions("rollback" if reversing else "cutover", CutoverOptions())
     return [{"met": each.met, "text": each.text.replace(VERIFY, "click Verify now")} for each in found]
 
 

@@ -238,7 +238,6 @@ class MigrationLifecycle:
         if rules.other == "left alone":
             assert capture_contents(self.there) == self.left
         if state in ("following", "rolled back"):
-            self.mirror.await_recovery()
             assert self.ask("verify")["passed"]
             assert self.ask("cutover", dry_run=True, **RELAXED_LIMITS)["obstacles"] == []
         self.state = state

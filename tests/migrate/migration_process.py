@@ -18,8 +18,6 @@ RELAXED_LIMITS = {
     "rollback": ("--max-pause=60", "--max-lag=100000"),
 }
 """Limits that are high enough for a slow machine."""
-LEASES_ENDED, TRIES = b"while writes should have been blocked", 5
-"""A cutover is undone if a lease expires during its last step. This happens on slow machines, so tests retry it."""
 
 
 class Mirror(Server):
@@ -76,10 +74,7 @@ def run_subcommand(name: str, data_dir: Path, *arguments: str, check: bool = Tru
         *RELAXED_LIMITS.get(name, ()),
         *arguments,
     ]
-    for _ in range(TRIES):
-        done = subprocess.run(command, capture_output=True, timeout=120)
-        if not check or LEASES_ENDED not in done.stderr:
-            break
+    done = subprocess.run(command, capture_output=True, timeout=120)
     assert not check or done.returncode == 0, done.stderr.decode()
     result: dict[str, Any] = json.loads(done.stdout or b"{}")
     return {**result, "exit_status": done.returncode, "stderr": done.stderr.decode()}

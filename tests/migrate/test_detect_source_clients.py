@@ -39,7 +39,9 @@ LOCK = Lease("1f", 15, ["leader/1f"])
 
 
 def test_source_request_metrics_are_summed_by_rpc_method_and_client_version() -> None:
-    assert parse_counters(PAGE) == Counters("8e9e", Counter(Watch=5), Counter(Watch=3), Counter({"3.5": 1_000_002}))
+    assert parse_counters(PAGE) == Counters(
+        "8e9e", Counter(Watch=5), Counter(Watch=3), Counter({"3.5": 1_000_002}), Counter({"3.5": 2})
+    )
     assert parse_counters(b"<html>") is None and parse_counters(None) is None
 
 

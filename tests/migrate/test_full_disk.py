@@ -12,7 +12,7 @@ import pytest
 from pyetcd.migrate.control_socket import NotRunning, send_command
 from pyetcd.migrate.errors import MigrateError
 
-from tests.migrate.migration_process import LEASES_ENDED, Mirror
+from tests.migrate.migration_process import Mirror
 from tests.migrate.workload import Client, Writer, until
 from tests.servers import Server
 
@@ -61,19 +61,12 @@ def mirror(source: Server, disk: Disk, tmp_path: Path) -> Iterator[Mirror]:
 
 
 def attempt(mirror: Mirror, verb: str) -> str:
-    """Run a subcommand, and return its error message or "".
-
-    The subcommand is retried if a lease expired during the write pause, because that is unrelated to the disk.
-    """
-    problem = LEASES_ENDED.decode()
-    while LEASES_ENDED.decode() in problem:
-        try:
-            send_command(mirror.data_dir, verb, timeout=120, **PATIENT[verb])
-        except MigrateError as error:
-            problem = str(error)
-        else:
-            return ""
-    return problem
+    """Run a subcommand, and return its error message, which is empty after a success."""
+    try:
+        send_command(mirror.data_dir, verb, timeout=120, **PATIENT[verb])
+    except MigrateError as error:
+        return str(error)
+    return ""
 
 
 def settled(mirror: Mirror) -> str:

@@ -4,7 +4,7 @@ from argparse import Namespace
 from unittest.mock import Mock
 
 import pytest
-from pyetcd.migrate.cutover import cutover
+from pyetcd.migrate.methods.mirror import switch
 
 from pyetcd.cli.migrate import control_commands
 
@@ -13,10 +13,10 @@ from pyetcd.cli.migrate import control_commands
 def run_cutover(monkeypatch, tmp_path, capsys):
     def run(*, equal):
         replication = Mock()
-        monkeypatch.setattr(cutover, "compare_hashes", lambda source, member, at: {"equal": equal, "revision": at})
+        monkeypatch.setattr(switch, "compare_hashes", lambda source, member, at: {"equal": equal, "revision": at})
         report = {"revision": 7, "hash": {"equal": True, "revision": 5, "taken": "before the fence"}}
-        report = cutover.Cutover(replication, Mock(), Mock())._finish_report(report)
-        monkeypatch.setattr(control_commands, "send_with_retry", lambda *args, **options: report)
+        switch.ToMember(replication).complete_report(report)
+        monkeypatch.setattr(control_commands, "_send_switch", lambda *args, **options: report)
         monkeypatch.setattr(control_commands, "recorded_status", lambda data_dir: {"state": "reversing"})
         options = dict.fromkeys([*control_commands.CUTOVER_OPTIONS, "force", "dry_run", "check", "json"])
         assert control_commands._cutover(Namespace(**options), tmp_path) == 0

@@ -12,7 +12,13 @@ import pytest
 from pyetcd.migrate.control_socket import NotRunning, send_command
 from pyetcd.migrate.cutover.health import find_problems
 from pyetcd.migrate.cutover.options import CutoverOptions
-from pyetcd.migrate.cutover.preconditions import Precondition, all_blockers_transient, cutover_preconditions
+from pyetcd.migrate.cutover.preconditions import (
+    Names,
+    Precondition,
+    Readings,
+    all_blockers_transient,
+    switch_conditions,
+)
 from pyetcd.migrate.states import State
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -143,8 +149,14 @@ def test_failed_preconditions_are_checked_again_only_if_every_failure_is_tempora
 
 def test_cutover_treats_a_conflict_over_the_migration_lock_as_temporary() -> None:
     """The source deletes the previous process's lock before the deletion reaches the mirror."""
-    health = SimpleNamespace(mirror_problems=[], source_problems=[], lock_conflict="another migration holds the lock")
-    follower = SimpleNamespace(lag=SimpleNamespace(revisions=0, seconds=0.0))
-    replication: Any = SimpleNamespace(replicator=follower, health=health, errors=SimpleNamespace(stalls=list))
-    verification: Any = SimpleNamespace(last=lambda: {"passed": True, "finished": time.time()})
-    assert all_blockers_transient(cutover_preconditions(State.FOLLOWING, replication, verification, CutoverOptions()))
+    readings = Readings(
+        source_problems=[],
+        target_problems=[],
+        lag_revisions=0,
+        lag_seconds=0.0,
+        verification={"passed": True, "finished": time.time()},
+        lock_conflict="another migration holds the lock",
+        errors=SimpleNamespace(stalls=list),
+    )
+    names = Names("the mirror", "this member")
+    assert all_blockers_transient(switch_conditions("cutover", State.FOLLOWING, names, readings, CutoverOptions()))

@@ -41,6 +41,8 @@ def main(arguments: Sequence[str]) -> int:
     except MigrateError as error:
         print(f"Error: {error}", file=sys.stderr)
     except KeyboardInterrupt:
+        if args.verb in ("cutover", "rollback") and not (args.dry_run or args.check):
+            print("Interrupted. To see which cluster is the primary, run 'pyetcd migrate status'.", file=sys.stderr)
         return INTERRUPTED
     return FAILED
 
@@ -55,7 +57,7 @@ def build_parser() -> CommandParser:
 
 def _run(args: argparse.Namespace, server_flags: list[str]) -> int:
     """Import and run one subcommand."""
-    if args.verb in ("plan", "start") and (args.to or any(getattr(args, name) for name in MOVE_OPTIONS)):
+    if args.verb in ("plan", "start") and (args.to is not None or any(getattr(args, name) for name in MOVE_OPTIONS)):
         from pyetcd.cli.migrate.move import plan_or_start
 
         return plan_or_start(args, server_flags)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import shlex
 import sys
 from collections.abc import Callable
@@ -19,15 +20,19 @@ from pyetcd.cli.migrate.find_migration import (
     send_with_retry,
 )
 from pyetcd.cli.migrate.flags import CONSENTS
-from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, send_command, stop_process
+from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, send_command, send_switch, stop_process
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.states import State
 from pyetcd.migrate.status import recorded_status
 from pyetcd.migrate.ui import reports
 from pyetcd.migrate.ui.progress_bar import show_progress, verify_progress
 
 FAILED = 1
+INTERRUPTED = 130
 MAX_BUMP = 1 << 60
+RESTART = ". Run its 'pyetcd migrate start' command again, even if one cluster is lost, and then repeat this command"
+ROUTING_OPTIONS = ("hold_command", "route_command")
 CUTOVER_OPTIONS = ("fence", "command", "undo", "max_lag", "max_lag_seconds", "verify_age", "max_pause")
 
 
@@ -43,7 +48,48 @@ def run_control_command(args: argparse.Namespace) -> int:
         _check_force_options(args)
     data_dir = Path(args.data_dir) if args.data_dir else find_migration()
     remove_leftover_fence(data_dir)
-    return SUBCOMMANDS[args.verb](args, data_dir)
+    try:
+        return SUBCOMMANDS[args.verb](args, data_dir)
+    except _Interrupted as outcome:
+        print(f"Error: {outcome}", file=sys.stderr)
+        return INTERRUPTED
+    except RequestInterrupted:
+        raise
+    except NotRunning:
+        if not (state_file := StateFile(data_dir)).path.exists():
+            raise
+        if state_file.state is State.DONE:
+            raise NotRunning(f"no migration is running on {data_dir}, because that migration is complete") from None
+        advice = "" if args.verb == "stop" and not args.complete else RESTART
+        raise NotRunning(f"no migration is running on {data_dir}{advice}") from None
+
+
+class _Interrupted(Exception):
+    """The error of a switch that Ctrl-C has interrupted."""
+
+
+def _send_switch(args: argparse.Namespace, data_dir: Path, options: dict[str, Any]) -> dict[str, Any]:
+    for name in ROUTING_OPTIONS:
+        if (command := getattr(args, name)) is not None and not command.strip():
+            raise MigrateError(f"--{name.replace('_', '-')} is empty; pass a shell command, or omit the option")
+    if commands := _if_set(args, *ROUTING_OPTIONS):
+        options = {**options, **commands, "directory": os.getcwd()}
+    if args.dry_run or args.check:
+        return send_with_retry(data_dir, args.verb, dry_run=True, **options)
+    was_interrupted = False
+
+    def on_interrupt() -> None:
+        nonlocal was_interrupted
+        was_interrupted = True
+        print(f"Interrupted. Undoing the {args.verb}, unless it is already committed.", file=sys.stderr, flush=True)
+
+    try:
+        request = partial(send_switch, data_dir, args.verb, on_interrupt, **options)
+        return retry_while_starting(data_dir, request, at_most_once=True)
+    except MigrateError as error:
+        if was_interrupted and not isinstance(error, NotRunning):
+            raise _Interrupted(error) from None
+        raise
 
 
 def _print(args: argparse.Namespace, result: dict[str, Any], text: Callable[[], str]) -> None:
@@ -70,6 +116,8 @@ def _status(args: argparse.Namespace, data_dir: Path) -> int:
     else:
         status = _read_status(data_dir)
         _print(args, status, partial(reports.format_status, status, terminal=sys.stdout.isatty()))
+        if "route_error" in status:
+            return FAILED
     return 0
 
 
@@ -92,6 +140,8 @@ def _verify(args: argparse.Namespace, data_dir: Path) -> int:
 def _check_force_options(args: argparse.Namespace) -> None:
     if not args.force and (args.assume_source_lost or args.bump_revision or args.mark_compacted):
         raise MigrateError("--assume-source-lost, --bump-revision and --mark-compacted require --force")
+    if args.force and _if_set(args, *ROUTING_OPTIONS):
+        raise MigrateError("cannot use --hold-command or --route-command with --force; route the clients afterward")
     if not 0 <= args.bump_revision <= MAX_BUMP:
         raise MigrateError(f"invalid --bump-revision {args.bump_revision}: expected a number from 1 to {MAX_BUMP}")
     if bool(args.bump_revision) != args.mark_compacted:
@@ -103,15 +153,10 @@ def _check_force_options(args: argparse.Namespace) -> None:
 
 def _cutover(args: argparse.Namespace, data_dir: Path) -> int:
     target = _remote_target(data_dir)
-    if args.force and target:
-        raise MigrateError(
-            "--force applies only to a mirror. If the source is lost, run 'pyetcd migrate stop', and restart the "
-            f"clients with the URLs of the target ({target})"
-        )
     if args.force:
         return _forced_cutover(args, data_dir)
     options = {name: getattr(args, name) for name in CUTOVER_OPTIONS} | _if_set(args, *CONSENTS)
-    result = send_with_retry(data_dir, "cutover", dry_run=args.dry_run or args.check, **options)
+    result = _send_switch(args, data_dir, options)
     if args.dry_run or args.check:
         return _print_dry_run(args, result)
     advice = (
@@ -121,11 +166,16 @@ def _cutover(args: argparse.Namespace, data_dir: Path) -> int:
     can_roll_back = recorded_status(data_dir)["state"] == "reversing"
     has_differences = result.get("hash_after", {}).get("equal") is False
     advice = reports.paragraphs(reports.format_warnings(result), advice * (can_roll_back and not has_differences))
-    primary = (
-        f"The target is the primary. Point your clients at {target} now" if target else "The new member is the primary"
-    )
-    _print_result(args, result, f"The cutover has finished. {primary}.", advice)
+    primary = "The target" if target else "The new member"
+    headline = f"The cutover has finished. {primary} is the primary.{_client_advice(data_dir, target)}"
+    _print_result(args, result, headline, advice)
     return 0
+
+
+def _client_advice(data_dir: Path, urls: str) -> str:
+    if StateFile(data_dir).get("routing"):
+        return " The clients are routed to it."
+    return urls and f" Point your clients at {urls} now."
 
 
 def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
@@ -134,7 +184,7 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
     The function first reports which writes may not have been replicated to the new member. The function works whether
     or not the migration process is running.
     """
-    from pyetcd.cli.migrate.offline_cutover import promote_stopped_mirror
+    from pyetcd.cli.migrate.offline_cutover import promote_stopped_mirror, promote_stopped_move
 
     def announce(plan: dict[str, Any]) -> None:
         if not args.json:
@@ -143,16 +193,20 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
     dry_run = args.dry_run or args.check
     options = _if_set(args, "assume_source_lost", "bump_revision")
     advice = "The new member accepts writes. Point your clients at the new member."
+    if target := _remote_target(data_dir):
+        advice = f"The target is the primary. Restart your clients with its URLs: {target}"
     try:
         result = send_with_retry(data_dir, "cutover", force=True, dry_run=True, **options)
     except RequestInterrupted:
         raise
     except NotRunning:
-        result = promote_stopped_mirror(data_dir, announce, dry_run=dry_run, **options)
-        advice = (
-            "Next, start the new member with the following command, plus your usual server flags: pyetcd --data-dir "
-            f"{shlex.quote(str(data_dir))}"
-        )
+        promote = promote_stopped_move if target else promote_stopped_mirror
+        result = promote(data_dir, announce, dry_run=dry_run, **options)
+        if not target:
+            advice = (
+                "Next, start the new member with the following command, plus your usual server flags: pyetcd "
+                f"--data-dir {shlex.quote(str(data_dir))}"
+            )
     else:
         if not dry_run:
             if result["obstacles"]:
@@ -177,23 +231,13 @@ def _remote_target(data_dir: Path) -> str:
 
 
 def _rollback(args: argparse.Namespace, data_dir: Path) -> int:
-    dry_run = args.dry_run or args.check
-    result = send_with_retry(
-        data_dir,
-        "rollback",
-        dry_run=dry_run,
-        max_lag=args.max_lag,
-        max_pause=args.max_pause,
-        **_if_set(args, "fence", "command", "undo", *CONSENTS),
-    )
-    if dry_run:
+    limits = {"max_lag": args.max_lag, "max_pause": args.max_pause}
+    result = _send_switch(args, data_dir, limits | _if_set(args, "fence", "command", "undo", *CONSENTS))
+    if args.dry_run or args.check:
         return _print_dry_run(args, result)
-    _print_result(
-        args,
-        result,
-        "The rollback has finished. The old cluster is the primary again.",
-        reports.format_warnings(result),
-    )
+    urls = _remote_target(data_dir) and ",".join(StateFile(data_dir).get("source"))
+    headline = f"The rollback has finished. The old cluster is the primary again.{_client_advice(data_dir, urls)}"
+    _print_result(args, result, headline, reports.format_warnings(result))
     return 0
 
 
@@ -208,13 +252,13 @@ def _stop(args: argparse.Namespace, data_dir: Path) -> int:
                 "old_cluster": saved["cutover"]["old_cluster"],
             }
         else:
-            complete = partial(stop_process, data_dir, complete=True, unfence=args.unfence)
+            complete = partial(stop_process, data_dir, complete=True, unfence=args.unfence, **_if_set(args, *CONSENTS))
             result = retry_while_starting(data_dir, complete, at_most_once=True)
         _print_result(
             args, result, "The migration is complete, and its process has exited.", reports.format_warnings(result)
         )
     elif args.complete:
-        result = send_with_retry(data_dir, "stop", complete=True, unfence=args.unfence)
+        result = send_with_retry(data_dir, "stop", complete=True, unfence=args.unfence, **_if_set(args, *CONSENTS))
         advice = (
             "The next time you start the member, run it as an ordinary "
             f"server:\n{result.get('start_command', 'pyetcd')}"
@@ -224,6 +268,9 @@ def _stop(args: argparse.Namespace, data_dir: Path) -> int:
     else:
         result = retry_while_starting(data_dir, lambda: stop_process(data_dir))
         advice = "" if result["state"] == "done" else "To resume, run the same 'pyetcd migrate start' command again."
+        if is_move and result["state"] == "following":
+            force = command_for("cutover --force", data_dir)
+            advice += f"\nIf the source is lost, promote the target before clients use it: {force}"
         _print_result(
             args, result, f"The migration process {'has' if is_move else 'and its member have'} stopped.", advice
         )

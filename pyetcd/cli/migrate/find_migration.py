@@ -138,13 +138,13 @@ def primary_side(data_dir: Path) -> StateFile:
 
 
 def remove_leftover_fence(data_dir: Path) -> None:
-    """Unblock writes to the source cluster if an interrupted cutover or rollback left them blocked.
+    """Open the primary and route the clients to it, if an interrupted cutover or rollback has not done so.
 
     The function reports the result on standard error. If the migration process is running, the function does nothing,
     because that process unblocks the writes itself.
     """
     try:
-        if not leftover_fence_message(primary_side(data_dir)):
+        if not (leftover_fence_message(primary_side(data_dir)) or StateFile(data_dir).get("pending_route")):
             return
     except MigrateError:  # The subcommand reports the error itself.
         return
@@ -167,5 +167,17 @@ def remove_leftover_fence(data_dir: Path) -> None:
                 else f"Writes to the {state_file.side} are no longer blocked",
                 file=sys.stderr,
             )
+        _route_held_clients(StateFile(data_dir))
     finally:
         os.close(lock_fd)
+
+
+def _route_held_clients(state_file: StateFile) -> None:
+    from pyetcd.log_interface import NO_LOG
+    from pyetcd.migrate.switch.routing import Router
+    from pyetcd.remote_cluster.recent_errors import ErrorTracker
+
+    router = Router(state_file, ErrorTracker(NO_LOG))
+    if router.is_pending:
+        problem = router.try_route()
+        print(f"Error: {problem}" if problem else "The clients are now routed to the primary", file=sys.stderr)

@@ -11,6 +11,8 @@ from pyetcd.remote_cluster.connection_flags import add_connection_flags
 FENCES = ("auth", "nospace", "corrupt", "command", "none")
 MOVE_OPTIONS = ("seed", "prefix", "to_user", "to_cacert", "to_cert", "accept_renumbering", "accept_auth_differences")
 CONSENTS = {
+    "accept-unfenced-clients": "Continue even if the fence cannot stop some clients of the previous primary, such as "
+    "clients that log in as root. Their writes can be lost, and their locks can get a second holder.",
     "accept-renumbering": "Continue even if the other cluster's revision numbers can break a guarantee, for example "
     "for a client that waits for a lock. Without this option, the command names the risks and fails.",
     "accept-auth-differences": "Continue even if a remote target has other users, roles, passwords or authentication "
@@ -177,6 +179,10 @@ def _add_cutover(group: CommandParser) -> None:
         pyetcd migrate cutover --data-dir new.etcd --dry-run
         pyetcd migrate cutover --data-dir new.etcd
 
+        # Let the clients wait in a proxy, so that no request fails.
+        pyetcd migrate cutover --hold-command './proxy hold' \\
+          --route-command './proxy route'
+
         # Skip the fence, because all clients already write through the mirror.
         pyetcd migrate cutover --data-dir new.etcd --fence none
 
@@ -192,8 +198,8 @@ def _add_cutover(group: CommandParser) -> None:
     add(
         "--force",
         action="store_true",
-        help="Make the mirror (the new pyetcd member) accept writes without waiting for the source cluster. Use this "
-        "option only if the source cluster is permanently lost. The mirror may lack the most recent writes that the "
+        help="Make the mirror or the remote target the primary without waiting for the source cluster. Use this "
+        "option only if the source cluster is permanently lost. The copy may lack the most recent writes that the "
         "source cluster accepted, and you cannot roll back. The command asks every known member of the source "
         "cluster, and fails if the cluster may still have a quorum.",
     )
@@ -227,7 +233,7 @@ def _add_cutover(group: CommandParser) -> None:
             "cutover. 'command' runs the shell command that you pass with --fence-command. 'none' does not block the "
             "source. Use 'none' only if all clients already send their writes through the new pyetcd member (see "
             "--forward-writes in 'pyetcd migrate start --help'). That member pauses their writes during the cutover. "
-            "With a remote target, use 'none' only if you have stopped the clients."
+            "With a remote target, use 'none' only if you stop or hold the clients."
         ),
     )
     add(
@@ -245,6 +251,7 @@ def _add_cutover(group: CommandParser) -> None:
         help="Shell command that allows writes to the source cluster again. It must undo the command that you pass "
         "with --fence-command.",
     )
+    _routing_flags(parser)
     _pause_and_lag_flags(parser, "cutover", "the source cluster")
     _consent_flags(parser, *CONSENTS)
     _limit(
@@ -276,8 +283,11 @@ def _add_rollback(group: CommandParser) -> None:
     )
     _control_flags(parser)
     _dry_run_flags(parser, "Check the preconditions")
+    _routing_flags(parser)
     _pause_and_lag_flags(parser, "rollback", "the new pyetcd member")
-    _consent_flags(parser, "accept-renumbering", "allow-shared-fence", "allow-shared-compaction")
+    _consent_flags(
+        parser, "accept-unfenced-clients", "accept-renumbering", "allow-shared-fence", "allow-shared-compaction"
+    )
     add = parser.add_argument
     add("--fence", choices=FENCES, help="How to block writes to a remote target (default: as in the cutover).")
     add(
@@ -317,6 +327,7 @@ def _add_stop(group: CommandParser) -> None:
         help="Let the old cluster accept writes again by removing the write block that the cutover set. This "
         "option applies only if you also pass --complete.",
     )
+    _consent_flags(parser, "accept-unfenced-clients")
 
 
 def _add_export(group: CommandParser) -> None:
@@ -405,14 +416,12 @@ def _target_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add(
         "--to",
-        default="",
         metavar="URL[,URL]",
         help="Client URLs of an etcd or pyetcd cluster to move to, instead of a new pyetcd member. --data-dir then "
         "holds only the progress of the move (default: ./move).",
     )
     add(
         "--seed",
-        default="",
         metavar="FILE",
         help="With --to, save a snapshot as FILE, and wait until you have restored the target from it. This keeps "
         "revisions, versions, users and passwords. Without this option, the target must be running and empty.",
@@ -432,6 +441,21 @@ def _control_flags(parser: argparse.ArgumentParser) -> None:
         "current directory and in its direct subdirectories).",
     )
     parser.add_argument("--json", action="store_true", help="Print the output as JSON.")
+
+
+def _routing_flags(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--hold-command",
+        metavar="COMMAND",
+        help="Shell command that disconnects the clients from the primary and makes them wait, for example in a "
+        "proxy. Its run time counts toward --max-pause. Requires --route-command.",
+    )
+    parser.add_argument(
+        "--route-command",
+        metavar="COMMAND",
+        help="Shell command that sends the clients to the comma-separated URLs in $PYETCD_PRIMARY. It runs after the "
+        "switch or its undo, and is repeated until it succeeds (default: both commands of the previous switch).",
+    )
 
 
 def _consent_flags(parser: argparse.ArgumentParser, *names: str) -> None:

@@ -42,6 +42,7 @@ def plan_or_start(args: argparse.Namespace, server_flags: Sequence[str]) -> int:
     options = _options(args, server_flags)
     if args.verb == "plan":
         return _plan(args, options)
+    remove_leftover_fence(options.data_dir)  # Held clients must not wait for the checks of the other cluster.
     lock_data_dir(str(options.data_dir), MOVE_KINDS)  # The directory stays locked until the process exits.
     sys.setswitchinterval(0.0005)  # The thread that reads ahead needs the interpreter several times for each page.
     status = MoveCommand(options, as_json=args.json).run()
@@ -50,10 +51,14 @@ def plan_or_start(args: argparse.Namespace, server_flags: Sequence[str]) -> int:
 
 
 def _options(args: argparse.Namespace, server_flags: Sequence[str]) -> MoveOptions:
-    if not split_endpoints(args.to):
+    if args.to is not None and not split_endpoints(args.to):
+        raise MigrateError("--to is empty; pass the client URLs of the target, or omit --to for a new pyetcd member")
+    if args.to is None:
         raise MigrateError("the options for a remote target, such as --seed and --prefix, require --to URL")
     for flag in (*server_flags[:1], *["--forward-writes"] * args.forward_writes, *["--copy"] * (args.copy != "auto")):
         raise MigrateError(f"cannot use {flag.partition('=')[0]} with --to, which starts no pyetcd member; remove it")
+    if args.seed == "":
+        raise MigrateError("--seed is empty; pass a file name, or omit --seed for a target that is already running")
     if args.seed and args.prefix:
         raise MigrateError("cannot use --seed with --prefix, because a snapshot has all keys; remove one of them")
     return MoveOptions(

@@ -13,11 +13,12 @@ from pyetcd.migrate.cutover.forced_cutover import STEPS, loss_report, promote, s
 from pyetcd.migrate.cutover.lost_source import source_condition
 from pyetcd.migrate.cutover.preconditions import conditions_as_json, require_all
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.methods.move.promotion import promote_target
 from pyetcd.migrate.mirror_interface import MirrorMember
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.operations.config.raw_flag_values import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger
-from pyetcd.server.datadir.classify import MIGRATE_KINDS, classify_directory
+from pyetcd.server.datadir.classify import MIGRATE_KINDS, MOVE_KINDS, classify_directory
 
 
 def promote_stopped_mirror(
@@ -66,6 +67,20 @@ def promote_stopped_mirror(
         return _with_member(data_dir, FinalTask(work))
     finally:
         os.close(lock_fd)
+
+
+def promote_stopped_move(
+    data_dir: Path, announce: Callable[[dict[str, Any]], object], **request: Any
+) -> dict[str, Any]:
+    """Do the same as ``promote_stopped_mirror`` for the remote target of a move."""
+    lock_fd = lock_data_dir(str(data_dir), MOVE_KINDS)
+    try:
+        report = promote_target(StateFile(data_dir), request)
+    finally:
+        os.close(lock_fd)
+    if not request["dry_run"]:
+        announce(report)
+    return report
 
 
 def _with_member(data_dir: Path, task: FinalTask) -> dict[str, Any]:

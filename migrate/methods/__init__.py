@@ -1,0 +1,1 @@
+"""The methods of migration. They build on the shared packages, which never import a method."""

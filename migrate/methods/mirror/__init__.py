@@ -1,0 +1,1 @@
+"""Migrate to a pyetcd member that runs in the migration process."""

@@ -1,0 +1,1 @@
+"""Move a cluster to a remote target."""

@@ -1,0 +1,182 @@
+"""Switch the primary. A rollback is a cutover with the sides exchanged.
+
+The commit is one write of the state file. Before it, an error, an interrupt or a crash undoes the switch. After it,
+every remaining step is retried until it succeeds.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from pyetcd.remote_cluster.recent_errors import describe_error
+from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
+
+from ..background_task_names import SAVE_STATE
+from ..cutover.operation_mutex import OperationLock
+from ..cutover.options import CutoverOptions, Direction
+from ..errors import MigrateError
+from ..states import State
+from .pause import Pause
+from .routing import Router
+from .sides import Side
+from .streams import Stream
+
+KINE_AFTERWARD = "a migration from kine has no rollback, and writes to kine never reach {target}. Stop kine"
+
+
+class Switch:
+    """One attempt to make ``new`` the primary in place of ``old``. ``stream`` replicates from ``old`` to ``new``."""
+
+    def __init__(
+        self,
+        direction: Direction,
+        old: Side,
+        new: Side,
+        stream: Stream,
+        options: CutoverOptions,
+        router: Router,
+        lock: OperationLock,
+    ) -> None:
+        self.direction, self.old, self.new, self.stream, self.options = direction, old, new, stream, options
+        self._router, self._lock = router, lock
+        self._state_file, self._errors = router.state_file, router.errors
+        self.pause = Pause(options.max_pause, lock, [*old.connections, *new.connections], stream.stall_reason)
+        self.report: dict[str, Any] = {}
+        self._warnings: list[str] = []
+        self._failures: list[str] = []  # Why clients cannot work after the commit or the undo.
+
+    def run(self) -> dict[str, Any]:
+        """Return the report. Raises MigrateError if the switch was undone, or if clients cannot use the primary."""
+        self.old.require_open()
+        with self._router.mutex:
+            try:
+                self.claim()
+                self.prepare()
+                self.protect_leases()
+                self.pause.begin()
+                self.hold()
+                self.fence()
+                self.drain()
+                self.confirm()
+                self.commit()
+            except Exception as error:  # Undo after any error, because clients are waiting.
+                spent = f" after {self.pause.milliseconds} ms" if self.pause.has_begun else ""
+                self.undo()
+                outcome = f"the {self.direction} failed and was undone{spent}, so {self.old.name} is still the primary"
+                raise MigrateError(". ".join([f"{outcome}: {describe_error(error)}", *self._failures])) from error
+            self.open()
+            self.reverse()
+            self.route()
+        self.finish()
+        if self._failures:
+            outcome = f"the {self.direction} was committed, so {self.new.name} is the primary"
+            raise MigrateError(". ".join([outcome, *self._failures]))
+        return self.report
+
+    # -- before the pause --------------------------------------------------------------------------------------------
+
+    def claim(self) -> None:
+        self._state_file.save(**self.old.recovery_record())
+        if self.direction == "cutover":
+            self.old.claim()
+
+    def prepare(self) -> None:
+        self.stream.prepare(self.pause)
+        self.old.prepare(self.pause)
+
+    def protect_leases(self) -> None:
+        self.old.protect_leases(self.pause)
+
+    # -- the pause ---------------------------------------------------------------------------------------------------
+
+    def hold(self) -> None:
+        source, target = (self.old, self.new) if self.direction == "cutover" else (self.new, self.old)
+        self._router.hold(self.options, source.urls, target.urls, self.pause)
+        if self.options.hold_command:
+            self._warnings += self.old.wait_until_clients_left(self.pause)
+
+    def fence(self) -> None:
+        self.pause.check()
+        self.new.pause_forwarding(self.pause)
+        self.old.block_writes(self.pause)
+
+    def drain(self) -> None:
+        self.stream.catch_up(self.old.revision(), self.pause)
+
+    def confirm(self) -> None:
+        """Stop the stream at the last revision of the old primary, and make sure that no client writes there."""
+        if self.old.watch_for_writes(self.stream.position(), self.pause):
+            self.drain()
+        while True:
+            self.report = self.stream.hand_over(self.pause)
+            if self.old.ends_at(self.stream.position()):
+                return
+            self.pause.check()
+            self.stream.resume()  # A lease has expired in the meantime.
+            self.protect_leases()
+            self.drain()
+
+    def commit(self) -> None:
+        if self.direction == "cutover":
+            self.old.check_claim()
+        self.report |= self.old.describe_fence()
+        if self._warnings:
+            self.report["warnings"] = [*self.report.get("warnings", ()), *self._warnings]
+        state, record = self.stream.next_state()
+        if not self.old.can_follow:
+            state, self.report["old_cluster"] = State.DONE, KINE_AFTERWARD.format(target=self.new.name)
+        # From now on, the recovery after a crash must open the new primary instead of the old one.
+        record |= dict.fromkeys(self.old.recovery_record()) | self.new.recovery_record()
+        self.pause.check()
+        self._state_file.commit_state(state, **record, **self._router.commit_record(), **self._saved_report())
+
+    def undo(self) -> None:
+        self.pause.restore_timeouts()
+        self._apply_state(primary=self.old, standby=self.new)
+        self.route()
+        self._lock.run_final_step(self._resume)
+
+    def _resume(self) -> None:
+        self.stream.resume()
+        if self._state_file.state is State.CUTTING_OVER:
+            self._state_file.enter_state(State.FOLLOWING)
+
+    # -- after the commit --------------------------------------------------------------------------------------------
+
+    def open(self) -> None:
+        self.pause.restore_timeouts()
+        self.old.step_down()
+        self._apply_state(primary=self.new, standby=self.old)
+
+    def _apply_state(self, primary: Side, standby: Side) -> None:
+        if problem := primary.apply_state():
+            self._failures.append(
+                f"No cluster accepts writes, because {primary.name} could not be opened: {problem}. The migration "
+                "keeps trying while it runs. Fix the cause, and check 'pyetcd migrate status'"
+            )
+        self.report["pause_ms"] = self.pause.milliseconds
+        if problem := standby.apply_state():
+            warning = f"The fence of {standby.name} could not be removed yet, and its removal is retried: {problem}"
+            self.report.setdefault("warnings", []).append(warning)
+
+    def reverse(self) -> None:
+        """Start the opposite stream. It renews the leases of the old primary, so it must not wait for a slow route."""
+        if self.old.can_follow:
+            self._lock.run_final_step(self.stream.reverse)
+
+    def route(self) -> None:
+        if problem := self._router.try_route():
+            self._failures.append(problem[0].upper() + problem[1:])
+        elif self.options.hold_command:
+            self.report["hold_ms"] = self.pause.milliseconds
+
+    def finish(self) -> None:
+        if not self._failures:
+            self._errors.log.info(f"mirror: {self.direction} finished; {self.stream.outcome}", **self.report)
+        self._lock.run_in_background(self.stream.renew_remaining_leases)
+        self.stream.complete_report(self.report)
+        run_or_retry_later(SAVE_STATE, lambda: self._state_file.save(**self._saved_report()), self._errors)
+
+    def _saved_report(self) -> dict[str, Any]:
+        return {self.direction: {**self.report, "at": time.time()}}

@@ -1,0 +1,83 @@
+"""The replication from the old primary to the new one, as a switch sees it."""
+
+from __future__ import annotations
+
+from typing import Any, Protocol
+
+from ..cutover.options import CutoverOptions
+from ..reverse.engine import Engine
+from ..reverse.handover import hand_over, require_accepted, review_switch
+from ..states import State
+from .pause import Pause
+
+
+class Stream(Protocol):
+    outcome: str  # The end of the log line after a successful switch. Scripts wait for that line.
+
+    def position(self) -> int:
+        """Return the revision of the old primary up to which the new one has every change."""
+
+    def stall_reason(self) -> str: ...
+
+    def prepare(self, pause: Pause) -> None:
+        """Compare the sides and reduce the lag while clients still work."""
+
+    def catch_up(self, revision: int, pause: Pause) -> None: ...
+
+    def hand_over(self, pause: Pause) -> dict[str, Any]:
+        """Stop, make the new primary ready for clients, and return the fields of the report."""
+
+    def resume(self) -> None:
+        """Continue in the same direction, unless the stream still runs."""
+
+    def next_state(self) -> tuple[State, dict[str, Any]]:
+        """Return the state to commit, and the entries of the state file from which the opposite stream starts."""
+
+    def reverse(self) -> None: ...
+
+    def renew_remaining_leases(self) -> None:
+        """Renew the leases that the handover has left out. Clients work again in the meantime."""
+        return
+
+    def complete_report(self, report: dict[str, Any]) -> None:
+        """Add the results of the checks that were too slow for the pause."""
+        return
+
+
+class EngineStream(Stream):
+    """The part that all streams to a remote cluster share."""
+
+    def __init__(self, engine: Engine, options: CutoverOptions, *, may_compact: bool) -> None:
+        self.engine = engine
+        self._is_accepted = options.accept_renumbering
+        self._may_compact = may_compact
+        self._is_stopped = False
+
+    def start_engine(self) -> Engine:
+        """Start a new engine from the saved state."""
+        raise NotImplementedError
+
+    def position(self) -> int:
+        return self.engine.position
+
+    def stall_reason(self) -> str:
+        return self.engine.stall_reason
+
+    def catch_up(self, revision: int, pause: Pause) -> None:
+        self.engine.catch_up(revision, pause.check)
+
+    def hand_over(self, pause: Pause) -> dict[str, Any]:
+        engine, self._is_stopped = self.engine, True
+        leases = hand_over(engine, pause.check, may_compact=self._may_compact)
+        review = review_switch(engine.destination, may_compact=self._may_compact)
+        require_accepted(review, self._is_accepted)  # A lock may have become contended since the last review.
+        report = {"revision": engine.position, "lockstep": engine.lockstep, "leases": leases}
+        return {**report, "warnings": notices} if (notices := review.notices(self._is_accepted)) else report
+
+    def resume(self) -> None:
+        if self._is_stopped:
+            self.engine.stop()  # The first attempt may have timed out, and two engines would write everything twice.
+            self.engine, self._is_stopped = self.start_engine(), False
+
+    def renew_remaining_leases(self) -> None:
+        self.engine.destination.leases.renew_long_leases()
