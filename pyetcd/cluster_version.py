@@ -62,6 +62,8 @@ def parse_stored(text: str) -> ClusterVersion:
 
 FIRST_VERSION: Final = ClusterVersion(3, 0)
 """The version of a new cluster until every member has reported its own version."""
+OLDEST_PEER: Final = ClusterVersion(3, 5)
+"""Older members crash when they apply the log entry with which a pyetcd member publishes its name."""
 
 
 class Downgrade(NamedTuple):

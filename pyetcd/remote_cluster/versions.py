@@ -49,7 +49,6 @@ class Fix(NamedTuple):
 
 OLDEST_SOURCE = (3, 4, 0)
 OLDEST_PEER = (3, 5, 0)
-"""Older members crash when they apply the log entry with which a pyetcd member publishes its name."""
 
 # Membership
 MEMBER_RECORDS = Fix("does not store promotions and changed member URLs in its database", ((3, 5, 20),), (3, 5, 1))

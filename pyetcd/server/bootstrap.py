@@ -6,6 +6,7 @@ delivers them to the state machine after startup (docs/protocol/files.md#what-a-
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
@@ -20,7 +21,7 @@ from pyetcd.operations.config.initial_cluster import bootstrap_ids, format_id, p
 from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import metadata_pb2 as metadata
-from pyetcd.server.datadir.classify import classify_directory, missing_wal_message
+from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, classify_directory, missing_wal_message
 from pyetcd.server.disk_storage import DiskStorage, Storage
 from pyetcd.server.joining.discovery import with_discovered_cluster
 from pyetcd.server.joining.dns_and_peer_lookups import ConcurrentResolver
@@ -65,6 +66,7 @@ class LoadedState(NamedTuple):
     is_new: bool  # the member has never run before
     # The members at the time this member joined. The log lists them only later, and with outdated attributes.
     members_at_join: Sequence[MemberInfo] = ()
+    is_unconfirmed: bool = False  # see voters/quarantine.py
 
 
 def open_member(config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
@@ -113,6 +115,7 @@ def _open_directory(config: Config, log: Logger) -> DataDirectory:
             config.wal_dir,
             log,
             force_new_cluster=config.force_new_cluster,
+            drops_v2=config.v2_deprecation not in ("", "write-only"),
             check=partial(check_can_start, config),
         )
     except CorruptBboltFile as error:
@@ -149,6 +152,11 @@ def _open_wal(
     applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
     if applied == 0:
         init_auth_revision(backend)  # these rows are not in the WAL, so a crash before the first flush can lose them
+    is_unconfirmed = False
+    if os.path.isdir(os.path.join(config.data_dir, IMPORT_DIRECTORY)):
+        from pyetcd.server.voters.startup import repair_import
+
+        is_unconfirmed = repair_import(config, log, directory, backend, files)
     if config.force_new_cluster and not is_new:
         from pyetcd.server.datadir.force_new_cluster import force_new_cluster
 
@@ -175,7 +183,7 @@ def _open_wal(
         storage.wal.close()
         raise
     log.info("kvstore restored", current_rev=state.store.revision)
-    return state._replace(members_at_join=members_at_join)
+    return state._replace(members_at_join=members_at_join, is_unconfirmed=is_unconfirmed)
 
 
 def _create(
@@ -246,6 +254,10 @@ def _reopen(
     if contents.needs_bootstrap:  # the first run exited before it wrote an entry
         return _create(config, directory, backend, files, applied, log)
     own_id = identity(contents)[0]
+    if len(backend.scan(Bucket.MEMBERS, b"", None, 2)) > 1:
+        from pyetcd.server.voters.startup import check_voters
+
+        check_voters(config, log, directory.member, backend, identity(contents), contents.entries)
     earlier, contents.earlier = contents.earlier, []  # Only the engine keeps these entries.
     engine = load_engine(config, own_id, contents.hard_state, contents.entries, applied, backend, earlier=earlier)
     return contents, engine, ()

@@ -16,6 +16,7 @@ from pyetcd.errors import ConfigError, sentence
 from pyetcd.operations.config.config import Config
 from pyetcd.server.authentication import token_provider
 from pyetcd.server.certificate_checks import check_client_tls, check_peer_tls
+from pyetcd.server.datadir.import_limits import OLD_PEER_ADVICE
 from pyetcd.state.auth.jwt_keys import BadTokenOptions
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.transport.tls.client_contexts import ServerRejected
@@ -25,7 +26,13 @@ def check_can_start(config: Config, own_id: int, members: Mapping[int, MemberInf
     """Raise ConfigError if the member ``own_id`` could not work with ``config`` after an import."""
     problems = [*_flag_problems(config), *(each.text for each in check_client_tls(config) if each.is_serious)]
     if members.keys() != {own_id}:
+        from pyetcd.server.joining.existing_cluster import has_old_peer
+
         problems += _peer_problems(config, own_id, members)
+        # A restored member that has never run has no record of the cluster's version.
+        unstarted = [each for each in members.values() if each.id != own_id and each.peer_urls and not each.client_urls]
+        if unstarted and not problems and has_old_peer(config, unstarted):
+            problems.append(f"another member runs an etcd version before 3.5. {OLD_PEER_ADVICE}")
     if problems:
         raise ConfigError(
             f"cannot import {config.data_dir}: {'. Also, '.join(dict.fromkeys(problems))}. "

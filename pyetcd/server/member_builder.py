@@ -56,6 +56,7 @@ class MemberParts(NamedTuple):
     status: MemberStatus
     guard: Guard
     services: Services
+    crash: Crash
 
 
 def build_parts(config: Config, log: Logger, loop: ServerLoop, state: LoadedState, crash: Crash) -> MemberParts:
@@ -81,6 +82,7 @@ def build_parts(config: Config, log: Logger, loop: ServerLoop, state: LoadedStat
         status=MemberStatus(member, unversioned_storage=config.release.unversioned_storage),
         guard=guard,
         services=build_services(config, log, loop, member, compactor, space, guard),
+        crash=crash,
     )
 
 

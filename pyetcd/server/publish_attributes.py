@@ -31,6 +31,7 @@ class Publisher:
         self.versions = versions
         self.config = config
         self.log = log
+        self.must_wait: Callable[[], bool] = bool
         self._done: Callable[[EtcdError | None], object] | None = None
 
     def start(self, done: Callable[[EtcdError | None], object]) -> None:
@@ -61,7 +62,7 @@ class Publisher:
         # A joining member may receive no log entries until the leader's snapshot arrives, so it must not propose before
         # then. If the snapshot already included the proposal, the member would never see the proposal as a log entry,
         # and would wait for it until the timeout.
-        if self.member.id not in self.member.membership.members:
+        if self.member.id not in self.member.membership.members or self.must_wait():
             self._retry(NoLeader(), self._propose_attributes)
             return
         request = membership.ClusterMemberAttrSetRequest(

@@ -157,6 +157,9 @@ class History:
         self._applied_index[node.name] = index
         self._try_recovery(node, index)
         self._check_rows(node, index)
+        voters, expected = set(node.member.membership.conf_state().voters), self._state_by_index[index].roster.voters
+        if voters != expected:
+            self.report(f"member {node.name} has the voters {sorted(voters)} at index {index}, not {sorted(expected)}")
         revision = self._state_by_index[index].revision
         if node.store.revision != revision:
             self.report(f"member {node.name} has revision {node.store.revision} at index {index}, expected {revision}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
@@ -10,6 +11,8 @@ from typing import TYPE_CHECKING
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.pb import raft_pb2 as raftpb
 from pyetcd.server.peers.raft_log_retention import RaftLogRetention
+from pyetcd.server.peers.snapshot_sender import with_member_list
+from pyetcd.state.cluster.membership import REMOVED, MemberInfo, member_key
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from tests.simulation.lease_forwarding import leader_requests
@@ -19,6 +22,7 @@ if TYPE_CHECKING:
     from tests.simulation.cluster_node import ClusterNode
     from tests.simulation.node import Node
 
+STALE_ID = 999
 RESPONSE_SECONDS = 0.5
 SNAPSHOT_REPORT_SECONDS = (0.05, 0.5, 3.0, 6.0)  # until the sender learns that its snapshot has arrived
 
@@ -72,7 +76,7 @@ class SimulatedPeers:
         for to, message in messages:
             self.node.history.sent(self.node, message)
             if message[1] == raftpb.MsgSnap:
-                arrived = self._send(to, message, self._copy_database(message))
+                arrived = self._send(to, *self._snapshot(message))
                 self._retention.snapshot_started(to, self.member.now())
                 self.node.snapshots_in_flight += 1
                 seconds = self.network.random.choice(SNAPSHOT_REPORT_SECONDS) if arrived else RESPONSE_SECONDS
@@ -84,6 +88,17 @@ class SimulatedPeers:
         self.node.snapshots_in_flight -= 1
         self._retention.snapshot_sent(to, arrived, self.member.now())
         self.member.engine.report_snapshot(to, arrived)
+
+    def _snapshot(self, message: bytes) -> tuple[bytes, MemoryBackend]:
+        """Return the message and the database of a snapshot. Half of them have the stale records of etcd 3.5.16."""
+        state, membership = self._copy_database(message), self.member.membership
+        if self.member.applied_index % 2:
+            return message, state
+        for id, info in {**membership.members, STALE_ID: MemberInfo(STALE_ID, ())}.items():
+            state.put(Bucket.MEMBERS, member_key(id), replace(info, is_learner=True, peer_urls=("stale",)).to_json())
+        state.put(Bucket.MEMBERS_REMOVED, member_key(self.node.id), REMOVED)
+        state.commit()
+        return with_member_list(message, replace(membership, version="3.5.0")), state
 
     def _copy_database(self, message: bytes) -> MemoryBackend:
         """Return a copy of the node's database, which must be at the index that the snapshot message names."""

@@ -70,6 +70,7 @@ class Config(NamedTuple):
     compat_release: str  # the etcd release to emulate, such as "3.7"
     pre_vote: bool
     force_new_cluster: bool
+    v2_deprecation: str
     # limits
     quota_backend_bytes: int  # like the flag: 0 means 2 GiB, and a negative value disables the quota
     value_cache_bytes: int  # negative if the flag is not set; see memory_sizing.value_cache_limit

@@ -363,8 +363,8 @@ _group(
         "v2-deprecation",
         _choices("write-only", "write-only-skip-check", "write-only-drop-data", "gone"),
         "",
-        A,
-        "Deprecation stage of etcd's v2 store.",
+        S,
+        "With 'write-only-drop-data', import an etcd data directory without its v2 keys instead of refusing it.",
         "write-only",
     ),
 )

@@ -1,4 +1,4 @@
-"""Reads a data directory of etcd 3.5, 3.6 or 3.7 without modifying it (docs/protocol/files.md).
+"""Reads a data directory of etcd 3.4 to 3.7 without modifying it (docs/protocol/files.md).
 
   member/snap/db               the state up to the consistent index, as of etcd's last commit
   member/snap/<index>.snap.db  a snapshot from the leader; it replaces db if it is newer and the WAL records it
@@ -10,17 +10,27 @@ The database is locked in the same way as etcd locks it, so etcd cannot start wh
 from __future__ import annotations
 
 import fcntl
-import json
 import os
 import re
 import shutil
 import tempfile
+import time
 from collections.abc import Iterator, Sequence
 from operator import itemgetter
 
-from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
-from pyetcd.server.datadir.raft_members import members_at, newest_snapshot
-from pyetcd.state.cluster.membership import MemberInfo
+from pyetcd.consensus.raft.wal_records import Entry
+from pyetcd.member.applier import CONSISTENT_INDEX, TERM
+from pyetcd.server.datadir.raft_members import (
+    EMPTY_LOG,
+    RaftSnapshot,
+    detached,
+    read_membership,
+    replay,
+    saved_snapshots,
+    uses_v2_store,
+)
+from pyetcd.server.datadir.v2_keys import v2_keys
+from pyetcd.state.cluster.membership import CLUSTER_VERSION_KEY, MemberInfo, Membership
 from pyetcd.state.mvcc.backend import Bucket, in_batches
 from pyetcd.state.mvcc.key_value_codec import key_of_body
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key
@@ -98,24 +108,16 @@ class EtcdDirectory:
                 "Put the snapshot file back, or restore the member from a backup"
             )
         found = ImportedMemberInfo(database, applied, contents, torn)
-        # a restored database has the Raft configuration of another cluster
-        if found.members.keys() - found.conf_state_ids:
-            self._forget_removed(found)
-        return found
-
-    def _forget_removed(self, found: ImportedMemberInfo) -> None:
-        """Update ``found.members`` so that it no longer lists members that were removed from the cluster.
-
-        This method determines the current members from the newest Raft snapshot and the WAL entries after it. If those
-        entries are corrupt, the method changes nothing.
-        """
-        snapshot = newest_snapshot(self.snap, found.applied)
         try:
-            contents, _ = read_tail(self.wal, snapshot.index)
-        except CorruptWal:
-            return
-        known = members_at(snapshot, contents.entries, found.applied)
-        found.members = {id: member for id, member in found.members.items() if id in known}
+            snapshot, entries = read_raft_log(self.snap, self.wal, applied)
+            found.membership = read_membership(found.stored, snapshot, entries)
+            if uses_v2_store(found.membership.version):
+                found.v2_keys = v2_keys(snapshot.data, [*entries, *contents.entries], time.time())
+                if snapshot.record.index and not snapshot.data and not found.version:
+                    found.unproven = f"{self.snap} has no intact .snap file for entry {snapshot.record.index}"
+        except (CorruptWal, ValueError) as error:  # The keys can still be saved.
+            found.unproven = str(error)
+        return found
 
     def applied(self) -> int:
         """Return the database's consistent index, or 0 if it is unknown."""
@@ -170,9 +172,11 @@ class ImportedMemberInfo:
         applied: The consistent index of that database.
         contents: The contents of the WAL, with only the entries after the consistent index.
         torn: The position of an incomplete last record that a crash left in the WAL, or None.
-        members: The members that the database lists, by ID.
-        removed: The IDs of the members that the database lists as removed.
-        conf_state_ids: The IDs of the voters and learners, according to the Raft ConfState in the database.
+        stored: The database's copy of the membership, which can be wrong.
+        membership: The true membership at the consistent index, unless ``unproven`` is set.
+        unproven: The reason why Raft's snapshot and log cannot be read, or "".
+        v2_keys: The keys that clients of the v2 API have stored.
+        stores_term: Whether the database records a term, as it does since etcd 3.5.
     """
 
     def __init__(self, database: str, applied: int, contents: WalContents, torn: TornTail | None) -> None:
@@ -186,9 +190,16 @@ class ImportedMemberInfo:
             self.term = read_meta_int(reader, TERM) or self._term_of_wal()
             meta = dict(reader.rows(Bucket.META))
             self.version = meta.get(b"storageVersion", b"").decode(errors="replace")
-            self.conf_state_ids = _ids(meta.get(CONF_STATE, b"{}"))
-            self.members = {m.id: m for m in (MemberInfo.from_json(value) for _, value in reader.rows(Bucket.MEMBERS))}
-            self.removed = {int(key, 16) for key, _ in reader.rows(Bucket.MEMBERS_REMOVED)}
+            self.stores_term = TERM in meta
+            self.membership = self.stored = bbolt_membership(reader)
+        self.unproven = ""
+        self.v2_keys: list[str] = []
+
+    def committed_membership(self) -> Membership:
+        """Return the membership after the committed entries that the database lacks."""
+        latest = detached(self.membership.members, self.membership.removed, self.membership.version)
+        replay(latest, (entry for entry in self.contents.entries if entry.index <= self.commit), self.stored)
+        return latest
 
     @property
     def commit(self) -> int:
@@ -208,10 +219,26 @@ class ImportedMemberInfo:
         return min((entry.term for entry in self.contents.entries), default=self.contents.hard_state.term)
 
 
-def _ids(conf_state: bytes) -> set[int]:
-    """Return the IDs of the voters and learners in a raftpb.ConfState that is encoded as JSON."""
-    fields = json.loads(conf_state)
-    return {*(fields.get("voters") or ()), *(fields.get("learners") or ())}
+def bbolt_membership(reader: BboltReader) -> Membership:
+    """Return the copy of the membership in an etcd database."""
+    members = [MemberInfo.from_json(value) for _, value in reader.rows(Bucket.MEMBERS)]
+    removed = [int(key, 16) for key, _ in reader.rows(Bucket.MEMBERS_REMOVED)]
+    version = dict(reader.rows(Bucket.CLUSTER)).get(CLUSTER_VERSION_KEY, b"").decode(errors="replace")
+    return detached({member.id: member for member in members}, removed, version)
+
+
+def read_raft_log(snap: str, wal: str, applied: int) -> tuple[RaftSnapshot, list[Entry]]:
+    """Return a Raft snapshot and all entries from there to ``applied``, or raise CorruptWal."""
+    snapshot = next((each for each in saved_snapshots(snap) if each.record.index <= applied), EMPTY_LOG)
+    first = min((segment.index - 1 for segment in list_segments(wal)), default=0)
+    contents, _ = read_tail(wal, max(snapshot.record.index, first), applied)
+    if contents.base_index != snapshot.record.index:  # etcd 3.7 and pyetcd also run without their .snap files.
+        records = [each for each in contents.snapshots if each.conf_state and 0 < each.index <= applied]
+        if not records:
+            raise CorruptWal(f"{snap} has no intact .snap file from which the WAL continues")
+        snapshot = RaftSnapshot(max(records, key=lambda each: each.index))
+        contents, _ = read_tail(wal, snapshot.record.index, applied)
+    return snapshot, [entry for entry in contents.entries if entry.index <= applied]
 
 
 def read_meta_int(reader: BboltReader, name: bytes) -> int:

@@ -23,10 +23,10 @@ from pyetcd.errors import ConfigError, EtcdError
 from pyetcd.member.applier import TERM
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.offline_wal import OfflineWal
+from pyetcd.server.datadir.raft_members import detached, stored_membership
 from pyetcd.state.cluster import membership_changes
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.mvcc.backend import Backend, Bucket
-from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.recovery import recover
 
@@ -39,7 +39,7 @@ def membership_after(members: Mapping[int, MemberInfo], removed: Iterable[int], 
     Whether an addition is rejected can depend on --max-learners, so the result includes every added member. Removing
     a member that does not exist is harmless.
     """
-    found = Membership(MemoryBackend(), 0, single_voter_only=False, members=dict(members), removed=set(removed))
+    found = detached(members, removed)
     for change in (decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE):
         is_new = change.node_id not in found.members and change.node_id not in found.removed
         with suppress(EtcdError):
@@ -62,8 +62,7 @@ def force_new_cluster(wal: str, backend: Backend, applied: int, files: FileOps) 
     contents = recover(wal, applied, files)
     if contents.needs_bootstrap:
         return
-    stored = Membership(backend, 0)
-    stored.load()
+    stored = stored_membership(backend)
     membership = membership_after(stored.members, stored.removed, contents.entries)
     own_id = metadata.Metadata.FromString(contents.metadata).NodeID
     state = with_min_term(contents.hard_state, int.from_bytes(backend.get(Bucket.META, TERM) or b"", "big"))

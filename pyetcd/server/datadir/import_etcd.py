@@ -24,12 +24,12 @@ import json
 import os
 import shutil
 import time
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
-from pyetcd.consensus.raft.wal_records import ConfState, Entry, HardState, with_min_term
+from pyetcd.consensus.raft.wal_records import Entry, HardState, with_min_term
 from pyetcd.durable_files import write_atomically
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.config.initial_cluster import format_id
@@ -45,9 +45,11 @@ from pyetcd.server.datadir.etcd_directory import (
 )
 from pyetcd.server.datadir.force_new_cluster import membership_after, standalone_changes
 from pyetcd.server.datadir.hide_wal_from_etcd import HIDDEN_DIRECTORY, hide_wal, require_raft_extension
+from pyetcd.server.datadir.import_limits import import_problems
 from pyetcd.server.datadir.offline_wal import OfflineWal
+from pyetcd.server.datadir.raft_members import store_membership
 from pyetcd.state.apply.v2_requests import translate_entry
-from pyetcd.state.cluster.membership import MemberInfo, prune_members
+from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.data_directory import DataDirectory
@@ -59,6 +61,8 @@ from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, list_segments, read_wal
 
 RECORD = "imported.json"
+MEMBERS, VERIFIED, UNCONFIRMED = "members", "verified", "unconfirmed"
+"""A field of RECORD and its values. Without the field, the member list may be wrong (membership_repair.py)."""
 _BATCH_BYTES = 4 << 20
 _PROGRESS_SECONDS = 2.0
 
@@ -72,7 +76,13 @@ def import_path(data_dir: str) -> str:
 
 
 def open_directory(
-    data_dir: str, wal_dir: str, log: Logger, *, force_new_cluster: bool = False, check: ImportCheck = lambda *_: None
+    data_dir: str,
+    wal_dir: str,
+    log: Logger,
+    *,
+    force_new_cluster: bool = False,
+    drops_v2: bool = False,
+    check: ImportCheck = lambda *_: None,
 ) -> DataDirectory:
     """Open the data directory, or the imported copy if the directory contains etcd's data.
 
@@ -82,7 +92,8 @@ def open_directory(
         InUse: If a running etcd has the directory open.
         DirectoryInUse: If another process holds pyetcd's lock.
         UnusableDirectory: If the directory has incomplete or conflicting data, or etcd has run on it since the import.
-            Also raised if the member has peers and the native Raft extension is missing or out of date.
+            Also raised if the member has peers and the native Raft extension is missing or out of date, or if
+            import_limits.py finds a problem.
         CorruptBboltFile: If etcd's database is corrupt.
         CorruptWal: If etcd's WAL is corrupt.
         DiskFailure: If the imported database or WAL cannot be written.
@@ -97,7 +108,7 @@ def open_directory(
     if os.path.exists(etcd_database_path(data_dir)):
         with EtcdDirectory(data_dir, wal_dir) as etcd_directory:
             if found.kind is DirKind.OFFICIAL:
-                _import(etcd_directory, data_dir, wal_dir, log, force_new_cluster, check)
+                _import(etcd_directory, data_dir, wal_dir, log, force_new_cluster, drops_v2, check)
             elif check_unchanged(etcd_directory, import_dir):
                 hide_wal(etcd_directory.wal, FileOps())  # in case the import was interrupted before this step
         log.warn(
@@ -148,7 +159,13 @@ def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
 
 
 def _import(
-    etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Logger, force_new_cluster: bool, check: ImportCheck
+    etcd_directory: EtcdDirectory,
+    data_dir: str,
+    wal_dir: str,
+    log: Logger,
+    force_new_cluster: bool,
+    drops_v2: bool,
+    check: ImportCheck,
 ) -> None:
     started = time.monotonic()
     root = DirectoryHandle(data_dir)  # an import can take hours, and the path may refer to another directory by then
@@ -158,8 +175,10 @@ def _import(
     found = etcd_directory.read()
     entries, state = _tail(found, force_new_cluster, log)
     own_id = metadata.Metadata.FromString(found.contents.metadata).NodeID
-    members = membership_after(found.members, found.removed, entries).members
+    members = membership_after(found.membership.members, found.membership.removed, entries).members
     has_others = members.keys() != {own_id}
+    if problems := list(import_problems(found, has_peers=has_others, is_forced=force_new_cluster, drops_v2=drops_v2)):
+        raise UnusableDirectory(f"cannot import {data_dir}: {'. Also, '.join(problems)}. etcd's data was not modified")
     if has_others:
         require_raft_extension(data_dir)
     check(own_id, members)
@@ -171,9 +190,9 @@ def _import(
     }  # identifies leftovers in that directory as belonging to this import
     try:
         write_atomically(Path(partial, RECORD), json.dumps(record))
-        copy_rows(found.database, target.database, _Progress(found.size, log), found.members)
+        copy_rows(found.database, target.database, _Progress(found.size, log), found.membership)
         _write_wal(target, found, entries, state, files)
-        record |= _record(found, state) | {"has-others": has_others}
+        record |= _record(found, state) | {"has-others": has_others, MEMBERS: VERIFIED}
         write_atomically(Path(partial, RECORD), json.dumps(record, indent=1))
         files.rename(partial, import_dir)
         files.sync_directory(root.path)
@@ -225,6 +244,8 @@ def _announce(found: ImportedMemberInfo, log: Logger) -> None:
         storage_version=found.version,
     )
     log.info("restore consistentIndex", index=found.applied)
+    if found.v2_keys:
+        log.warn("the v2 keys are not imported, and remain only in etcd's original files", count=len(found.v2_keys))
     if found.torn is not None:
         log.warn(
             f"skipping an incomplete record at the end of the WAL. {TORN_TAIL_ADVICE}",
@@ -242,7 +263,7 @@ def _tail(found: ImportedMemberInfo, force_new_cluster: bool, log: Logger) -> tu
     if not force_new_cluster:
         return entries, state
     entries = [entry for entry in entries if entry.index <= state.commit]
-    membership = membership_after(found.members, found.removed, entries)
+    membership = membership_after(found.membership.members, found.membership.removed, entries)
     entries += standalone_changes(membership, identity.NodeID, state.term, state.commit)
     if entries:
         state = state._replace(commit=entries[-1].index)
@@ -265,10 +286,10 @@ class CopyProgress(Protocol):
     def copied(self, size: int) -> None: ...
 
 
-def copy_rows(database: str, state: str, progress: CopyProgress, members: Container[int] | None = None) -> None:
+def copy_rows(database: str, state: str, progress: CopyProgress, members: Membership | None = None) -> None:
     """Verify every page of the bbolt file ``database``, and then copy all rows to the RocksDB directory ``state``.
 
-    If ``members`` is given, member records with other IDs are dropped. Raises CorruptBboltFile if the file has a
+    If ``members`` is given, it replaces the database's membership. Raises CorruptBboltFile if the file has a
     corrupt page or an invalid row.
     """
     with BboltReader(database) as reader:
@@ -279,7 +300,7 @@ def copy_rows(database: str, state: str, progress: CopyProgress, members: Contai
             for bucket in Bucket:
                 _copy_bucket(reader, backend, bucket, progress)
             if members is not None:
-                prune_members(backend, members)
+                store_membership(backend, members)
                 backend.commit()
         finally:
             backend.close()
@@ -306,18 +327,13 @@ def _write_wal(
     wal = OfflineWal(read_wal(target.wal, found.applied), files)
     try:
         if found.applied:
-            record = SnapshotRecord(found.applied, found.term, _conf_state(found.members))
+            record = SnapshotRecord(found.applied, found.term, found.membership.conf_state())
             wal.record_snapshot(record, target.snap)
         if entries or state != HardState():
             wal.append(entries, state)
             wal.append((), state)  # the commit index is written after the entries it covers; see recovery.py
     finally:
         wal.close()
-
-
-def _conf_state(members: dict[int, MemberInfo]) -> ConfState:
-    ids = sorted(members)
-    return ConfState(tuple(i for i in ids if not members[i].is_learner), tuple(i for i in ids if members[i].is_learner))
 
 
 def _record(found: ImportedMemberInfo, state: HardState) -> dict[str, object]:

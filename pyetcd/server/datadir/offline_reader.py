@@ -89,7 +89,7 @@ def _copy_etcd(
     found: DirClassification, wal_dir: str, scratch: str, held: ExitStack
 ) -> tuple[RocksBackend, WalContents]:
     member = held.enter_context(EtcdDirectory(found.path, wal_dir)).read()
-    copy_rows(member.database, os.path.join(scratch, "rocks"), _NoProgress(), member.members)
+    copy_rows(member.database, os.path.join(scratch, "rocks"), _NoProgress(), member.membership)
     backend = RocksBackend(os.path.join(scratch, "rocks"))
     held.callback(backend.abandon)
     return backend, member.contents

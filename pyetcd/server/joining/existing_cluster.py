@@ -11,12 +11,13 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from pyetcd.cluster_version import FIRST_VERSION, ClusterVersion, parse_semver
+from pyetcd.cluster_version import FIRST_VERSION, OLDEST_PEER, ClusterVersion, parse_semver
 from pyetcd.consensus.rafthttp.http_client import HTTPResponse
 from pyetcd.errors import ConfigError
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import Resolver, parse_initial_cluster, resolve_host, same_urls
 from pyetcd.operations.config.urls import Url
+from pyetcd.server.datadir.import_limits import OLD_PEER_ADVICE
 from pyetcd.server.joining.dns_and_peer_lookups import ConcurrentResolver
 from pyetcd.server.joining.startup_requests import startup_requests
 from pyetcd.state.cluster.membership import MemberInfo
@@ -49,7 +50,7 @@ def fetch_join_info(config: Config, resolve: Resolver = resolve_host) -> JoinInf
         raise ConfigError(f'couldn\'t find local name "{config.name}" in the initial cluster configuration')
     urls = sorted(str(url) for entry, urls in cluster.items() if entry != config.name for url in urls)
     with startup_requests(config, _REQUEST_TIMEOUT) as requests:
-        found = next(requests.get(([url] for url in urls), "/members", _parse_members), None)
+        found = next(requests.get(([url] for url in urls), "/members", parse_members), None)
     if found is None:
         raise ConfigError(UNREACHABLE)
     cluster_id, members = found
@@ -57,6 +58,8 @@ def fetch_join_info(config: Config, resolve: Resolver = resolve_host) -> JoinInf
     hosts += [urlsplit(url).hostname or "" for member in members for url in member.peer_urls]
     own = _match(config.name, cluster, members, ConcurrentResolver(hosts, resolve=resolve))
     _check_versions(config, [member for member in members if member is not own], cluster_id)
+    if has_old_peer(config, [member for member in members if member is not own]):
+        raise ConfigError(f"cannot join a cluster with members older than etcd {OLDEST_PEER.short}. {OLD_PEER_ADVICE}")
     _check_never_started(own, members)
     if (learners := sum(member.is_learner for member in members)) > config.max_learners:
         raise ConfigError(  # this member would refuse an addition in the log that the other members have applied
@@ -75,10 +78,24 @@ def check_not_bootstrapped(config: Config, own_id: int, members: Sequence[Member
     if not urls:
         return
     with startup_requests(config, _PROBE_TIMEOUT) as requests:
-        for _, running in requests.get(([url] for url in urls), "/members", _parse_members):
+        for _, running in requests.get(([url] for url in urls), "/members", parse_members):
             for member in running:
                 if member.id == own_id:
                     _check_never_started(member, running)
+
+
+def fetch_member_lists(config: Config, peers: Sequence[MemberInfo], cluster_id: int) -> list[list[MemberInfo]]:
+    """Return the member lists of those ``peers`` that are running. This call blocks."""
+    with startup_requests(config, _PROBE_TIMEOUT) as requests:
+        responses = requests.get([each.peer_urls for each in peers], "/members", parse_members)
+        return [members for id, members in responses if id == cluster_id]
+
+
+def has_old_peer(config: Config, peers: Sequence[MemberInfo]) -> bool:
+    """Return whether one of the running ``peers`` is too old for a pyetcd member. This call blocks."""
+    with startup_requests(config, _PROBE_TIMEOUT) as requests:
+        versions = requests.get([each.peer_urls for each in peers], "/version", _parse_server_version)
+        return any(version < OLDEST_PEER for version in versions)
 
 
 def _check_never_started(own: MemberInfo, members: Sequence[MemberInfo]) -> None:
@@ -117,7 +134,7 @@ def _match(
     return own
 
 
-def _parse_members(response: HTTPResponse) -> tuple[int, list[MemberInfo]]:
+def parse_members(response: HTTPResponse) -> tuple[int, list[MemberInfo]]:
     """Return the cluster ID and the members from a response to ``/members``."""
     members = [MemberInfo.from_json(json.dumps(row).encode()) for row in response.json()]
     return int(response.headers["x-etcd-cluster-id"], 16), members
@@ -134,10 +151,16 @@ def _check_versions(config: Config, members: Sequence[MemberInfo], cluster_id: i
     with startup_requests(config, _REQUEST_TIMEOUT, cluster_id) as requests:
         versions = list(requests.get(peers, "/version", _parse_cluster_version))
         is_downgrading = next(requests.get(peers, "/downgrade/enabled", HTTPResponse.json), False)
+    if any(FIRST_VERSION < version < OLDEST_PEER for version in versions):
+        raise ConfigError(f"cannot join a cluster of version {min(versions).short}. {OLD_PEER_ADVICE}")
     above = ClusterVersion(own.major, own.minor + 1)
     lowest, highest = (above, above) if is_downgrading else (FIRST_VERSION, own)
     if not versions or not all(lowest <= version <= highest for version in versions):
         raise ConfigError("incompatible with current running cluster")
+
+
+def _parse_server_version(response: HTTPResponse) -> ClusterVersion:
+    return parse_semver(str(response.json()["etcdserver"]))
 
 
 def _parse_cluster_version(response: HTTPResponse) -> ClusterVersion:

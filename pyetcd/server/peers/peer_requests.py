@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from twisted.internet.task import deferLater
+
 from pyetcd.cluster_version import ClusterVersion, parse_semver
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.consensus.rafthttp.http_client import REQUEST_ERRORS, HTTPResponse
@@ -16,7 +18,9 @@ from pyetcd.member.member import Member
 from pyetcd.member.version_monitor import OnVersions
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.corruption.peer_hashes import PATH, PeerHash, PeerHashes, peer_hash, request_body
+from pyetcd.server.joining.existing_cluster import parse_members
 from pyetcd.server.peers.leader_requests import LeaderRequests
+from pyetcd.state.cluster.membership import MemberInfo
 
 
 class PeerRequests:
@@ -59,6 +63,24 @@ class PeerRequests:
         known = self._member.membership.members.get(member)
         return await self._client.request(method, () if known is None else known.peer_urls, path, body, headers)
 
+    async def sleep(self, seconds: float) -> None:
+        await deferLater(self._dialer.reactor, seconds)
+
+    async def member_lists(self) -> dict[int, list[MemberInfo]]:
+        """Return the member list of each peer that responds."""
+        others = [id for id in self._member.membership.members if id != self._member.id]
+        lists = await gather(self._fetch_members(member) for member in others)
+        return {id: listed for id, listed in zip(others, lists, strict=True) if listed}
+
+    async def _fetch_members(self, member: int) -> list[MemberInfo]:
+        try:
+            asking = self.request(member, "GET", "/members")
+            response = await with_timeout(self._dialer.reactor, self._member.limits.request_timeout, asking)
+            cluster_id, members = parse_members(response)
+        except REQUEST_ERRORS:
+            return []
+        return members if cluster_id == self._member.cluster_id else []
+
     async def _request_versions(self, on_response: OnVersions) -> None:
         others = [id for id in self._member.membership.members if id != self._member.id]
         releases = await gather(self._fetch_version(member) for member in others)
@@ -75,10 +97,10 @@ class PeerRequests:
 
     async def _request_hashes(self, revision: int, on_response: Callable[[PeerHashes], object]) -> None:
         others = [id for id in self._member.membership.members if id != self._member.id]
-        hashes = await gather(self._fetch_hash(member, revision) for member in others)
+        hashes = await gather(self.fetch_hash(member, revision) for member in others)
         on_response(dict(zip(others, hashes, strict=True)))
 
-    async def _fetch_hash(self, member: int, revision: int) -> PeerHash | None:
+    async def fetch_hash(self, member: int, revision: int) -> PeerHash | None:
         try:
             asking = self.request(member, "GET", PATH, request_body(revision))
             response = await with_timeout(self._dialer.reactor, self._member.limits.request_timeout, asking)

@@ -58,7 +58,8 @@ class ReceivedSnapshotFiles:
         RocksDB tables.
         """
         storage, transfer = self._storage, object()
-        index = raft_pb2.Message.FromString(message).snapshot.metadata.index
+        snapshot = raft_pb2.Message.FromString(message).snapshot
+        index = snapshot.metadata.index
         preload = not self._stored  # Next to another snapshot, a preloaded index could be a third copy of the data.
         self._transfers.add(transfer)
         self._stored.add(index)
@@ -68,14 +69,14 @@ class ReceivedSnapshotFiles:
             storage.directory.snap,
             storage.files,
             storage.background,
-            verify=partial(self._verify, index, preload),
+            verify=partial(self._verify, index, snapshot.data, preload),
             ended=partial(self._transfers.discard, transfer),
         )
 
-    def _verify(self, index: int, preload: bool, path: str) -> None:
+    def _verify(self, index: int, data: bytes, preload: bool, path: str) -> None:
         self._preloaded.clear()
         values = self._parts.member.store.values.for_snapshot() if preload else None
-        if tables := verify_snapshot(index, path, values):
+        if tables := verify_snapshot(index, path, values, data):
             self._preloaded[index] = tables
 
     def install(self, snapshot: bytes, done: DoneCallback) -> None:

@@ -27,7 +27,7 @@ from pyetcd.member.member import Member
 from pyetcd.pb import raft_pb2
 from pyetcd.server.bootstrap import leased_keys
 from pyetcd.server.datadir.etcd_directory import check_revisions, checked_rows
-from pyetcd.state.cluster.membership import prune_members
+from pyetcd.server.datadir.raft_members import RaftSnapshot, read_membership, store_membership, stored_membership
 from pyetcd.state.mvcc.backend import Backend, Bucket, Rows
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.rebuild_index import BATCH, load
@@ -90,7 +90,8 @@ class SnapshotInstaller:
         After an error, the state may be partly replaced, so the caller must stop the member. If ``done(None)`` raises
         an exception, ``done`` is called again with that exception.
         """
-        metadata = raft_pb2.Snapshot.FromString(snapshot).metadata
+        decoded = raft_pb2.Snapshot.FromString(snapshot)
+        metadata = decoded.metadata
         members = decode_conf_state(metadata.conf_state.SerializeToString())
         record = SnapshotRecord(metadata.index, metadata.term, members)
         state, loaded = self.new_storage(record), list[LoadedSnapshot]()
@@ -106,7 +107,7 @@ class SnapshotInstaller:
             self.background.submit(state.accept, then(partial(self._activate, record, state, loaded[0], done)))
 
         self._log_position("applying snapshot", record)
-        self.background.submit(lambda: loaded.append(_load(record, state)), then(write_record))
+        self.background.submit(lambda: loaded.append(_load(record, decoded.data, state)), then(write_record))
 
     def _activate(
         self, record: SnapshotRecord, state: SnapshotStorage, loaded: LoadedSnapshot, done: DoneCallback
@@ -140,13 +141,12 @@ def _run_step(step: Callable[[], object], failed: DoneCallback, previous_error: 
         failed(error)
 
 
-def _load(record: SnapshotRecord, state: SnapshotStorage) -> LoadedSnapshot:
+def _load(record: SnapshotRecord, data: bytes, state: SnapshotStorage) -> LoadedSnapshot:
     index, unfinished = state.read()
     backend = index.backend
     check_index(int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b""), record.index)
-    if record.conf_state is not None:
-        prune_members(backend, {*record.conf_state.voters, *record.conf_state.learners})
-        backend.commit()
+    store_membership(backend, read_membership(stored_membership(backend), RaftSnapshot(record, data)))
+    backend.commit()
     state.save()
     return LoadedSnapshot(
         index, unfinished, list(leased_keys(index)) if backend.scan(Bucket.LEASE, b"", None, 1) else []

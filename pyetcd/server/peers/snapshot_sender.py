@@ -14,7 +14,8 @@ from twisted.internet.defer import CancelledError
 from pyetcd.cluster_version import ClusterVersion, parse_stored
 from pyetcd.member.version_monitor import STORAGE_VERSION
 from pyetcd.pb import raft_pb2
-from pyetcd.state.cluster.membership import MemberInfo, Membership
+from pyetcd.state.cluster.membership import Membership
+from pyetcd.state.cluster.v2_store import v2_store
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.writer import BboltImage, Rows
@@ -108,46 +109,3 @@ def _with_storage_version(rows: Iterable[Row], cluster_version: str) -> Iterator
             yield key, value
         elif cluster_version and parse_stored(cluster_version) >= FIRST_WITH_STORAGE_VERSION:
             yield key, cluster_version.encode()
-
-
-# -- the membership in etcd's v2 store format -------------------------------------------------------------------------
-
-
-def v2_store(membership: Membership) -> dict[str, object]:
-    """Return the smallest serialized v2 store that every etcd release accepts in a snapshot message.
-
-    The v2 store is the legacy data format of etcd 2. The result has only the current members, the IDs of removed
-    members and the cluster version.
-    """
-    members = [_member(member) for member in membership.sorted()]
-    removed = [_node(f"/0/removed_members/{id:x}") for id in sorted(membership.removed)]
-    top = [_directory_node("/0/members", members), _directory_node("/0/removed_members", removed)]
-    if membership.version:
-        top.append(_node("/0/version", membership.version))
-    root = _directory_node("/", [_directory_node("/0", top), _directory_node("/1", [])])
-    return {"Root": root, "CurrentIndex": 0, "CurrentVersion": 2}
-
-
-def _member(member: MemberInfo) -> dict[str, object]:
-    path = f"/0/members/{member.id:x}"
-    raft = {"peerURLs": list(member.peer_urls), **({"isLearner": True} if member.is_learner else {})}
-    nodes = [_node(f"{path}/raftAttributes", json.dumps(raft))]
-    if member.name:
-        published = {"name": member.name, "clientURLs": list(member.client_urls)}
-        nodes.append(_node(f"{path}/attributes", json.dumps(published)))
-    return _directory_node(path, nodes)
-
-
-def _directory_node(path: str, nodes: Iterable[dict[str, object]]) -> dict[str, object]:
-    return {**_node(path), "Children": {str(node["Path"]).rsplit("/", 1)[1]: node for node in nodes}}
-
-
-def _node(path: str, value: str = "") -> dict[str, object]:
-    return {
-        "Path": path,
-        "CreatedIndex": 0,
-        "ModifiedIndex": 0,
-        "ExpireTime": "0001-01-01T00:00:00Z",
-        "Value": value,
-        "Children": None,
-    }

@@ -20,7 +20,8 @@ from pyetcd.server.peers.snapshot_installer import check_index, load_table_snaps
 from pyetcd.server.peers.snapshot_logging import CorruptSnapshot
 from pyetcd.state.auth.records import AuthRecords
 from pyetcd.state.cluster.alarms import Alarms
-from pyetcd.state.cluster.membership import Membership, prune_members
+from pyetcd.state.cluster.membership import Membership
+from pyetcd.state.cluster.v2_store import read_v2_members
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
@@ -43,10 +44,13 @@ class PreloadedTables(NamedTuple):
     unfinished: int | None  # revision of an unfinished compaction
 
 
-def verify_snapshot(index: int, path: str, preload: ValueCache | None = None) -> PreloadedTables | None:
+def verify_snapshot(
+    index: int, path: str, preload: ValueCache | None = None, data: bytes = b""
+) -> PreloadedTables | None:
     """Check that the bbolt file or the directory of RocksDB tables at ``path`` can be installed. This call blocks.
 
     With a cache as ``preload``, return the key index of RocksDB tables, which saves the installation a second scan.
+    ``data`` is the data of the Raft snapshot.
 
     Raises:
         CorruptSnapshot: If the data is corrupt.
@@ -54,6 +58,7 @@ def verify_snapshot(index: int, path: str, preload: ValueCache | None = None) ->
         OSError, DiskFailure: If this member cannot read the files.
     """
     try:
+        read_v2_members(data)
         applied, tables = _verify_tables(path, preload) if os.path.isdir(path) else (_verify_bbolt(path), None)
     except Exception as error:  # corrupt records make the decoders raise many kinds of exception
         if _is_local(error):
@@ -110,5 +115,4 @@ def _verify_metadata(rows: Callable[[Bucket], Iterable[Row]]) -> int:
     membership.load()
     for version in filter(None, (membership.version, membership.downgrade.target)):
         parse_stored(version)
-    prune_members(copy, ())
     return int.from_bytes(copy.get(Bucket.META, CONSISTENT_INDEX) or b"")

@@ -49,19 +49,23 @@ def v2_request(data: bytes) -> tuple[str, str, str] | None:
 
     The payload may be the v2 request itself, or an InternalRaftRequest that contains the v2 request.
     """
+    found = v2_fields(data)
+    method, path, value = found.get(_METHOD), found.get(_PATH, b""), found.get(_VALUE, b"")
+    if not isinstance(method, bytes) or not isinstance(path, bytes) or not isinstance(value, bytes):
+        return None
+    return method.decode(), path.decode(errors="replace"), value.decode(errors="replace")
+
+
+def v2_fields(data: bytes) -> dict[int, int | bytes]:
+    """Return the fields of a v2 request by number. Any other payload has none."""
     try:
         found = dict(fields(data))
     except ValueError:
-        return None
+        return {}
     inner = found.get(_METHOD)
     if not isinstance(inner, bytes):
-        return None
-    if inner not in _METHODS:
-        return v2_request(inner)
-    path, value = found.get(_PATH, b""), found.get(_VALUE, b"")
-    if not isinstance(path, bytes) or not isinstance(value, bytes):
-        return None
-    return inner.decode(), path.decode(errors="replace"), value.decode(errors="replace")
+        return {}
+    return found if inner in _METHODS else v2_fields(inner)
 
 
 def _translated(path: str, value: str) -> bytes:

@@ -8,7 +8,7 @@ are generated in operations/config/initial_cluster.py.
 from __future__ import annotations
 
 import json
-from collections.abc import Container, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -65,16 +65,6 @@ class MemberInfo:
 def member_key(member_id: int) -> bytes:
     """Return the bucket key of a member: its ID in lowercase hex without padding."""
     return f"{member_id:x}".encode()
-
-
-def prune_members(backend: Backend, known: Container[int]) -> None:
-    """Delete the stored record of every member whose ID is not in ``known``.
-
-    Use this function to clean up a database from etcd 3.5, which can still have records of removed members.
-    """
-    for key, _ in list(backend.scan(Bucket.MEMBERS, b"", None)):
-        if int(key, 16) not in known:
-            backend.delete(Bucket.MEMBERS, key)
 
 
 @dataclass(slots=True)

@@ -3,24 +3,33 @@
 from __future__ import annotations
 
 import errno
-import json
 import os
 import tempfile
 import traceback
+from collections.abc import Callable
+from functools import partial
 
 from pyetcd.errors import DiskFailure
 from pyetcd.go_compat.sizes import human_bytes
-from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
+from pyetcd.member.applier import CONSISTENT_INDEX, TERM
 from pyetcd.pb import metadata_pb2 as metadata
+from pyetcd.server.datadir.check.members import check_voters
 from pyetcd.server.datadir.check.metadata_buckets import check_alarms, check_auth, check_leases, read_members
 from pyetcd.server.datadir.check.report import Part, Progress, Report
 from pyetcd.server.datadir.check.revisions import check_rows
 from pyetcd.server.datadir.check.wal import check_position, check_snapshots, check_wal
 from pyetcd.server.datadir.classify import DirKind, classify_directory
-from pyetcd.server.datadir.etcd_directory import EtcdDirectory, InUse, UnusableDirectory, etcd_database_path
+from pyetcd.server.datadir.etcd_directory import (
+    EtcdDirectory,
+    ImportedMemberInfo,
+    InUse,
+    UnusableDirectory,
+    etcd_database_path,
+)
 from pyetcd.server.datadir.hide_wal_from_etcd import find_segment_directory
 from pyetcd.server.datadir.import_etcd import copy_rows
 from pyetcd.server.datadir.offline_reader import lock_member, wal_path
+from pyetcd.server.datadir.raft_members import is_same_membership
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.rebuild_index import BATCH
@@ -93,7 +102,7 @@ def _check(path: str, wal_dir: str, original: bool, progress: Progress) -> Repor
         report = _check_etcd(path, wal, progress)
     elif found.has_member or found.kind is DirKind.UNCLEAR:
         wal = wal_path(found, wal_dir)
-        report = _check_pyetcd(path, found.member, wal, progress)
+        report = _check_pyetcd(path, wal_dir, found.member, wal, progress)
     else:  # Until its first database flush, a member is recognized only by its WAL.
         raise CannotCheck(f"{path} is not a data directory: it {found.kind.value}. {_WAL_ADVICE}")
     # A server with --wal-dir leaves no trace of that flag, except that it does not create the default WAL directory.
@@ -109,7 +118,7 @@ def _check(path: str, wal_dir: str, original: bool, progress: Progress) -> Repor
 # -- pyetcd's data --------------------------------------------------------------------------------------------------
 
 
-def _check_pyetcd(path: str, member: str, wal: str, progress: Progress) -> Report:
+def _check_pyetcd(path: str, wal_dir: str, member: str, wal: str, progress: Progress) -> Report:
     snap = os.path.join(member, "snap")
     state = current_database(snap)
     if not os.path.isdir(state):
@@ -128,7 +137,8 @@ def _check_pyetcd(path: str, member: str, wal: str, progress: Progress) -> Repor
         try:
             contents = check_wal(wal, wal_part, _applied_index(backend), is_pyetcd=True)
             part.detail = f"{human_bytes(backend.size_on_disk())} of RocksDB table files"
-            _check_state(backend, contents, report, part, progress)
+            voters = partial(check_voters, path, wal_dir, member, wal, backend)
+            _check_state(backend, contents, report, part, progress, voters)
         finally:
             backend.abandon()
     return report
@@ -159,17 +169,25 @@ def _check_etcd(path: str, wal: str, progress: Progress) -> Report:
         check_snapshots(etcd_directory.snap, report.add_part("snapshot files"))
         part = report.add_part("state")
         try:
-            database = etcd_directory.read().database if contents is not None else etcd_directory.database
-            copy_rows(database, os.path.join(scratch, "rocks"), _CopyReporter(part, progress))
+            found = etcd_directory.read() if contents is not None else None
+            database, members = (found.database, found.membership) if found else (etcd_directory.database, None)
+            copy_rows(database, os.path.join(scratch, "rocks"), _CopyReporter(part, progress), members)
         except (CorruptBboltFile, CorruptWal, UnusableDirectory) as error:
             part.add_problem(str(error))
             return report
         backend = RocksBackend(os.path.join(scratch, "rocks"))
         try:
-            _check_state(backend, contents, report, part, progress)
+            _check_state(backend, contents, report, part, progress, partial(_check_etcd_voters, found))
         finally:
             backend.abandon()
     return report
+
+
+def _check_etcd_voters(found: ImportedMemberInfo | None, part: Part) -> None:
+    if found and found.unproven:
+        part.add_problem(f"the voters cannot be determined: {found.unproven}")
+    elif found and not is_same_membership(found.stored, found.membership):
+        part.notes.append("the database's member list is outdated. An import uses Raft's snapshot and log instead")
 
 
 class _CopyReporter:
@@ -195,7 +213,12 @@ class _CopyReporter:
 
 
 def _check_state(
-    backend: RocksBackend, contents: WalContents | None, report: Report, state: Part, progress: Progress
+    backend: RocksBackend,
+    contents: WalContents | None,
+    report: Report,
+    state: Part,
+    progress: Progress,
+    voters: Callable[[Part], None],
 ) -> None:
     """Check the contents of every database bucket, and add the results to ``report``.
 
@@ -214,6 +237,8 @@ def _check_state(
         part = report.add_part("members")
         _check_members(backend, contents, read_members(backend, part), part)
         if contents is not None:
+            if part.passed:
+                voters(part)
             applied, term = (_number(backend, name) for name in (CONSISTENT_INDEX, TERM))
             check_position(contents, applied, term, report.add_part("position"))
     except DiskFailure as error:
@@ -247,12 +272,6 @@ def _check_members(
         own_id = metadata.Metadata.FromString(contents.metadata).NodeID
         if own_id not in members:
             part.add_problem(f"the WAL belongs to member {own_id:x}, which is not in the member list")
-    stored = backend.get(Bucket.META, CONF_STATE)
-    if stored is not None:
-        voters = set(json.loads(stored).get("voters") or ())
-        if voters != {member.id for member in members.values() if not member.is_learner}:
-            voter_ids = ", ".join(f"{voter:x}" for voter in sorted(voters))
-            part.add_problem(f"the voters in the stored Raft configuration ({voter_ids}) do not match the member list")
 
 
 def _number(backend: RocksBackend, name: bytes) -> int:

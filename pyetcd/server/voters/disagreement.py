@@ -1,0 +1,62 @@
+"""Compares a member's voters with those of its peers while the member lists a learner."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from pyetcd.errors import ConfigError
+from pyetcd.server.datadir.membership_repair import record_dispute
+from pyetcd.server.datadir.raft_members import format_ids
+from pyetcd.state.cluster.membership import MemberInfo, Membership
+
+if TYPE_CHECKING:
+    from pyetcd.member.member import Member
+    from pyetcd.server.peers.peer_requests import PeerRequests
+
+POLL_SECONDS = 2.0
+REMEDY = (
+    "No data was discarded. Stop this member, and save its data with 'pyetcd snapshot save FILE --data-dir DIR'. Then "
+    "replace the member, or pass --force-new-cluster to make its data the only copy. See 'Check a cluster that was "
+    "migrated from etcd' in the upgrade guide"
+)
+
+
+def disputed_learners(own: Membership, lists: Iterable[Iterable[MemberInfo]]) -> set[int]:
+    """Return the learners of ``own`` that are voters in a peer's member list."""
+    return {each.id for listed in lists for each in listed if not each.is_learner} & set(own.conf_state().learners)
+
+
+def describe_dispute(ids: Iterable[int]) -> str:
+    return (
+        f"the members disagree about the voters: this member lists {format_ids(ids)} as learners, but a peer or a "
+        f"Raft snapshot lists them as voters. {REMEDY}"
+    )
+
+
+async def watch_voters(member: Member, peers: PeerRequests, directory: str) -> None:
+    """Log disagreements, and raise ConfigError once the member must stop, because it acts as the only voter.
+
+    ``directory`` is the member's directory, or "" for a member in memory.
+    """
+    reported: set[int] = set()
+    while True:
+        await peers.sleep(POLL_SECONDS)
+        before = member.membership.conf_state()
+        if not before.learners:
+            continue
+        disputed = disputed_learners(member.membership, (await peers.member_lists()).values())
+        if not disputed:
+            continue
+        # The peer may only be ahead. The log of an only voter has every promotion, so this wait rules that out.
+        last = member.engine.last_index
+        await peers.sleep(POLL_SECONDS)
+        if member.applied_index < last or member.membership.conf_state() != before:
+            continue
+        if before.voters == (member.id,):
+            if directory:
+                record_dispute(directory, disputed)
+            raise ConfigError(describe_dispute(disputed))
+        if disputed != reported:
+            reported = disputed
+            member.log.warn(f"unless this member is only lagging, {describe_dispute(disputed)}")

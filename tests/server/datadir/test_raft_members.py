@@ -1,0 +1,71 @@
+"""The reader of etcd's membership, and the repair of an earlier import whose log is gone."""
+
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from pyetcd.consensus.raft.conf_change import encode_conf_change
+from pyetcd.consensus.raft.wal_records import ConfState, Entry, EntryType
+from pyetcd.server.datadir.membership_repair import _correct_records
+from pyetcd.server.datadir.raft_members import RaftSnapshot, detached, read_membership
+from pyetcd.state.cluster import membership_changes as changes
+from pyetcd.state.cluster.membership import MemberInfo
+from pyetcd.state.cluster.v2_store import v2_store
+from pyetcd.storage.wal_reader import SnapshotRecord
+
+
+def voter(id, port=0):
+    return MemberInfo(id, (f"http://127.0.0.1:{port or id}",))
+
+
+def learner(id):
+    return replace(voter(id), is_learner=True)
+
+
+def listing(*members, removed=(), version="3.5.0"):
+    return detached({each.id: each for each in members}, removed, version)
+
+
+def snapshot(membership):
+    return RaftSnapshot(SnapshotRecord(9, 2, membership.conf_state()), json.dumps(v2_store(membership)).encode())
+
+
+def log(*made):
+    return [Entry(2, index, EntryType.CONF_CHANGE, encode_conf_change(each)) for index, each in enumerate(made, 10)]
+
+
+@pytest.mark.parametrize(("version", "port", "removed"), [("3.5.0", 11, {7}), ("3.6.0", 1, {7, 8})])
+def test_raft_decides_the_voters_and_the_trusted_copy_supplies_urls_and_removed_ids(version, port, removed):
+    stored = listing(voter(1), learner(2), voter(4), removed={1, 8})
+    found = read_membership(stored, snapshot(listing(voter(1, 11), voter(2), voter(3), removed={7}, version=version)))
+    assert (found.sorted(), found.removed) == ([voter(1, port), voter(2), voter(3)], removed)
+
+
+def test_changes_that_the_cluster_rejected_are_ignored():
+    added = map(changes.addition, (learner(2), learner(3), learner(4), voter(5, 1)))
+    entries = log(*added, changes.promotion(2), changes.promotion(3), changes.removal(6))
+    found = read_membership(listing(voter(1), learner(2), learner(4)), snapshot(listing(voter(1))), entries)
+    assert (found.conf_state(), found.removed) == (ConfState((1, 2), (4,)), set())
+
+
+def test_voter_without_any_record_still_counts():
+    found = read_membership(listing(voter(1)), RaftSnapshot(SnapshotRecord(9, 2, ConfState((1, 2)))))
+    assert found.conf_state().voters == (1, 2)
+
+
+@pytest.mark.parametrize("data", [b"{", b"{}", b'{"Root": 1}', b'{"Root": {"Path": "/0/members/x"}}'])
+def test_malformed_v2_store_is_rejected(data):
+    with pytest.raises(ValueError, match="malformed"):
+        read_membership(listing(), RaftSnapshot(SnapshotRecord(9, 2, ConfState((1,))), data))
+
+
+def test_repair_without_a_log_keeps_the_changes_since_the_import():
+    original = SimpleNamespace(
+        membership=listing(voter(1), voter(2), voter(3)),
+        stored=listing(voter(1), learner(2), learner(3), voter(4)),
+        contents=SimpleNamespace(entries=[]),
+    )
+    now = listing(voter(1, 11), learner(2), voter(4), learner(5), removed={3})
+    assert _correct_records(original, now).sorted() == [voter(1, 11), voter(2), learner(5)]
