@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
-from pyetcd.remote_cluster.versions import parse_version
+from pyetcd.remote_cluster.versions import OLDEST_PEER, STALE_MEMBERS, parse_version
 
 from ..errors import MigrateError
 from ..replace.identify_program import MayBeIncomplete
@@ -17,7 +18,7 @@ from ..replace.launch import is_local_host
 from ..replace.member_http_client import clock_offset
 from ..replace.member_pairing import peer_host
 from ..replace.membership import MembershipClient
-from ..replace.membership_model import ClusterView, MemberAddress, MemberPair, MemberView
+from ..replace.membership_model import ClusterView, MemberAddress, MemberPair, MemberView, StoredMembers
 from ..replace.new_member_command_line import oldest_release
 from ..replace.steps import next_step
 from ..replace.tls_settings import check_tls
@@ -26,9 +27,7 @@ from .context import Context, Method
 from .machine_checks import is_port_in_use
 from .results import BLOCKER, OK, WARNING, Finding
 
-OLDEST = (3, 5, 0)
 NEWEST = (3, 8, 0)
-STALE_MEMBERS_FIXED = (3, 5, 26)
 CLOCK_WARNING, CLOCK_BLOCKER = 2.0, 60.0
 """Clock skew limits in seconds. etcd warns from one second, and larger skews affect tokens and certificates."""
 LISTS_STALE_MEMBERS = "3.6"
@@ -51,6 +50,7 @@ class ReplacementContext(Context):
     settings: Mapping[str, Any]
     is_rollback: bool  # also true while a rollback resumes
     validate: Callable[[MemberPair], list[Finding]] | None  # raises MigrateError if the command line cannot work
+    read_stored: Callable[[Path], StoredMembers]  # reads a snapshot file, or raises MigrateError
 
     @property
     def to_start(self) -> list[MemberPair]:
@@ -112,20 +112,16 @@ def check_versions(view: ClusterView, runs_pyetcd: bool = True) -> Iterator[Find
     versions = {each.version for each in view.members if each.is_healthy}
     for version in sorted(versions):
         numbers = parse_version(version)
-        if numbers is None or not OLDEST <= numbers < NEWEST:
-            yield Finding(
-                "versions", BLOCKER, f"version {version} is not supported; the cluster must run etcd 3.5, 3.6 or 3.7"
-            )
-        elif numbers < STALE_MEMBERS_FIXED:
-            text = (
-                f"etcd {version} can keep removed members in its database, so those members could reappear in the "
-                "member list after an upgrade"
-            )
+        if numbers is None or not OLDEST_PEER <= numbers < NEWEST:
             yield Finding(
                 "versions",
-                WARNING,
-                f"{text}. To repair these records, upgrade to etcd 3.5.26 or later before you migrate",
+                BLOCKER,
+                f"version {version} is not supported; the cluster must run etcd 3.5, 3.6 or 3.7. "
+                "Upgrade it, or move it with 'pyetcd migrate --from URL --to URL'",
             )
+        elif not STALE_MEMBERS.is_in(version):
+            text = f"{STALE_MEMBERS.describe(version)}. pyetcd ignores such records, but etcd 3.6 and later do not"
+            yield Finding("versions", WARNING, text)
     releases = {version.rpartition(".")[0] for version in versions}
     if len(releases) > 1:
         text = f"the cluster has mixed versions ({', '.join(sorted(releases))}); finish the upgrade or downgrade first"

@@ -25,6 +25,7 @@ from .context import Context, Step
 from .facts import UNKNOWN
 from .replication_rate import check_rate
 from .results import BLOCKER, WARNING, Finding
+from .stored_members import check_stored_members
 from .v2_usage import check_v2
 
 Severities = Mapping[Step, str]
@@ -95,6 +96,7 @@ CHECKS = (
     Check("migration lock", source.check_not_retired, if_quorum, move=BEFORE_COPY),
     Check("clocks", replacement.check_clocks, replace=BLOCKS_START),
     Check("new members", replacement.check_new_members, replace=BLOCKS_ROLLBACK),
+    Check("stored members", check_stored_members, replace={**BEFORE_COPY, "resume": BLOCKER}),
     Check("program", replacement.check_etcd_version, replace=EVERY_STEP),
     Check("command line", replacement.check_command_lines, replace=EVERY_STEP),
     Check("client URLs", replacement.check_client_urls, replace={"plan": WARNING, "start": WARNING}),

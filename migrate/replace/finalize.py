@@ -18,7 +18,7 @@ def mark_for_completion(view: ClusterView, pairs: Sequence[MemberPair]) -> list[
     In that stage, each pyetcd member restarts without ``--compat-release``. The member then reports version 3.7 instead
     of emulating an older etcd version.
 
-    Raises MigrateError if the cluster still has etcd members, or if a member does not respond.
+    Raises MigrateError if the cluster still has etcd members, or if a member does not respond before the first restart.
     """
     new = {member.id for each in pairs if (member := each.new_member(view))}
     etcd_members = [each.display_name for each in view.members if each.id not in new]
@@ -27,7 +27,8 @@ def mark_for_completion(view: ClusterView, pairs: Sequence[MemberPair]) -> list[
             "cannot complete the migration, because these members have not been replaced with pyetcd yet: "
             f"{', '.join(etcd_members)}. Run 'pyetcd migrate replace start' and wait for it to finish"
         )
-    if unresponsive := [each.display_name for each in view.members if not each.is_healthy]:
+    unresponsive = [each.display_name for each in view.members if not each.is_healthy]
+    if unresponsive and not any(each.completes for each in pairs):  # A resumed run waits for the restarting member.
         raise MigrateError(
             f"cannot complete the migration, because these members do not respond: {', '.join(unresponsive)}. Start "
             "them, and try again"

@@ -20,6 +20,7 @@ from .membership_model import ClusterView, MemberView
 
 T = TypeVar("T")
 CLUSTER = "/etcdserverpb.Cluster/"
+ALARM = "/etcdserverpb.Maintenance/Alarm"
 MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
 NO_CREDENTIALS = "user name is empty"
 STATUS_TIMEOUT_SECONDS = 2.0  # a member that takes longer to report its status is considered down
@@ -180,6 +181,23 @@ class MembershipClient:
 
     # -- hash comparison ----------------------------------------------------------------------------------------------
 
+    def compare_member_lists(self, view: ClusterView) -> str:
+        """Return which voter has another member list than ``view``, or "" if all running voters agree."""
+        expected = {(each.id, each.is_learner, frozenset(each.peer_urls)) for each in view.members}
+        request, decode = rpc.MemberListRequest(), rpc.MemberListResponse.FromString
+        for member in (each for each in view.voters if each.is_healthy):
+            listed = self._call_once(member, CLUSTER + "MemberList", request, decode, CHANGE_SECONDS).members
+            if {(each.ID, each.isLearner, frozenset(each.peerURLs)) for each in listed} != expected:
+                return (
+                    f"the member list of {member.display_name} differs from that of another member. If this "
+                    "persists, run 'pyetcd migrate replace rollback'"
+                )
+        return ""
+
+    def commit_entry(self) -> None:
+        """Add an entry that changes nothing to the Raft log."""
+        self.client.call(ALARM, rpc.AlarmRequest(action=rpc.AlarmRequest.GET), bytes)
+
     def compare_hashes(self, view: ClusterView) -> bool:
         """Compare all members' hashes at the current revision.
 
@@ -189,9 +207,10 @@ class MembershipClient:
         """
         revision = self.client.revision()
         members = [each for each in view.voters if each.is_healthy]
-        with ThreadPoolExecutor(len(members)) as pool:
-            hashes = list(pool.map(partial(self._hash, revision), members))
-        if len({each.compact_revision for each in hashes}) != 1:
+        # At the revision of a compaction, a member refuses, or returns the hash that it computed while compacting.
+        # Revision 0 avoids both, but is comparable only while the cluster is idle.
+        hashes = self._comparable_hashes(members, revision) or self._comparable_hashes(members, 0)
+        if not hashes:
             return False
         if len({each.hash for each in hashes}) != 1:
             found = ", ".join(
@@ -202,6 +221,17 @@ class MembershipClient:
                 "the hashes match"
             )
         return True
+
+    def _comparable_hashes(self, members: list[MemberView], revision: int) -> list[rpc.HashKVResponse]:
+        try:
+            with ThreadPoolExecutor(len(members)) as pool:
+                hashes = list(pool.map(partial(self._hash, revision), members))
+        except grpc.RpcError as error:
+            if "has been compacted" in error_message(error):
+                return []
+            raise
+        ranges = {(each.compact_revision, revision or each.hash_revision or each.header.revision) for each in hashes}
+        return hashes if len(ranges) == 1 else []
 
     def _hash(self, revision: int, member: MemberView) -> rpc.HashKVResponse:
         request = rpc.HashKVRequest(revision=revision)

@@ -77,6 +77,15 @@ class ClusterView:
         return is_quorum(each.is_healthy for each in self.members if not each.is_learner or each.id == id)
 
 
+@dataclass(frozen=True, slots=True)
+class StoredMembers:
+    """The membership in one member's database, from which a joining etcd 3.6 or later takes its own."""
+
+    members: tuple[MemberView, ...]
+    removed: frozenset[int] = frozenset()
+    raft_learners: frozenset[int] = frozenset()
+
+
 def is_quorum(healthy: Iterable[bool]) -> bool:
     """Return whether a majority of the voting members is healthy. ``healthy`` has one Boolean for each voter."""
     votes = list(healthy)

@@ -16,7 +16,7 @@ from ..ui.formatting import format_duration, format_size
 from .launch import is_local_host
 from .member_pairing import peer_host
 from .membership import MembershipClient
-from .membership_model import ClusterView, MemberPair
+from .membership_model import ClusterView, MemberPair, StoredMembers
 from .server_flags import chosen_quota
 from .steps import STEPS, Action, ReplaceStep, next_pair, next_step
 
@@ -109,6 +109,7 @@ def make_replace_plan(
     step: Step,
     is_rollback: bool,
     validate: Callable[[MemberPair], list[Finding]] | None,
+    read_stored: Callable[[Path], StoredMembers],
 ) -> ReplacePlan:
     """Run the preflight checks of ``step``, and list what remains to be done."""
     are_local = [is_local_host(peer_host(each.joins)) for each in pairs if each.new_member(view) is None]
@@ -122,6 +123,7 @@ def make_replace_plan(
         runs_pyetcd=settings["is_pyetcd"],
         is_rollback=is_rollback,
         validate=validate,
+        read_stored=read_stored,
         local_members=are_local.count(True),
         remote_members=are_local.count(False),
         membership=membership,

@@ -18,12 +18,13 @@ from .member_pairing import correct_pairs
 from .membership import MembershipClient
 from .membership_model import ClusterView, MemberPair
 from .new_member_command_line import ServerProgram, command_line
-from .state_file import ReplacementState
+from .state_file import TO_PYETCD, ReplacementState
 from .status import summary
-from .steps import Action, next_pair, next_step, successor
+from .steps import MAX_PROMOTION_LAG, Action, next_pair, next_step, successor
 
 POLL_SECONDS = 0.25
 QUIET_SECONDS = 10.0  # how long a step can wait before the reason is printed
+WAKE_SECONDS = 3.0
 COMPONENT = "the replacement"  # the component name in the status if the replacement stalls
 MAX_OUTPUT_LINES = 100  # number of recent output lines to keep
 
@@ -58,6 +59,7 @@ class Replacement:
         self._launcher = launcher
         self._output = output
         self._polled, self._since, self._printed_reason = 0.0, time.monotonic(), ""
+        self._woken = 0.0
         self._stopped = threading.Event()
 
     def stop(self) -> None:
@@ -98,11 +100,7 @@ class Replacement:
         step = next_step(view, pair)
         assert step is not None, "next_pair returned a finished replacement"
         self._announce(step.describe(pair))
-        if obstacle := step.blocker(view, pair):
-            self._record_wait(obstacle)
-            return
-        self._run_action(step.action, view, pair)
-        self.wait_reason = ""
+        self._record_wait(step.blocker(view, pair) or self._run_action(step.action, view, pair))
 
     def _announce(self, text: str) -> None:
         if text != self.step:
@@ -112,7 +110,7 @@ class Replacement:
     def _record_wait(self, why: str) -> None:
         """Record why the current step cannot run yet, and print the reason after a long wait."""
         self.wait_reason = why
-        if why != self._printed_reason and time.monotonic() - self._since > QUIET_SECONDS:
+        if why and why != self._printed_reason and time.monotonic() - self._since > QUIET_SECONDS:
             self._printed_reason = why
             self._report(f"  waiting: {why}")
 
@@ -120,22 +118,33 @@ class Replacement:
         self.recent_output.append({"at": time.time(), "text": text.strip()})
         self._output(f"{time.strftime('%H:%M:%S')} {text}")
 
-    def _run_action(self, action: Action, view: ClusterView, pair: MemberPair) -> None:
+    def _run_action(self, action: Action, view: ClusterView, pair: MemberPair) -> str:
+        """Perform a step, and return what it still waits for, or ""."""
         new = pair.new_member(view)
+        if action in (Action.START, Action.CATCH_UP):
+            self._wake_new_member()
         if action is Action.ADD:
             self._membership.add_learner(view, pair.joins.peer_urls)
-        elif action is Action.START:
-            self._start(view, pair)
-        elif action is Action.RESTART:
-            self._restart(view, pair)
+        elif action in (Action.START, Action.RESTART):
+            (self._start if action is Action.START else self._restart)(view, pair)
+            return f"{pair.joins.name} has not {action.value}ed yet"
+        elif action is Action.CATCH_UP:
+            return f"{pair.joins.name} is more than {MAX_PROMOTION_LAG} log entries behind the leader"
         elif action is Action.PROMOTE and new:
             self._membership.promote(view, new.id)
-        elif action is Action.COMPARE and self._membership.compare_hashes(view):
-            self._mark_compared(pair)
+        elif action is Action.COMPARE:
+            return self._compare(view, pair)
         elif action is Action.HAND_OVER and (next_leader := successor(view, pair)):
             self._membership.move_leader(view, next_leader.id)
         elif action is Action.REMOVE:
             self._membership.remove(view, pair.leaver)
+        return ""
+
+    def _wake_new_member(self) -> None:
+        """After a snapshot, etcd rejects its own startup request as "too many requests" until it applies an entry."""
+        if time.monotonic() - max(self._since, self._woken) > WAKE_SECONDS:
+            self._woken = time.monotonic()
+            self._membership.commit_entry()
 
     def _command_line(self, view: ClusterView, pair: MemberPair) -> list[str]:
         return command_line(self._program, pair, view, str(self.record.path.parent.resolve()))
@@ -180,10 +189,15 @@ class Replacement:
             )
         self._launcher.start(address, self._command_line(view, pair), restart_prefix(self._program.argv))
 
-    def _mark_compared(self, pair: MemberPair) -> None:
+    def _compare(self, view: ClusterView, pair: MemberPair) -> str:
+        if self.record.direction == TO_PYETCD and (difference := self._membership.compare_member_lists(view)):
+            return difference
+        if not self._membership.compare_hashes(view):
+            return "the members have not finished the same compaction, so their hashes cannot be compared yet"
         at = self.record.pairs.index(pair)
         self.record.pairs[at] = replace(pair, compared=True)
         self.record.write()
+        return ""
 
     def learner_progress(self) -> dict[str, Any]:
         """Return how much of the leader's Raft log the joining learner has applied.

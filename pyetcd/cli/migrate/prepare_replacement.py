@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import json
 import shutil
 import sys
 from collections.abc import Sequence
@@ -11,15 +12,18 @@ from typing import Any, NamedTuple
 
 from pyetcd.cli.migrate.replacement_flag_check import validate_command_line
 from pyetcd.installation import require_rocksdb
+from pyetcd.launch.polling import poll
 from pyetcd.launch.python_subprocess import python_module
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.preflight.machine_checks import is_port_in_use
 from pyetcd.migrate.preflight.results import Finding
 from pyetcd.migrate.replace.finalize import mark_for_completion
 from pyetcd.migrate.replace.identify_program import identify
-from pyetcd.migrate.replace.launch import starts_here
+from pyetcd.migrate.replace.launch import is_local_host, starts_here
 from pyetcd.migrate.replace.listen_addresses import with_listen_urls
+from pyetcd.migrate.replace.member_pairing import peer_host
 from pyetcd.migrate.replace.membership import MembershipClient
-from pyetcd.migrate.replace.membership_model import ClusterView, MemberPair
+from pyetcd.migrate.replace.membership_model import ClusterView, MemberPair, MemberView, StoredMembers
 from pyetcd.migrate.replace.new_member_command_line import ServerProgram, command_line, oldest_release
 from pyetcd.migrate.replace.plan import ReplacePlan, make_replace_plan
 from pyetcd.migrate.replace.server_flags import (
@@ -32,6 +36,8 @@ from pyetcd.migrate.replace.server_flags import (
 )
 from pyetcd.migrate.replace.state_file import TO_PYETCD, TO_UPSTREAM, ReplacementState, resolve_pairs
 from pyetcd.migrate.replace.tls_settings import with_tls_settings
+
+EXIT_SECONDS = 30.0
 
 
 class Prepared(NamedTuple):
@@ -53,6 +59,7 @@ def prepare(
     view = membership.poll()
     pairs = resolve_pairs(record, direction, view, args.new)
     resumes = pairs == record.pairs and record.direction == direction
+    _await_removed_members(record, view, pairs)
     if args.verb == "complete":
         pairs = mark_for_completion(view, pairs)
     pairs = with_listen_urls(pairs, view, membership.fetch_argv)
@@ -84,8 +91,35 @@ def prepare(
         step="resume" if resumes and args.verb in ("start", "rollback") else args.verb,
         is_rollback=is_rollback,
         validate=validate if uses_command_line and not args.skip_flag_check else None,
+        read_stored=_read_stored_members,
     )
     return Prepared(direction, view, pairs, settings, plan)
+
+
+def _await_removed_members(record: ReplacementState, view: ClusterView, pairs: Sequence[MemberPair]) -> None:
+    """Wait for members that the previous command removed to release the ports that the new members need."""
+    removed = {url for each in record.pairs if each.has_left(view) for url in each.old.peer_urls}
+    joining = [each.joins for each in pairs if each.new_member(view) is None and is_local_host(peer_host(each.joins))]
+    urls = [url for each in joining for url in each.peer_urls if url in removed]
+    poll(lambda: not any(map(is_port_in_use, urls)), EXIT_SECONDS)
+
+
+def _read_stored_members(snapshot: Path) -> StoredMembers:
+    from pyetcd.member.applier import CONF_STATE
+    from pyetcd.server.datadir.etcd_directory import bbolt_membership
+    from pyetcd.state.mvcc.backend import Bucket
+    from pyetcd.storage.bbolt.reader import BboltReader, CorruptBboltFile
+
+    try:
+        with BboltReader(str(snapshot)) as reader:
+            stored = bbolt_membership(reader)
+            raft = json.loads(dict(reader.rows(Bucket.META)).get(CONF_STATE, b"{}"))
+    except (CorruptBboltFile, ValueError, KeyError) as error:
+        raise MigrateError(f"its snapshot is corrupt: {error}") from None
+    members = (
+        MemberView(each.id, each.name, each.peer_urls, each.client_urls, each.is_learner) for each in stored.sorted()
+    )
+    return StoredMembers(tuple(members), frozenset(stored.removed), frozenset(raft.get("learners") or ()))
 
 
 def _require_completion_possible(args: argparse.Namespace, record: ReplacementState) -> None:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
-import time
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -95,29 +96,17 @@ class ReplaceCommand:
         assert process.returncode == status, text
         return text
 
-    def run_killed(self, verb: str, pauses: Sequence[float], *flags: str) -> str:
-        """Start and kill the command once for each delay in ``pauses``.
+    def run_killed(self, verb: str, steps: Sequence[int], *flags: str) -> str:
+        """For each number in ``steps``, start the command, and kill it when it has announced that many steps.
 
         Then run it to completion and return its output.
         """
-        for pause in pauses:
+        for count in steps:
             process = self.launch(verb, *flags)
-            time.sleep(pause)
+            list(islice((line for line in process.stdout if re.match(r"[\d:]{8} \w", line)), count))
             process.kill()
             process.communicate()
-        if verb == "complete":  # it fails while a member is down, and a restart outlives the killed command
-            eventually(self._restarts_have_ended)
         return self.run(verb, *flags)
-
-    def _restarts_have_ended(self) -> bool:
-        if any("restart" in argv for argv in self._members().values()):
-            return False
-        roles = self.status()["members"].values()
-        return bool(roles) and "does not answer" not in roles
-
-    def await_exits(self, count: int) -> None:
-        """Wait until ``count`` original members have exited. A rollback fails while a removed member has its ports."""
-        eventually(lambda: sum(member.process.poll() is not None for member in self._originals) >= count)
 
     def status(self, *flags: str) -> dict[str, Any]:
         shown: dict[str, Any] = json.loads(self.run("status", "--json", *flags))

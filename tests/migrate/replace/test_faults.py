@@ -17,7 +17,7 @@ __all__ = ["programs"]
 
 
 @pytest.mark.all  # test_replace.py covers the same path with killed commands
-@pytest.mark.parametrize("seed", [2, 3])
+@pytest.mark.parametrize("seed", [2, pytest.param(3, marks=pytest.mark.release)])
 def test_replacement_and_rollback_survive_injected_faults(seed: int, tmp_path: Path) -> None:
     if not can_unshare(network=True):
         pytest.skip("cannot create network namespaces on this machine")

@@ -30,7 +30,7 @@ def cluster_version(endpoint: str) -> str:
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("kinds", ["ooo", "6", "5"])
+@pytest.mark.parametrize("kinds", ["ooo", pytest.param("6", marks=pytest.mark.release), "5"])
 def test_replacement_and_rollback_resume_after_random_kills(kinds: str, tmp_path: Path) -> None:
     """The pyetcd members report the version of the old members, so that the old members can rejoin.
 
@@ -39,13 +39,13 @@ def test_replacement_and_rollback_resume_after_random_kills(kinds: str, tmp_path
     chance = random.Random(len(kinds))
     with Cluster(kinds, tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         with Load(replacing.old) as load:
-            text = replacing.run_killed("start", [chance.uniform(0.5, 6) for _ in kinds * 2], *replacing.flags)
+            text = replacing.run_killed("start", [chance.randint(1, 4) for _ in kinds * 2], *replacing.flags)
             assert "finished: all members have been replaced" in text
             assert f"log in {replacing.data_dir}/p0.log" in text and "No process supervisor" in text
             assert set(replacing.status()["members"]) == {f"p{number}" for number in range(len(kinds))}
             load.settle([*replacing.new, *replacing.old])
         with Load(replacing.old) as load:
-            replacing.run_killed("rollback", [chance.uniform(0.5, 6) for _ in kinds * 2], program(kinds[0]))
+            replacing.run_killed("rollback", [chance.randint(1, 4) for _ in kinds * 2], program(kinds[0]))
             assert set(replacing.status()["members"]) == set(cluster.members)
             load.settle(replacing.old)
 
@@ -58,13 +58,13 @@ def test_replacement_adds_no_member_if_the_value_of_the_program_option_is_invali
         assert len(cluster.ask("a", "member", "list").splitlines()) == 3
 
 
+@pytest.mark.all
 def test_rollback_of_partial_replacement_restores_original_members(tmp_path: Path) -> None:
     with Cluster("ooo", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         process = replacing.launch("start", *replacing.flags)
         assert process.stdout is not None
         while "a removed member exits" not in process.stdout.readline():
             pass
-        replacing.await_exits(1)
         while "to a voting member" not in process.stdout.readline():
             pass
         assert "finished: " in replacing.run("rollback", program("o"))  # stops the running command
@@ -118,7 +118,7 @@ def test_completing_a_replacement_raises_the_cluster_version_from_3_6_to_3_7(tmp
         replacing.run("start")
         assert cluster_version(replacing.new[0]) == "3.6.0"
         with Load(replacing.new) as load:
-            text = replacing.run_killed("complete", [chance.uniform(0.5, 3) for _ in "666"])
+            text = replacing.run_killed("complete", [chance.randint(1, 2) for _ in "666"])
             assert "complete: " in text
             load.settle(replacing.new)
         assert replacing.status()["state"] == "complete"
@@ -158,7 +158,6 @@ def test_full_cluster_rolls_back_after_an_attempt_whose_member_kept_exiting(tmp_
     flags = ["--quota-backend-bytes=200000"]
     with Cluster("o", tmp_path, flags) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         replacing.run("start", *replacing.flags)
-        replacing.await_exits(1)
         eventually(lambda: b"space exceeded" in etcdctl(replacing.new[0], "put", "k", "v" * 50000).stderr)
         taken = f"--listen-peer-urls=http://{replacing.new[0]}"
         assert "keeps exiting" in replacing.run("rollback", program("o"), taken, status=1)

@@ -45,7 +45,6 @@ def test_replacement_and_rollback_work_with_mtls_and_auth(tmp_path: Path) -> Non
             assert "finished: " in replacing.run("start", *replacing.flags, *access)
             assert set(replacing.status(*access)["members"]) == {"p0", "p1", "p2"}
             assert "warnings" not in replacing.status(*access)
-            replacing.await_exits(3)
             assert "finished: " in replacing.run("rollback", f"--program={require_tool('etcd')}", *access)
             assert set(replacing.status(*access)["members"]) == {"a", "b", "c"}
             load.settle(replacing.old)
