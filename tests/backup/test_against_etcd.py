@@ -31,6 +31,7 @@ def upstream_etcd_hash(archive: Archive, noted: Hash, folder: Path) -> int:
         save_past_state(to_server_state(dataclasses.replace(found, compacted=noted.compacted)), snapshot)
     with restored_etcd(snapshot, snapshot.with_suffix("")) as etcd:
         answer = Client(etcd.endpoint).hash_kv(noted.revision)
+        etcd.kill()
         assert "failed to attach" not in etcd.log_text()  # a key whose lease is missing would never expire
         return int(answer.hash)
 

@@ -156,5 +156,6 @@ def test_compaction_at_the_last_archived_revision_leaves_no_gap_in_the_archive(t
         client.compact(last)
         archiver.start()
         archiver.wait_for(client.put(b"k", b"after"))
+        archiver.stop()
         assert "new timeline" not in archiver.log_text()
         assert len(contents(archiver.archive)["restorable"]) == 1

@@ -17,6 +17,7 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BboltReader
 from tests.backup.archiver import BackupProcess, contents
 from tests.backup.restored_data import restore, values_in
+from tests.logs import wait_for_log
 from tests.migrate.cluster_contents import write_sample_data
 from tests.migrate.proxy import Proxy
 from tests.migrate.workload import Client, until
@@ -93,7 +94,7 @@ def test_backup_keeps_both_histories_when_the_source_is_restored_from_an_older_s
         while len(contents(archiver.archive)["restorable"]) < 2:
             time.sleep(0.2)
         archiver.wait_until(time.time())
-        assert "restored from an older backup" in archiver.log_text()
+        wait_for_log(archiver, "restored from an older backup")
     assert values_in(restore(tmp_path / "archive", "--at=latest")) == {b"k": b"second"}
     assert values_in(restore(tmp_path / "archive", f"--at={between}")) == {b"k": b"first 4"}
 

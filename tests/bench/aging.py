@@ -32,7 +32,7 @@ from typing import Any
 
 from tests.bench import aging_report, measure
 from tests.bench.aging_verdict import FULL_RUN, STEPS_PER_TENTH, TENTHS, Run, Sample, Step, broken_guarantees, failures
-from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster, eventually
 from tests.doc_pages import DOCS
 from tests.servers import GO_GC_ENVIRONMENT, Server
 from tests.upstream_tools import ROOT, TOOLS_DIRECTORY
@@ -200,7 +200,7 @@ def save(run: Run, path: Path) -> None:
 def age(run: Run, directory: Path, path: Path) -> None:
     """Run all steps on a new cluster in ``directory``, and save ``run`` to ``path`` after each step."""
     with ExitStack() as stack:
-        cluster = stack.enter_context(Cluster("ppp", directory, FLAGS))
+        cluster = stack.enter_context(Cluster("ppp", directory, FLAGS, election_ms=ETCD_ELECTION_MS))
         run["server"] = describe(cluster.members[SURVIVOR])
         transfer_leadership(cluster, SURVIVOR)
         load = stack.enter_context(closing(LoadGenerator(cluster.members[SURVIVOR].endpoint)))

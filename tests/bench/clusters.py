@@ -22,7 +22,7 @@ from tests.bench import table
 from tests.bench.loads import HUNDRED, PUT
 from tests.bench.measure import Meter, anonymous_bytes, machine
 from tests.bench.tools import LOAD_CPU, benchmark, load
-from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster, eventually
 from tests.doc_pages import rewrite
 from tests.upstream_tools import ROOT, TOOLS_DIRECTORY
 from tools import build_mypyc
@@ -177,7 +177,7 @@ def note(results: Results, name: str, side: str, sample: Mapping[str, float | No
 
 def new_cluster(side: str, folder: Path) -> Cluster:
     command = (str(build_mypyc.SERVER),) if side == table.COMPILED else ()
-    return Cluster(KINDS[side], folder, cpu=SERVER_CPU, pyetcd=command)
+    return Cluster(KINDS[side], folder, cpu=SERVER_CPU, pyetcd=command, election_ms=ETCD_ELECTION_MS)
 
 
 def run_learner(results: Results, side: str, folder: Path, keys: int) -> None:

@@ -20,7 +20,7 @@ import psutil
 
 from pyetcd.launch.certificates import Authority
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.clusters.cluster import Cluster
+from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster
 from tests.clusters.test_peer_tls import certified
 
 TTL, PAUSE_SECONDS, SECONDS_AFTER_PAUSE = 10, 2, 15
@@ -86,7 +86,9 @@ def main():
 async def compare(options):
     for name, kinds in [("pyetcd", "ppp"), ("etcd", "ooo")][: 1 if options.leader else 2]:
         with TemporaryDirectory() as folder:
-            cluster = Cluster(kinds, Path(folder), certified(Authority(Path(folder))), scheme="https")
+            cluster = Cluster(
+                kinds, Path(folder), certified(Authority(Path(folder))), scheme="https", election_ms=ETCD_ELECTION_MS
+            )
             if options.leader:
                 cluster.members["a"].command = shlex.split(options.leader)
             with cluster:

@@ -31,7 +31,7 @@ from pyetcd.conformance.fault_injection.sandbox.disk_stall import SYNC_CALLS
 from pyetcd.launch.ports import free_port
 from pyetcd.pb import election_pb2, lock_pb2
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.clusters.cluster import Cluster
+from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster
 
 DELAY, TIMEOUT = 0.3, 10
 LEASE, MISSING_LEASE = 1, 2
@@ -222,7 +222,7 @@ def slow_syncs(cluster):
 
 async def start_cluster(kinds, condition, stack, sessions):
     """Return clients of the leader and of a follower, each with ``sessions`` leases."""
-    cluster = Cluster(kinds, Path(stack.enter_context(TemporaryDirectory())))
+    cluster = Cluster(kinds, Path(stack.enter_context(TemporaryDirectory())), election_ms=ETCD_ELECTION_MS)
     for member in cluster.members.values() if condition == "network" else ():
         port = free_port()
         server = await asyncio.start_server(partial(relay, port), "127.0.0.1", member.peer_port, backlog=2048)

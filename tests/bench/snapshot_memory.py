@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 
 from tests.bench.tools import load
-from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster, eventually
 from tests.servers import Server
 
 FLAGS = ("--unsafe-no-fsync", "--snapshot-catchup-entries=100", "--snapshot-count=100")
@@ -40,7 +40,10 @@ def force_snapshot(cluster: Cluster) -> None:
 
 def measure(kind: str, options: argparse.Namespace) -> tuple[list[int], int]:
     """Return the memory before the first snapshot and after each snapshot, and the peak, in MiB."""
-    with tempfile.TemporaryDirectory() as folder, Cluster(kind, Path(folder), FLAGS) as cluster:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        Cluster(kind, Path(folder), FLAGS, election_ms=ETCD_ELECTION_MS) as cluster,
+    ):
         fill = f"fill --clients=20 --total={options.keys} --prefix=size/ --val-size={options.value_bytes}"
         load(cluster.members["a"].endpoint, fill)
         cluster.add("b", kind, learner=True)  # The leader can commit while a learner is paused.

@@ -27,7 +27,7 @@ from tests.bench.everyday import PAGE_KEYS, PREFIX, PREFIX_END, TIMEOUT, TXN_PUT
 from tests.bench.measure import anonymous_bytes, cpu_seconds, settle
 from tests.bench.snapshot_memory import INSTALLED
 from tests.bench.tools import benchmark
-from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster, eventually
 from tests.doc_pages import DOCS, rewrite
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test, etcdctl
 
@@ -215,7 +215,7 @@ def measure_large(folder: Path, _: argparse.Namespace) -> None:
 
 
 def measure_cluster(folder: Path, _: argparse.Namespace) -> None:
-    with Cluster("ppp", folder, (SMALL_CACHE, *large_database.FLAGS)) as cluster:
+    with Cluster("ppp", folder, (SMALL_CACHE, *large_database.FLAGS), election_ms=ETCD_ELECTION_MS) as cluster:
         leader = cluster.members[cluster.leader()]
         follower, other = (each for each in cluster.members.values() if each is not leader)
 

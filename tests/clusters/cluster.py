@@ -3,24 +3,29 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, TypeVar
 
 from pyetcd.launch.polling import poll
-from tests.clusters.raw_requests import put_all
+from tests.clusters.raw_requests import get, put_all
 from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, Server, command_under_test, etcdctl
 from tests.upstream_tools import require_tool
 
 T = TypeVar("T")
 RELEASES = {"o": UPSTREAM_ETCD, "6": (f"{UPSTREAM_ETCD[0]}-3.6",), "5": (f"{UPSTREAM_ETCD[0]}-3.5",)}
 """The upstream etcd command for each kind letter: ``o`` is 3.7.1, ``6`` is 3.6 and ``5`` is 3.5."""
+ETCD_ELECTION_MS = 1000
+"""etcd's default election timeout, for benchmarks and for tests that wait until a request times out."""
+MEMBERSHIP_INTERVAL = 0.5
+"""Seconds between attempts to change the membership, which etcd refuses for five seconds after a member connects."""
 
 
-def eventually(condition: Callable[[], T], seconds: float = 60) -> T:
+def eventually(condition: Callable[[], T], seconds: float = 60, interval: float = 0.1) -> T:
     """Call the function until it returns a true value, and return that value. Fail after ``seconds``."""
-    answer = poll(condition, seconds)
+    answer = poll(condition, seconds, interval)
     assert answer, f"{condition} still returned {answer!r} after {seconds} s"
     return answer
 
@@ -30,7 +35,8 @@ class Cluster:
 
     ``kinds`` has one letter for each member: ``p`` for pyetcd, or a key of RELEASES for upstream etcd. ``scheme`` is
     the scheme of the peer URLs. If ``cpu`` is set, all members are pinned to that CPU. ``pyetcd`` is the command of
-    the pyetcd members, and defaults to the command under test.
+    the pyetcd members, and defaults to the command under test. The default of ``election_ms`` is long enough that a
+    busy machine causes no election.
     """
 
     def __init__(
@@ -42,10 +48,11 @@ class Cluster:
         scheme: str = "http",
         cpu: int | None = None,
         pyetcd: tuple[str, ...] = (),
+        election_ms: int = 5000,
     ) -> None:
         self._pyetcd = pyetcd
         self.folder = folder
-        self.flags = (LOW_BCRYPT_COST, *flags)
+        self.flags = (LOW_BCRYPT_COST, f"--election-timeout={election_ms}", *flags)
         self._scheme = scheme
         self._cpu = cpu
         self.members = {name: self._member(kind, name) for name, kind in zip("abcde", kinds, strict=False)}
@@ -73,11 +80,47 @@ class Cluster:
     def __enter__(self) -> Cluster:
         with ThreadPoolExecutor() as pool:
             list(pool.map(Server.start, self.members.values()))
+        try:
+            self.settle()
+        except BaseException:
+            self.__exit__()
+            raise
         return self
 
     def __exit__(self, *_: object) -> None:
         for member in self.members.values():
             member.kill()
+
+    def settle(self, without: str = "") -> None:
+        """Wait until the running members have one leader and have applied everything that was committed until then.
+
+        This reads the metrics, which need no credentials. It does nothing if the test configures the client ports.
+        """
+        running = [
+            member
+            for name, member in self.members.items()
+            if name != without and member.process is not None and member.process.poll() is None
+        ]
+        if any(flag.startswith("--listen-client") for member in running for flag in member.flags):
+            return
+
+        def leaders_commit_index() -> float:
+            seen = [_server_metrics(member) for member in running]
+            leaders = [each for each in seen if each.get("is_leader")]
+            is_agreed = len(leaders) == 1 and all(each["has_leader"] for each in seen if each)
+            return leaders[0]["proposals_committed_total"] if is_agreed else 0
+
+        index = eventually(leaders_commit_index)
+        eventually(lambda: all(m["proposals_applied_total"] >= index for m in map(_server_metrics, running) if m))
+
+    def start(self, name: str) -> None:
+        """Start a stopped member, and wait until the cluster has settled."""
+        self.members[name].start()
+        self.settle()
+
+    def restart(self, name: str) -> None:
+        self.members[name].stop()
+        self.start(name)
 
     def peer_url(self, name: str) -> str:
         return f"{self._scheme}://127.0.0.1:{self.members[name].peer_port}"
@@ -112,29 +155,40 @@ class Cluster:
     def move_leader(self, name: str) -> None:
         """Transfer leadership to this member."""
         self.ask(self.leader(), "move-leader", self.id_of(name))
+        self.settle()
 
     def add(self, name: str, kind: str, *, learner: bool = False) -> None:
-        """Add and start a new member, and wait until it serves clients."""
+        """Add and start a new member, and wait until the cluster has settled."""
         self.announce(name, kind, learner=learner)
-        self.members[name].start()
+        self.start(name)
 
     def announce(self, name: str, kind: str, *, learner: bool = False) -> None:
         """Add a member to the member list without starting it."""
         self.members[name] = self._member(kind, name)
         asked = next(iter(self.members))
         how = ("--learner",) if learner else ()
-        eventually(lambda: self.is_done(asked, "member", "add", name, f"--peer-urls={self.peer_url(name)}", *how))
+        command = ("member", "add", name, f"--peer-urls={self.peer_url(name)}", *how)
+        eventually(lambda: self.is_done(asked, *command), interval=MEMBERSHIP_INTERVAL)
         self._configure(name, "existing")
 
     def promote(self, name: str) -> None:
         """Promote a learner, retrying until the leader accepts, and wait until the learner applies the change."""
         eventually(lambda: self.is_done("a", "member", "promote", self.id_of(name)))
         eventually(lambda: not self.status(name).get("isLearner"))
+        self.settle()
 
     def remove(self, name: str) -> None:
-        """Remove a member, retrying until the cluster accepts the removal."""
+        """Remove a member, and wait until the other members have settled."""
         id = self.id_of(name)
-        eventually(lambda: self.is_done("a", "member", "remove", id))
+        asked = next(each for each, member in self.members.items() if each != name and member.process is not None)
+
+        def is_removed() -> bool:
+            self.is_done(asked, "member", "remove", id)  # A request that fails may still have taken effect.
+            listed = etcdctl(self.members[asked].endpoint, "member", "list")
+            return listed.returncode == 0 and id not in listed.stdout.decode()
+
+        eventually(is_removed, interval=MEMBERSHIP_INTERVAL)
+        self.settle(without=name)
 
     def id_of(self, name: str) -> str:
         return f"{self.status(name)['header']['member_id']:x}"
@@ -150,3 +204,12 @@ class Cluster:
     def hash_kv(self, name: str) -> str:
         """Return the HashKV of one member as a decimal string."""
         return self.ask(name, "endpoint", "hashkv").split(", ")[1]
+
+
+def _server_metrics(member: Server) -> dict[str, float]:
+    """Return the ``etcd_server_`` metrics without that prefix, or nothing if the member is exiting."""
+    try:
+        page = get(member.endpoint, "/metrics")[1]
+    except OSError:
+        return {}
+    return {name: float(value) for name, value in re.findall(r"^etcd_server_(\w+) (\S+)$", page, re.MULTILINE)}

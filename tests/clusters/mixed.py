@@ -73,19 +73,21 @@ def snapshot(cluster: MixedCluster) -> None:
     member.kill()
     cluster.ask(cluster.first, "put", "leased", "value", f"--lease={lease}")
     write(cluster.members[cluster.first].endpoint, ENTRIES)
-    member.start()
+    cluster.start(cluster.behind)
     assert eventually(cluster.in_step)
     eventually(lambda: "applied snapshot" in member.log_text(member.log_start))
     assert "[leased]" in cluster.ask(cluster.behind, "lease", "timetolive", "--keys", lease)
     _add_and_remove_learner(cluster)
     member.kill()
-    member.start()
+    cluster.start(cluster.behind)
 
 
 def _add_and_remove_learner(cluster: MixedCluster) -> None:
     """Add and remove a learner. etcd members look it up in the v2 store of the snapshot that they received."""
     new = cluster.ask(cluster.first, "member", "add", "x", "--learner", "--peer-urls=http://127.0.0.1:9").split()[1]
+    cluster.settle()
     cluster.ask(cluster.behind, "member", "remove", new)
+    cluster.settle()
 
 
 def restart(cluster: MixedCluster) -> None:
@@ -94,7 +96,7 @@ def restart(cluster: MixedCluster) -> None:
         member.stop()
         if name != "a":
             _check_database_file(cluster, member)
-        member.start()
+        cluster.start(name)
     for member in cluster.members.values():
         member.kill()
     cluster.__enter__()
@@ -117,7 +119,7 @@ def downgrade(cluster: MixedCluster) -> None:
     for name, member in cluster.members.items():
         member.stop()
         member.command = command("p", target) if name == "a" else command(KINDS[target])
-        member.start()
+        cluster.start(name)
     cluster.lead()
     if "storageVersion" in cluster.status("a"):  # etcd 3.5 does not report this field
         eventually(lambda: not cluster.status("a")["downgradeInfo"].get("enabled"))

@@ -73,7 +73,7 @@ def test_jwt_is_valid_on_every_member_until_adding_a_user_changes_the_auth_revis
         old = [token_of(endpoint) for endpoint in endpoints]
         eventually(lambda: are_good(old))  # a lagging member has an older auth revision
         cluster.members["c"].kill()
-        cluster.members["c"].start()
+        cluster.start("c")
         for name in "ab":  # c may have been the leader, and only etcdctl repeats a read that a leader change aborts
             cluster.ask(name, "get", "key", ROOT)
         assert are_good(old)

@@ -61,7 +61,7 @@ def test_leader_raises_corrupt_alarm_for_the_corrupt_member(kinds: str, flags: t
             cluster.ask(healthy[0], "put", "other", "value")
             cluster.ask(healthy[0], "compact", "3")
             eventually(lambda: all("storing new hash" in cluster.members[name].log_text() for name in healthy))
-        cluster.members[victim].start()
+        cluster.start(victim)
         id = int(cluster.id_of(victim), 16)
         for name in cluster.members:
             alarms = eventually(lambda name=name: cluster.ask(name, "alarm", "list"))  # type: ignore[misc]

@@ -31,7 +31,7 @@ def test_pyetcd_replaces_etcd_members_in_place_one_at_a_time(tmp_path: Path) -> 
             assert eventually(cluster.in_step)
         assert cluster.ask("c", "member", "list") == before
         cluster.members["a"].stop()
-        cluster.members["a"].start()
+        cluster.start("a")
         assert eventually(cluster.in_step)
 
 

@@ -50,7 +50,7 @@ def test_cluster_bootstraps_through_discovery_service(kinds: str, service: str, 
             ]
             assert sorted(names) == ["a", "b", "c"]
             cluster.members["b"].stop()
-            cluster.members["b"].start()
+            cluster.start("b")
 
 
 def secure_service(folder: Path, authority: Authority) -> Server:

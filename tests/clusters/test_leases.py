@@ -41,5 +41,6 @@ def test_lease_expires_after_leader_crash(tmp_path: Path) -> None:
         lease = grant(cluster, leader, 10)  # long enough for the lease to outlive the leader
         cluster.members[leader].kill()
         rest = next(name for name in cluster.members if name != leader)
-        assert cluster.ask(rest, "get", f"of-{lease}") != ""
+        cluster.settle()
+        assert cluster.ask(rest, "get", f"of-{lease}", "--rev=2") != ""
         eventually(lambda: cluster.ask(rest, "get", f"of-{lease}") == "")

@@ -12,8 +12,9 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster, eventually
 from tests.clusters.raw_requests import OK, WITH_LEADER, call, get, stream
+from tests.logs import complete_log
 
 LATE_HEARTBEAT = (
     "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk"
@@ -27,7 +28,7 @@ def metric(cluster: Cluster, name: str, sample: str) -> float:
 
 
 def has_logged(cluster: Cluster, name: str, level: str, text: str) -> bool:
-    lines = map(json.loads, cluster.members[name].log_text().rpartition("\n")[0].splitlines())
+    lines = map(json.loads, complete_log(cluster.members[name]).splitlines())
     return any((line["level"], line["msg"]) == (level, text) for line in lines)
 
 
@@ -47,19 +48,19 @@ def test_learner_that_joins_and_leaves_is_reported_in_logs_and_metrics(kinds: st
         eventually(lambda: has_logged(cluster, "a", "info", "established TCP streaming connection with remote peer"))
 
         cluster.promote("b")
-        assert metric(cluster, "a", "etcd_server_learner_promote_successes") == 1
+        eventually(lambda: metric(cluster, "a", "etcd_server_learner_promote_successes") == 1)
         assert metric(cluster, "b", "etcd_server_learner_promote_successes") == 0
         eventually(lambda: all(has_logged(cluster, name, "info", "promote member") for name in "ab"))
         index = cluster.status("a")["raftAppliedIndex"]
         for gauge in ("committed", "applied"):
-            assert metric(cluster, "a", f"etcd_server_proposals_{gauge}_total") >= index
+            eventually(lambda gauge=gauge: metric(cluster, "a", f"etcd_server_proposals_{gauge}_total") >= index)
         assert metric(cluster, "a", 'etcd_cluster_version{cluster_version="3.7"}') == 1
 
         cluster.members["b"].kill()
         eventually(lambda: metric(cluster, "a", f"etcd_network_disconnected_peers_total{link}") >= 1)
         eventually(lambda: has_logged(cluster, "a", "warn", "peer became inactive (message send to peer failed)"))
         eventually(lambda: has_logged(cluster, "a", "warn", "lost TCP streaming connection with remote peer"))
-        cluster.members["b"].start()
+        cluster.start("b")
         cluster.remove("b")
         eventually(lambda: metric(cluster, "a", f"etcd_network_known_peers{link}") == 0)
 
@@ -70,7 +71,7 @@ def test_leader_reports_lease_renewals_and_late_heartbeats_in_its_metrics(kinds:
 
     The long election timeout keeps the leader in place while it is paused.
     """
-    with Cluster(kinds, tmp_path, ["--election-timeout=5000"]) as cluster:
+    with Cluster(kinds, tmp_path) as cluster:
         leader = cluster.leader()
         follower = next(name for name in cluster.members if name != leader)
         endpoint = cluster.members[follower].endpoint
@@ -103,7 +104,7 @@ def test_leader_reports_lease_renewals_and_late_heartbeats_in_its_metrics(kinds:
 @pytest.mark.all  # waits for a request timeout and for the periodic probes
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
 def test_member_warns_when_it_cannot_reach_its_peers(kinds: str, tmp_path: Path) -> None:
-    with Cluster(kinds, tmp_path) as cluster:
+    with Cluster(kinds, tmp_path, election_ms=ETCD_ELECTION_MS) as cluster:
         leader = cluster.leader()
         down, last = (name for name in cluster.members if name != leader)
         cluster.members[down].kill()
@@ -111,8 +112,9 @@ def test_member_warns_when_it_cannot_reach_its_peers(kinds: str, tmp_path: Path)
         eventually(lambda: has_logged(cluster, leader, "warn", "prober detected unhealthy status"))
         cluster.members[leader].kill()
         assert call(cluster.members[last].endpoint, "KV/Put", rpc.PutRequest(key=b"k"))[0] != OK
-        assert metric(cluster, last, "etcd_server_proposals_failed_total") >= 1
+        eventually(lambda: metric(cluster, last, "etcd_server_proposals_failed_total") >= 1)
         cluster.members[last].kill()
         cluster.members[last].launch()
         eventually(lambda: has_logged(cluster, last, "warn", "failed to publish local member to cluster through raft"))
+        cluster.members[last].kill()
         assert "ready to serve" not in cluster.members[last].log_text(cluster.members[last].log_start)

@@ -35,7 +35,7 @@ def test_member_whose_data_was_erased_fails_to_start_until_it_is_added_to_the_cl
             follow_advice(refusal)
             cluster.members["c"] = emptied
             emptied.flags = (*emptied.flags, "--initial-cluster-state=existing")
-            emptied.start()
+            cluster.start("c")
             assert eventually(cluster.in_step)
 
 

@@ -28,7 +28,6 @@ def test_cluster_grows_from_one_member_to_three_and_shrinks_again(kinds: str, tm
             cluster.remove(name)
             assert removed.process is not None and removed.process.wait(60) == 0
             del cluster.members[name]
-            cluster.leader()  # the removed member may have been the leader
             cluster.ask("a", "put", "without", name)
         assert cluster.ask("a", "get", "key", "--print-value-only") == "second"
 

@@ -47,9 +47,9 @@ def test_etcd_3_6_can_join_a_cluster_that_was_downgraded_from_3_7(tmp_path: Path
         eventually(lambda: cluster.is_done("a", "downgrade", "validate", "3.6"))
         cluster.ask("a", "downgrade", "enable", "3.6")
         eventually(lambda: all(cluster.status(name)["storageVersion"] == "3.6.0" for name in "ab"))
-        for member in cluster.members.values():
+        for name, member in cluster.members.items():
             member.command = command("p", "3.6")
-            member.restart()
+            cluster.restart(name)
         eventually(lambda: not cluster.status("a")["downgradeInfo"].get("enabled"))
         _joins(cluster, "6")
 
@@ -58,5 +58,5 @@ def _joins(cluster: Cluster, kind: str) -> None:
     """Add an etcd member, and check that it stays in sync across a restart."""
     cluster.add("d", kind)
     assert eventually(cluster.in_step)
-    cluster.members["d"].restart()
+    cluster.restart("d")
     assert eventually(cluster.in_step)

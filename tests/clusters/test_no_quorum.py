@@ -12,8 +12,9 @@ import pytest
 
 from pyetcd.pb import health_pb2, lock_pb2
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.clusters.cluster import Cluster, eventually
+from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster, eventually
 from tests.clusters.raw_requests import OK, WITH_LEADER, call, get, stream, stream_status
+from tests.logs import wait_for_log
 from tests.servers import free_ports
 
 LATE = ("UNAVAILABLE", "etcdserver: request timed out")
@@ -55,7 +56,7 @@ SERVING = health_pb2.HealthCheckResponse(status=health_pb2.HealthCheckResponse.S
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
 def test_member_without_quorum_fails_requests_with_etcd_errors(kinds: str, tmp_path: Path) -> None:
-    with Cluster(kinds, tmp_path) as cluster, ThreadPoolExecutor(20) as pool:
+    with Cluster(kinds, tmp_path, election_ms=ETCD_ELECTION_MS) as cluster, ThreadPoolExecutor(20) as pool:
         last = next(name for name in cluster.members if name != cluster.leader())
         endpoint = cluster.members[last].endpoint
         # Without a cluster version, Downgrade fails immediately.
@@ -84,20 +85,21 @@ def test_member_without_quorum_fails_requests_with_etcd_errors(kinds: str, tmp_p
             **{method: expected for method, (_, expected) in ANSWERS.items()},
             "Lease/LeaseKeepAlive": NO_LEADER,
         }
-        eventually(lambda: "timed out waiting for read index" in cluster.members[last].log_text())
-        seen = cluster.members[last].log.read_text()
-        assert "waiting for ReadIndex response took too long, retrying" in seen
-        assert "timed out waiting for read index response (local node might have slow network)" in seen
+        member = cluster.members[last]
+        wait_for_log(member, "waiting for ReadIndex response took too long, retrying")
+        wait_for_log(member, "timed out waiting for read index response (local node might have slow network)")
         assert "[-]linearizable_read failed: etcdserver: request timed out" in ready.result()[1]
 
 
 @pytest.mark.parametrize("kind", [pytest.param("o", marks=pytest.mark.all), "p"])
 def test_member_started_without_quorum_serves_only_its_metrics_and_peer_ports(kind: str, tmp_path: Path) -> None:
     metrics = f"127.0.0.1:{next(free_ports)}"
-    member = Cluster(kind * 3, tmp_path, [f"--listen-metrics-urls=http://{metrics}"]).members["a"]
+    member = Cluster(
+        kind * 3, tmp_path, [f"--listen-metrics-urls=http://{metrics}"], election_ms=ETCD_ELECTION_MS
+    ).members["a"]
     member.launch()
     try:
-        eventually(lambda: "serving metrics" in member.log.read_text())
+        wait_for_log(member, "serving metrics")
         with socket.create_connection(("127.0.0.1", member.client_port)) as client:
             client.sendall(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
             assert get(metrics, "/livez")[0] == 200

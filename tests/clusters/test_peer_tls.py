@@ -8,6 +8,7 @@ import pytest
 
 from pyetcd.launch.certificates import Authority
 from tests.clusters.cluster import Cluster, eventually
+from tests.logs import wait_for_log
 
 KINDS = ("pp", "po", "op")
 
@@ -19,7 +20,7 @@ def works(cluster: Cluster) -> None:
         for asked in cluster.members:
             cluster.ask(asked, "put", "key", f"{asked} {leader}")
     cluster.members["b"].kill()
-    cluster.members["b"].start()
+    cluster.start("b")
     assert cluster.ask("b", "get", "key", "--print-value-only") == "b b"
     assert eventually(cluster.in_step)
 
@@ -61,7 +62,7 @@ def test_member_cannot_join_if_its_certificate_is_signed_by_an_untrusted_ca(tmp_
         stranger.kill()
         stranger.flags = (*stranger.flags, *certified(Authority(tmp_path / "other")))
         stranger.launch()
-        eventually(lambda: "certificate" in cluster.members["a"].log.read_text())
+        wait_for_log(cluster.members["a"], "certificate")
         cluster.ask("a", "put", "key", "second")
         assert "ready to serve client requests" not in stranger.log_text(stranger.log_start)
         stranger.kill()

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import Cluster, eventually
+from tests.logs import wait_for_log
 from tests.servers import etcdctl
 
 LARGE = "x" * 100_000
@@ -34,7 +35,7 @@ def test_quota_exceeded_on_one_member_blocks_writes_on_all(kinds: str, tmp_path:
 
         eventually(next_write_exceeds_quota)
         assert eventually(lambda: cluster.ask("c", "alarm", "list")).split() == [f"memberID:{id}", "alarm:NOSPACE"]
-        (line,) = [line for line in small.log.read_text().splitlines() if "message exceeded backend quota" in line]
+        (line,) = wait_for_log(small, "message exceeded backend quota")
         shown = {name: value for name, value in json.loads(line).items() if name not in ("ts", "caller")}
         assert shown == {
             "level": "warn",

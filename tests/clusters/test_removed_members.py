@@ -43,7 +43,7 @@ def test_new_member_ignores_a_removed_member_that_the_snapshot_still_lists(
         cluster.put_all("a", (("key", str(number)) for number in range(50)))  # the next start compacts the Raft log
         cluster.members["a"].stop()
         list_removed_member(cluster.members["a"].data_dir)
-        cluster.members["a"].start()
+        cluster.start("a")
         assert names(cluster, "a") == ["a", "gone"]
         cluster.announce("b", "p", learner=True)
         new = cluster.members["b"]

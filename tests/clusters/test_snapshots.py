@@ -14,6 +14,7 @@ import pytest
 
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.raw_requests import get
+from tests.logs import complete_log, wait_for_log
 from tests.servers import Server
 from tests.upstream_tools import require_tool
 
@@ -53,7 +54,7 @@ RECEIVER_LINES = {
 
 def complete_lines(*members: Server) -> list[dict]:
     """Parse the members' logs, except for a line that is still being written."""
-    return [json.loads(line) for member in members for line in member.log_text().split("\n")[:-1]]
+    return [json.loads(line) for member in members for line in complete_log(member).splitlines()]
 
 
 def check_lines(members: Sequence[Server], expected: Mapping[str, Sequence[str]]) -> None:
@@ -84,7 +85,7 @@ def test_lagging_member_catches_up_from_snapshot(kinds: str, slow: str, form: st
         cluster.ask("a", "put", "--lease", lease, "leased", "value")
         cluster.put_all("a", ((f"key/{number % 50}", str(number)) for number in range(260)))
         cluster.ask("a", "compact", "100")
-        cluster.members[slow].start()
+        cluster.start(slow)
         assert eventually(cluster.in_step)
         eventually(lambda: not list(cluster.members[slow].data_dir.glob("member/snap/rocks.*")))
         check_lines([cluster.members[slow]], RECEIVER_LINES)
@@ -95,7 +96,7 @@ def test_lagging_member_catches_up_from_snapshot(kinds: str, slow: str, form: st
         cluster.ask(slow, "put", "after", "value")
         assert eventually(cluster.in_step)
         cluster.members[slow].kill()
-        cluster.members[slow].start()
+        cluster.start(slow)
         assert eventually(cluster.in_step)
 
 
@@ -117,7 +118,7 @@ def test_watchers_miss_no_events_when_member_installs_snapshot(tmp_path: Path) -
             os.kill(member.pid, signal.SIGSTOP)
             # Overflow the member's socket buffers and Raft's send queue, so that later messages are dropped.
             cluster.put_all("a", ((f"large/{number}", "x" * 1_000_000) for number in range(16)))
-            eventually(lambda: "peer became inactive" in cluster.members["a"].log.read_text())
+            wait_for_log(cluster.members["a"], "peer became inactive")
             cluster.put_all("a", (("key", str(number)) for number in range(MANY)))
             # The leader compacts its Raft log on a tick. Many ticks pass before this lease expires.
             lease = cluster.ask("a", "lease", "grant", "1").split()[1]
@@ -129,7 +130,7 @@ def test_watchers_miss_no_events_when_member_installs_snapshot(tmp_path: Path) -
         finally:
             watching.kill()
             watching.wait()
-        assert eventually(lambda: "applied snapshot" in member.log.read_text())
+        wait_for_log(member, "applied snapshot")
         values = seen.read_text().split("\n")[2::3]
         assert values == ["first", *map(str, range(MANY)), "last"]
         assert eventually(cluster.in_step)

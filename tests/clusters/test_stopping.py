@@ -44,12 +44,13 @@ def writing(cluster: Cluster, names: list[str]) -> Iterator[list[Writer]]:
     stop = Event()
     writers = [Writer(cluster.members[name].endpoint, stop) for name in names * 2]
     with ThreadPoolExecutor(len(writers)) as pool:
-        for writer in writers:
-            pool.submit(writer.run)
+        runs = [pool.submit(writer.run) for writer in writers]
         try:
             yield writers
         finally:
             stop.set()
+    for run in runs:
+        run.result()
     assert [writer.refused for writer in writers] == [""] * len(writers)
 
 

@@ -47,7 +47,7 @@ def test_leader_crash_loses_no_writes(tmp_path: Path) -> None:
             for name in rest:
                 assert cluster.ask(name, "get", "before", "--print-value-only") == leader
                 cluster.ask(name, "put", "after", name)
-            cluster.members[leader].start()
+            cluster.start(leader)
             assert cluster.ask(leader, "get", "after", "--print-value-only") == rest[-1]
             assert eventually(cluster.in_step)
 
@@ -107,6 +107,6 @@ def test_leader_exits_on_wal_write_error_and_cluster_continues(tmp_path: Path) -
         assert "cannot write the WAL: [Errno 27] File too large" in member.log.read_text()
         assert cluster.leader() in rest
         cluster.ask(rest[0], "put", "key", "surely")
-        member.start()
+        cluster.start(leader)
         assert cluster.ask(leader, "get", "key", "--print-value-only") == "surely"
         assert eventually(cluster.in_step)

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import Cluster, eventually
+from tests.logs import wait_for_log
 
 FAILS_ONCE = """
 import sys
@@ -46,7 +47,7 @@ def test_leader_sends_the_snapshot_again_after_it_fails_to_read_the_snapshot_fro
     with cluster:
         cluster.ask("a", "put", "key", "value")
         cluster.add("b", new, learner=True)
-        assert eventually(lambda: "bad sector" in cluster.members["a"].log_text())
+        wait_for_log(cluster.members["a"], "bad sector")
 
 
 @pytest.mark.all

@@ -21,7 +21,7 @@ def test_members_agree_and_restart_after_requests_at_every_limit(kinds, tmp_path
                         channel.unary_unary(f"/etcdserverpb.{method}")(body, timeout=60)
         assert eventually(cluster.in_step)
         cluster.members["c"].kill()
-        cluster.members["c"].start()
+        cluster.start("c")
         assert eventually(lambda: cluster.is_done("c", "put", "after", "all"))
         assert eventually(cluster.in_step)
         assert cluster.ask("c", "get", "k", "--print-value-only") == cluster.ask("a", "get", "k", "--print-value-only")

@@ -95,10 +95,9 @@ def test_nothing_acknowledged_is_lost_when_the_server_is_killed(tmp_path: Path) 
         ]
         for writer in writers:
             writer.start()
-        # This can take long on a busy machine.
-        while not all(writer.acknowledged or not writer.is_alive() for writer in writers):
+        count = chance.randint(20, 300)
+        while any(len(writer.acknowledged) < count and writer.is_alive() for writer in writers):
             time.sleep(0.01)
-        time.sleep(chance.uniform(0.2, 1.2))
         server.kill()
         for writer in writers:
             writer.join()

@@ -16,6 +16,7 @@ import pytest
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.operations.debug.profiles import Profiler
 from tests.clusters.cluster import eventually
+from tests.logs import wait_for_log
 from tests.servers import Server, command_under_test, etcdctl
 from tests.upstream_tools import require_tool
 
@@ -109,9 +110,7 @@ def test_log_line_about_skipped_startup_defragmentation_matches_etcd(server: Ser
 
 
 def skipped(server: Server) -> dict[str, object]:
-    texts = server.log.read_text().splitlines()
-    lines = [json.loads(text) for text in texts if text.startswith("{")]
-    found: dict[str, object] = next(line for line in lines if line["msg"] == "Skipping defragmentation")
+    found: dict[str, object] = json.loads(wait_for_log(server, "Skipping defragmentation")[0])
     return found
 
 

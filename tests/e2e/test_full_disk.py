@@ -11,7 +11,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.clusters.cluster import eventually
+from tests.logs import wait_for_log
 from tests.servers import Server, command_under_test
 
 VALUE = bytes(10_000)
@@ -58,12 +58,7 @@ def test_server_rejects_new_writes_and_keeps_acknowledged_writes_if_the_disk_is_
         "readyz": 503,
         "livez": 503,
     }
-    eventually(lambda: "a disk write failed" in server.log_text())
-    [line] = [
-        line
-        for line in server.log.read_text().splitlines()
-        if "a disk write failed; the server still serves reads" in line
-    ]
+    [line] = wait_for_log(server, "a disk write failed; the server still serves reads")
     assert "cannot write the WAL: [Errno 27] File too large" in line
     server.kill()
     server.start()

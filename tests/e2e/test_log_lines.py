@@ -11,6 +11,7 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import eventually
 from tests.clusters.raw_requests import OK, call, get, stream
+from tests.logs import wait_for_log
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test, free_ports
 
 EXPECTED = {
@@ -51,7 +52,7 @@ def test_single_member_logs_the_messages_that_external_tools_wait_for(program: S
         endpoint = server.endpoint
         assert call(endpoint, "KV/Put", rpc.PutRequest(key=b"k"))[0] == OK
         assert call(endpoint, "KV/Compact", rpc.CompactionRequest(revision=2, physical=True))[0] == OK
-        eventually(lambda: "storing new hash" in server.log_text())
+        wait_for_log(server, "storing new hash")
         change_a_learner(endpoint)
 
         assert stream(endpoint, "Watch/Watch", rpc.WatchRequest(create_request={"key": b"k"}))[0] == OK

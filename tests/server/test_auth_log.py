@@ -6,7 +6,7 @@ from http.client import HTTPConnection
 from unittest.mock import MagicMock
 
 from pyetcd.server.auth_log import warn_about_auth_flags
-from tests.clusters.cluster import eventually
+from tests.logs import complete_log, wait_for_log
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test
 
 PASSWORD, BAD_TOKEN = "hunter2", "unknowntoken.1"
@@ -42,9 +42,9 @@ def logged_events(server):
             headers = {} if path == "authenticate" else {"Authorization": token}
             connection.request("POST", f"/v3/auth/{path}", json.dumps(body), headers)
             token = json.load(connection.getresponse()).get("token", token)
-    eventually(lambda: "disabled authentication" in server.log_text())
+    wait_for_log(server, "disabled authentication")
     server.kill()
-    text = server.log_text(0)
+    text = complete_log(server)
     assert not [secret for secret in (PASSWORD, BAD_TOKEN, token) if secret in text]
     lines = [json.loads(line) for line in text.splitlines()]
     return [
@@ -61,6 +61,7 @@ def test_auth_events_match_etcd_and_are_not_repeated_after_a_crash(tmp_path):
     with Server(command_under_test(), tmp_path / "pyetcd", ["--bcrypt-cost=4"]) as server:
         assert logged_events(server) == expected and len(expected) >= len(REQUESTS)
         server.start()
+        server.stop()
         assert "added a user" not in server.log_text(server.log_start)
 
 

@@ -1,5 +1,6 @@
 """Certificates that Go and OpenSSL treat differently, and the checks before an import and in a plan."""
 
+from tests.plugins.cleanup import after_test
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
@@ -236,7 +237,7 @@ def test_request_fails_without_a_timeout_if_the_peer_closes_its_tls_connection(c
             connection.recv(4096)
 
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
-        pool.submit(read_and_close)
+        after_test.callback(pool.submit(read_and_close).result)
         with startup_requests(config, 60) as requests:
             url = f"https://127.0.0.1:{listener.getsockname()[1]}"
             assert not list(requests.get([[url]], "/version", bool, on_error=errors.append))
@@ -262,7 +263,7 @@ def other_member(respond):
 
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
         listener.settimeout(60)
-        pool.submit(serve)
+        after_test.callback(pool.submit(serve).result)
         yield {id: MemberInfo(id, (f"https://127.0.0.1:{listener.getsockname()[1]}",)) for id in (1, 2)}
 
 

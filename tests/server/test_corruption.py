@@ -20,6 +20,7 @@ from pyetcd.state.cluster.alarms import CORRUPT
 from pyetcd.state.mvcc.hashes import HashResult
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
+from tests.logs import complete_log
 from tests.server.history import Client
 from tests.servers import Server, command_under_test
 from tests.upstream_tools import require_tool
@@ -37,7 +38,7 @@ VARYING = ("ts", "caller")
 def checks_of(server: Server) -> list[dict[str, Any]]:
     """Return the distinct log lines about corruption checks, without the fields that differ between runs."""
     found: list[dict[str, Any]] = []
-    for line in map(json.loads, server.log.read_text().splitlines()):
+    for line in map(json.loads, complete_log(server).splitlines()):
         message = line["msg"].replace(str(server.folder), "")  # The path contains the name of the test.
         if any(word in message for word in HEARD):
             plain = {name: value for name, value in line.items() if name not in VARYING}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.plugins.cleanup import after_test
 import socket
 import threading
 from collections.abc import Callable, Iterator
@@ -152,7 +153,7 @@ def test_truncated_response_is_requested_again_over_tcp(is_valid: bool, serve: S
     (server,) = serve(lambda reply, _: setattr(reply, "trunc", 1), more="options attempts:1")
     with socket.create_server((server.address, server.port)) as listener, ThreadPoolExecutor(1) as pool:
         listener.settimeout(60)
-        pool.submit(respond, listener)
+        after_test.callback(pool.submit(respond, listener).result)
         if is_valid:
             assert srv_records.lookup(FULL + ".") == [HOST]
         else:
