@@ -22,7 +22,7 @@ from threading import Lock
 from typing import Any
 
 from pyetcd.launch.etcd_process import PYETCD
-from tests.fork_server import MAX_REQUEST_BYTES
+from tests.fork_server import MAX_REQUEST_BYTES, STARTUP_HOOK
 from tests.servers import command_under_test
 
 PROGRAM = str(Path(sys.executable).parent / "pyetcd")
@@ -51,7 +51,7 @@ def install() -> None:
         options["args"] = _use_script(options["args"])
         environment = dict(os.environ if options["env"] is None else options["env"])
         fork_server = fork_servers.get(options["args"][0]) if _can_fork(options) else None
-        if fork_server and os.getpid() == owner and _startup_variables(environment) == startup_variables:
+        if fork_server and os.getpid() == owner and _starts_alike(environment, startup_variables):
             _start(fork_server, process, options, environment)
         else:
             start(process, *arguments)
@@ -74,6 +74,12 @@ def _use_script(argv: Any) -> Any:
 
 def _startup_variables(environment: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in environment.items() if name.startswith(_STARTUP_PREFIXES)}
+
+
+def _starts_alike(environment: Mapping[str, str], expected: dict[str, str]) -> bool:
+    if hook := environment.get(STARTUP_HOOK):
+        expected = expected | {"PYTHONPATH": hook}
+    return _startup_variables(environment) == expected
 
 
 def _can_fork(options: Mapping[str, Any]) -> bool:

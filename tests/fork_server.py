@@ -19,13 +19,18 @@ MODULES = (
     "uvloop", "pyetcd.cli.serve", "pyetcd.operations.config.load", "pyetcd.server.process.serve",
     "pyetcd.consensus.raft.cluster_engine", "pyetcd.server.peers.peers",
     "pyetcd.cli.migrate.command", "pyetcd.cli.migrate.control_commands", "pyetcd.cli.migrate.start",
+    "pyetcd.cli.migrate.move", "pyetcd.cli.migrate.replace", "pyetcd.cli.snapshot", "pyetcd.cli.check_data_dir",
+    "pyetcd.cli.backup.command", "pyetcd.cli.backup.run", "pyetcd.cli.backup.serve",
+    "pyetcd.cli.backup.partial_recovery", "pyetcd.compat.cli",
 )  # fmt: skip
+STARTUP_HOOK = "TEST_STARTUP_HOOK"
+"""If this variable equals PYTHONPATH, that directory has only a sitecustomize.py, which can also run after the fork."""
 MAX_REQUEST_BYTES = 100_000
 """The maximum size of a request, in bytes. Linux accepts twice as much in one datagram."""
 
 
 def import_all() -> None:
-    """Import the modules that ``pyetcd`` needs to serve as a single node, a cluster member or a migration target."""
+    """Import the modules of the server and of the commands that the tests run often."""
     gc.disable()
     from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
 
@@ -74,6 +79,10 @@ def configure_process(request: dict[str, Any], files: list[int]) -> None:
     sys.argv[:] = request["argv"]
     sys.orig_argv[:] = [sys.executable, *sys.argv]
     sys.path.insert(0, os.path.dirname(sys.argv[0]))
+    if hook := os.environ.get(STARTUP_HOOK):
+        sys.path.insert(1, hook)
+        sys.modules.pop("sitecustomize", None)
+        import_module("sitecustomize")
 
 
 if __name__ == "__main__":

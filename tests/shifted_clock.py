@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from tests.fork_server import STARTUP_HOOK
+
 HOOK = """\
 import os, time
 real_time_ns = time.time_ns
@@ -19,7 +21,7 @@ class ShiftedClock:
         directory.mkdir()
         self._link = directory / "seconds"
         (directory / "sitecustomize.py").write_text(HOOK.format(link=str(self._link)))
-        self.environment = {"PYTHONPATH": str(directory)}
+        self.environment = {"PYTHONPATH": str(directory), STARTUP_HOOK: str(directory)}
         self.shift(0)
 
     def shift(self, seconds: int) -> None:
