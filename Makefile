@@ -3,16 +3,20 @@
 #
 #   make serve      Start a server on port 2379.
 #                     Example: ARGS="--data-dir /tmp/data"
-#   make test       Run the tests that every change must pass (about ten minutes).
+#   make test       Run the short tests and one scenario for each main use (about five minutes).
 #                     Example: PYTEST="tests/state/mvcc -k compact"
 #   make quick      Run the tests that need no server or network (about two minutes).
-#   make test-all   Run all tests, including more seeds and older etcd versions.
+#   make test-all   Run the short and the long tests, as CI does.
 #   make check      Check style, types, generated code and import layers.
 #   make docs       Build the documentation site into build/docs.
 #   make cluster    Start a three-node cluster in this terminal. Requires Rust.
 #   make compiled   Build the server with mypyc, which reduces CPU usage. Requires a C compiler.
 #   make more       List the other targets, such as benchmarks and fault-injection tests.
 #
+#+  Before a release:
+#+  make release-check       Run the checks that CI leaves out, and print a table of the results (several hours).
+#+                             Example: STAGES="duel upstream" SEED=7
+#+  make test-release        Run the tests with the seeds and version combinations that CI leaves out.
 #+  Building:
 #+  make peers               Build etcd, etcdctl and other reference binaries into .peers/bin. Requires Go.
 #+  make engine              Rebuild the Raft extension. Requires Rust.
@@ -89,6 +93,8 @@ SIMULATE ?=
 MIXED ?=
 UPSTREAM ?=
 FUZZ ?=
+STAGES ?=
+SEED ?= 1
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -128,6 +134,13 @@ test: test-tools
 test-all: test-tools releases-if-go
 	$(TEST) $(PYTEST)
 
+.PHONY: test-release release-check
+test-release: test-tools releases kine-binary backup-peers
+	$(TEST) --release -m release $(PYTEST)
+
+release-check: $(VENV)/pyvenv.cfg
+	@$(BIN)/python -m tools.release_check --seed $(SEED) $(STAGES)
+
 # The Python, Rust and Go builds are independent, so they run in parallel.
 .PHONY: test-tools
 test-tools:
@@ -160,10 +173,12 @@ check: $(VENV)/.installed-dev
 oldest: $(VENV)/.installed $(ENGINE)
 	$(BIN)/python -m tools.check_oldest_dependencies $(PYTEST)
 
+# The client's behavior on a Python version does not depend on the server, so one server is enough for CI.
+NEWEST_TESTS ?= not [etcd] and not [etcd- and not [grpc-proxy
 .PHONY: newest
-newest: $(VENV)/.installed $(ENGINE) bytecode peers-if-go
-	sh tools/check_python_version.sh 3.14 $(PYTEST)
-	sh tools/check_python_version.sh 3.15 $(PYTEST)
+newest: $(VENV)/.installed $(ENGINE) peers-if-go
+	sh tools/check_python_version.sh 3.14 -k '$(NEWEST_TESTS)' $(PYTEST)
+	sh tools/check_python_version.sh 3.15 -k '$(NEWEST_TESTS)' $(PYTEST)
 
 .PHONY: docs
 docs: $(VENV)/.installed-docs
@@ -204,12 +219,12 @@ simulate-mutations: $(VENV)/.installed-test
 
 # The tests are linked into a directory without pyetcd's source, so that Python imports the mypyc build.
 .PHONY: simulate-compiled
-simulate-compiled: compiled
+simulate-compiled: $(VENV)/.installed-test compiled
 	@mkdir -p build/compiled/test-path && ln -sfn $(CURDIR)/tests build/compiled/test-path/tests
 	PYTHONPATH=build/compiled/test-path build/compiled/bin/python -P -m tests.simulation $(SIMULATE)
 
 .PHONY: check-compiled
-check-compiled: $(VENV)/.installed-test simulate-compiled
+check-compiled: simulate-compiled
 	build/compiled/bin/python -P tools/smoke_test.py
 
 upstream: $(VENV)/.installed-test $(PEERS)/.built releases
@@ -236,7 +251,7 @@ round-trip: $(VENV)/.installed-test $(PEERS)/.built
 	PYETCD_ROUND_TRIP_KEYS=200000 $(BIN)/python -m pytest -p no:cacheprovider tests/e2e/test_round_trip.py
 
 fuzz: $(VENV)/.installed-test
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[test,fuzz]'
+	$(INSTALL) --editable '.[test,fuzz]'
 	$(BIN)/python -m tests.fuzz $(FUZZ)
 
 migrate-faults: $(VENV)/.installed-test bytecode $(PEERS)/.built
@@ -270,13 +285,15 @@ clean:
 
 # --- The Python environment. Each stamp file records one completed installation step. -------------
 
-# Silences the warning that setuptools prints for every editable installation.
-INSTALL := PYETCD_ENGINE=without PYTHONWARNINGS=ignore $(BIN)/python -m pip install --quiet --disable-pip-version-check
+INSTALL := sh tools/install.sh $(BIN)/python
 
 # Only PYTHON= on the command line replaces an existing environment. Other tools also export a variable with that name.
 .PHONY: always
 $(VENV)/pyvenv.cfg: always
 	@sh tools/environment.sh $(VENV) $(if $(and $(wildcard $@),$(filter environment,$(origin PYTHON))),,$(PYTHON))
+
+$(BIN)/uv: $(VENV)/pyvenv.cfg
+	@PYETCD_UV= $(INSTALL) uv
 
 # Editors and mypy cannot follow the import hook that maps pyetcd.backup to backup/ in an editable installation.
 .PHONY: links
@@ -287,12 +304,12 @@ $(LINKS):
 # Compiling all bytecode would take a third of the time, so each program compiles only what it imports.
 $(VENV)/.installed: $(PACKAGING) $(VENV)/pyvenv.cfg | links
 	@echo "Installing pyetcd and its dependencies"
-	@$(INSTALL) --no-compile --editable .
+	@$(INSTALL) --editable .
 	@touch $@
 
 $(VENV)/.test-packages: $(PACKAGING) $(VENV)/pyvenv.cfg | links
 	@echo "Installing pyetcd and the test dependencies"
-	@$(INSTALL) --no-compile --editable '.[test]'
+	@$(INSTALL) --editable '.[test]'
 	@touch $(VENV)/.installed $@
 
 $(VENV)/.installed-test: $(VENV)/.test-packages $(ENGINE)

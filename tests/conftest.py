@@ -16,9 +16,8 @@ from tests import fast_start
 from tests.examples import load_profiles
 from tests.servers import GO_GC_ENVIRONMENT
 
-pytest_plugins = [
-    f"tests.plugins.{name}" for name in ("cleanup", "hangs", "leaks", "offline", "passes", "selection", "skips")
-]
+PLUGINS = ("cleanup", "file_groups", "hangs", "leaks", "offline", "selection", "skips")
+pytest_plugins = [f"tests.plugins.{name}" for name in PLUGINS]
 
 load_profiles()
 os.environ.update(exceptions(os.environ))  # Test servers run on localhost, so they must bypass any proxy.
@@ -32,7 +31,6 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, lambda *_: None)
 
 
-TESTS_DIRECTORY = Path(__file__).parent
 IO_BOUND_DIRECTORIES = ("api", "backup", "client", "clusters", "docs", "e2e", "server", "testing", "transport")
 START_WITHIN = {"conformance": 0.3, "migrate": 0.5, **dict.fromkeys(IO_BOUND_DIRECTORIES, 0.7)}
 """The fraction of the run within which the files of a directory start, so that only short tests remain at the end."""
@@ -51,8 +49,10 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int,
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Interleave the files in a fixed order, so that CPU-bound tests run while other tests wait."""
+    from tests.plugins.file_groups import group_of  # pytest must be the first to import a plugin.
+
     if not config.getoption("--random-order"):
-        items.sort(key=lambda item: sort_key(item.path.relative_to(TESTS_DIRECTORY)))
+        items.sort(key=lambda item: sort_key(Path(group_of(item.nodeid).removeprefix("tests/"))))
 
 
 def sort_key(file: Path) -> float:

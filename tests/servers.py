@@ -12,7 +12,7 @@ import os
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pyetcd.launch.etcd_process import PYETCD, Advertised, EtcdProcess
@@ -31,8 +31,6 @@ HIDE_ENGINE = "import sys; sys.modules['pyetcd.consensus.raft.raftcore'] = None"
 WITHOUT_ENGINE = (sys.executable, "-c", f"{HIDE_ENGINE}; from pyetcd.cli.main import main; sys.exit(main())")
 """The command for pyetcd as it behaves when it is installed without the Raft extension."""
 free_ports = iter(free_port, 0)
-command_observers: list[Callable[[], None]] = []
-"""Called whenever a test asks for the server under test (tests/plugins/passes.py)."""
 
 
 def command_under_test() -> tuple[str, ...]:
@@ -40,8 +38,6 @@ def command_under_test() -> tuple[str, ...]:
 
     ``PYETCD_UNDER_TEST`` overrides the command. Set the variable to upstream etcd to validate a test itself.
     """
-    for observer in command_observers:
-        observer()
     if override := os.environ.get("PYETCD_UNDER_TEST"):
         return tuple(shlex.split(override))
     script = Path(sys.executable).parent / "pyetcd"

@@ -69,9 +69,8 @@ def main() -> int:
     versions = oldest_versions()
     constraints.write_text("\n".join(versions) + "\n")
     print("Installing", " ".join(versions), flush=True)
-    pip = [sys.executable, "-m", "pip", "--python", python, "--quiet", "--disable-pip-version-check"]
     extras = f".[test,{','.join(EXTRAS)}]"
-    install = [*pip, "install", "--no-compile", "--constraint", str(constraints), "--editable", extras]
+    install = ["sh", "tools/install.sh", python, "--constraint", str(constraints), "--editable", extras]
     test = [python, "-m", "pytest", "-p", "no:cacheprovider", "--hypothesis-profile=brief", *TESTS, *sys.argv[1:]]
     # The editable installation uses the Raft extension of the checkout. The tests must not start another build.
     environment = {**os.environ, "PYETCD_ENGINE": "without", "PYTHONDONTWRITEBYTECODE": ""}

@@ -6,11 +6,11 @@ set -eu
 version=$1
 shift
 prefix=$PWD/build/python-$version
-export PYTHONDONTWRITEBYTECODE='' PYETCD_ENGINE=without PYETCD_UNDER_TEST="'$PWD/.venv/bin/pyetcd'"
+export PYTHONDONTWRITEBYTECODE='' PYETCD_UNDER_TEST="'$PWD/.venv/bin/pyetcd'"
 
 [ -x "$prefix/bin/python" ] ||
   micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "python=$version" pip
-"$prefix/bin/python" -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --no-compile --editable '.[test]'
+sh tools/install.sh "$prefix/bin/python" --editable '.[test]'
 "$prefix/bin/pyetcd" version
 "$prefix/bin/python" -m pytest -p no:cacheprovider -n 5 --dist worksteal --benchmark-disable -m 'not all' \
   --hypothesis-profile=brief tests/client tests/testing/test_*.py tests/cli/test_incomplete_installation.py "$@"

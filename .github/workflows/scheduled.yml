@@ -1,4 +1,4 @@
-# Runs the checks that take too long for every change. See CONTRIBUTING.md#continuous-integration.
+# Runs each stage of `make release-check` as a job. See CONTRIBUTING.md#release-check.
 name: scheduled
 on:
   schedule:
@@ -11,51 +11,53 @@ permissions:
 concurrency:
   group: scheduled-${{ github.ref }}
 
+env:
+  PYETCD_CHROMIUM: google-chrome
+
 jobs:
+  stages:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "names=$(python3 -m tools.release_check --list)" >> "$GITHUB_OUTPUT"
+
   check:
-    name: ${{ matrix.target }}
+    name: ${{ matrix.stage }}
+    needs: stages
     strategy:
       fail-fast: false
       matrix:
-        # The zeros give each run its own range of seeds. A rerun of a job uses the same seeds.
-        include:
-          - target: simulate
-            options: SIMULATE=--first ${{ github.run_number }}00000 --cpu-seconds 3600 --worlds swarm voters
-          - target: cluster-faults
-            options: FAULTS=--seed ${{ github.run_number }}00
-          - target: migrate-faults
-            options: MIGRATE=--first ${{ github.run_number }}00
-          - target: backup-faults
-            options: BACKUP=--first ${{ github.run_number }}00
-          - target: duel
-            options: DUEL_SEED=${{ github.run_number }}00
-          - target: exploration
-            options: PYTEST=--durations=10
-          - target: upstream
-            options: UPSTREAM=--jobs 4
+        stage: ${{ fromJSON(needs.stages.outputs.names) }}
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
         with:
+          fetch-depth: 0  # The upgrade tests run earlier commits.
           persist-credentials: false
       - uses: ./.github/actions/toolchains
-      - name: Install strace, and allow the user namespaces that isolate the faults
-        run: |
-          sudo apt-get update && sudo apt-get install --yes --no-install-recommends strace
-          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - name: Run make ${{ matrix.target }}
+      - run: .ci/install-packages
+      - name: Allow the user namespaces that isolate the faults
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - name: Run the stage
         env:
-          TARGET: ${{ matrix.target }}
-          OPTIONS: ${{ matrix.options }}
+          STAGE: ${{ matrix.stage }}
+        # Each run has new seeds. A rerun of a job uses the same seeds.
         run: |
-          echo "To repeat this job, check out $GITHUB_SHA and run \`make $TARGET '$OPTIONS'\`." >> "$GITHUB_STEP_SUMMARY"
-          make "$TARGET" "$OPTIONS"
+          echo "To repeat this job, check out $GITHUB_SHA and run \`make release-check STAGES=$STAGE SEED=$GITHUB_RUN_NUMBER\`." >> "$GITHUB_STEP_SUMMARY"
+          make release-check STAGES="$STAGE" SEED="$GITHUB_RUN_NUMBER"
       - uses: actions/upload-artifact@v6
-        if: failure()
+        if: always()
         with:
-          name: ${{ matrix.target }}
+          name: ${{ matrix.stage }}
           path: |
+            build/release-check
             build/duel
             build/upstream
           if-no-files-found: ignore

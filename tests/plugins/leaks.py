@@ -17,12 +17,15 @@ from twisted.internet import tcp
 from pyetcd.launch.ports import BLOCK, BLOCKS, free_port
 from pyetcd.launch.temporary_process import WATCHDOG
 from pyetcd.transport.net.reactor.reactor import new_loop
+from tests.plugins import file_groups
 
 GRPC_POLLERS = ("anon_inode:[eventpoll]", "anon_inode:[eventfd]")
 """gRPC opens these descriptors for the whole process.  A leaked channel or event loop also holds a socket."""
 
 _expected = set()
 """Resources that are meant to outlive the test that created them."""
+_before_group = []
+"""The resources at the start of the current group of files, which is checked as a whole."""
 
 
 def pytest_addoption(parser):
@@ -95,8 +98,12 @@ def _check_for_leaks(request):
     if request.config.getoption("--offline", False):  # This option interrupts tests before they can clean up.
         yield
         return
-    before = _resources()
+    if not _before_group:
+        _before_group.append(_resources())
     yield
+    if not file_groups.end_module(request.config):
+        return
+    before = _before_group.pop()
     deadline = time.monotonic() + request.config.getini("leak_timeout")
     while (leaked := _new_since(before)) and time.monotonic() < deadline:
         gc.collect()

@@ -1,6 +1,14 @@
-"""A pytest plugin that leaves out the tests with the ``release`` mark, unless ``--release`` is given."""
+"""A pytest plugin for the marks that decide where a test runs. See CONTRIBUTING.md#choose-where-a-test-runs."""
 
 import pytest
+
+REPEATED_ON_WHEEL = (
+    "tests/conformance/test_pyetcd.py",
+    "tests/e2e/",
+    "tests/clusters/test_three_members.py",
+    "tests/clusters/test_snapshots.py",
+)
+"""CI's second pass repeats the short tests of these paths with the mypyc build."""
 
 
 def pytest_addoption(parser):
@@ -11,6 +19,8 @@ def pytest_addoption(parser):
 def pytest_itemcollected(item):
     if item.get_closest_marker("release"):
         item.add_marker(pytest.mark.all)
+    if item.nodeid.startswith(REPEATED_ON_WHEEL):
+        item.add_marker(pytest.mark.wheel)
 
 
 def pytest_collection_modifyitems(config, items):

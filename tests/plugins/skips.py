@@ -13,8 +13,6 @@ def allowed_reasons():
         NO_ROCKSDB,  # `make newest` includes a Python version for which rocksdict has no wheel.
         "--offline does not allow",  # `make quick` selects its tests by skipping the others.
     ]
-    if "PYETCD_UNDER_TEST" in os.environ:  # This test runs in CI's first pass, which does not set the variable.
-        reasons += ["upstream etcd does not redact its command line"]
     if os.geteuid() != 0:  # An unprivileged user, as on GitHub's runners, may be denied mounts and namespaces.
         reasons += [
             "cannot create network namespaces",

@@ -8,38 +8,26 @@ import sys
 
 import pytest
 
+from tests.plugins.file_groups import GROUPS
+from tests.plugins.selection import REPEATED_ON_WHEEL
 from tests.upstream_tools import NO_ROCKSDB, ROOT
 
-PASSES = """
-import subprocess, pytest
-from tests.servers import command_under_test
+MARKED = """
+import pytest
 
-IMPORTED = command_under_test()
-
-@pytest.fixture(scope="module", params=["pyetcd", "etcd"])
-def server(request):
-    return request.param == "pyetcd" and command_under_test()
-
-@pytest.fixture(scope="module")
-def shared():
-    return command_under_test()
-
-@pytest.fixture(scope="module")
-def proxy(request):
-    return request.getfixturevalue("shared")
-
-def test_asks(): command_under_test()
-def test_starts(): subprocess.run(["true", *IMPORTED])
-def test_starts_helper(): subprocess.run(["true", "-m", "tests.clusters.faults"])
-def test_first(server): pass
-def test_second(server): pass
-def test_shared(shared): pass
-def test_shared_by_name(request): request.getfixturevalue("shared")
-def test_new_proxy(proxy): pass
-def test_cached_proxy(proxy): pass
-def test_independent(): subprocess.run(["true"])
-def test_skipped(): pytest.skip()
+def test_short(): pass
+@pytest.mark.all
 def test_long(): pass
+@pytest.mark.release
+def test_further_seed(): pass
+"""
+THREAD = """
+import threading
+
+def test_a():
+    thread = threading.Thread(target=lambda: 1 / 0)
+    thread.start()
+    thread.join()
 """
 SKIPS = f"""
 import pytest
@@ -53,7 +41,18 @@ def test_no_parameters(value): pass
 @pytest.mark.xfail
 def test_expected_failure(): assert False
 """
-TARGETS = ["peers", "check", "test", "docs", "oldest", "newest", "compiled", "check-compiled", "test-all"]
+TARGETS = [
+    ".venv/bin/uv",
+    "peers",
+    "check",
+    "test",
+    "docs",
+    "oldest",
+    "newest",
+    "compiled",
+    "check-compiled",
+    "test-all",
+]
 
 
 def run_pytest(directory, plugin, *options, **variables):
@@ -62,15 +61,33 @@ def run_pytest(directory, plugin, *options, **variables):
     return subprocess.run(command, cwd=directory, env=os.environ | variables, capture_output=True, text=True)
 
 
-def test_second_pass_omits_only_the_tests_that_passed_without_the_server_under_test(tmp_path):
-    (tmp_path / "test_a.py").write_text(PASSES)
-    first = run_pytest(tmp_path, "passes", "--finished-tests=finished", "-p", "xdist", "-n1", "-k", "not test_long")
-    assert first.returncode == 0, first.stdout + first.stderr
-    second = run_pytest(tmp_path, "passes", "--finished-tests=finished", "--collect-only", "-q")
-    assert set(re.findall(r"::test_(\S+)", second.stdout)) == {
-        *("asks", "starts", "starts_helper", "first[pyetcd]", "second[pyetcd]"),
-        *("shared", "shared_by_name", "new_proxy", "cached_proxy", "skipped", "long"),
-    }
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        (["-m", "not all"], {"short", "repeated"}),
+        (["-m", "all or wheel"], {"long", "repeated"}),
+        (["--release", "-m", "release"], {"further_seed"}),
+    ],
+    ids=["first pass", "second pass", "release check"],
+)
+def test_marks_select_the_tests_of_each_pass(tmp_path, options, expected):
+    (tmp_path / "tests/e2e").mkdir(parents=True)
+    (tmp_path / "tests/e2e/test_b.py").write_text("def test_repeated(): pass")
+    (tmp_path / "test_a.py").write_text(MARKED)
+    done = run_pytest(tmp_path, "selection", "--collect-only", "-q", *options)
+    assert set(re.findall(r"::test_(\S+)", done.stdout)) == expected, done.stdout + done.stderr
+
+
+def test_paths_that_the_plugins_list_exist():
+    assert [path for paths in (REPEATED_ON_WHEEL, *GROUPS) for path in paths if not (ROOT / path).exists()] == []
+
+
+def test_exception_in_a_background_thread_fails_its_test(tmp_path):
+    (tmp_path / "test_a.py").write_text(THREAD)
+    done = run_pytest(
+        tmp_path, "selection", "-c", ROOT / "pyproject.toml", "--rootdir=.", "--confcutdir=.", "test_a.py"
+    )
+    assert done.returncode == 1 and "ZeroDivisionError" in done.stdout, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize(
@@ -83,7 +100,7 @@ def test_unlisted_skips_fail_only_if_all_tools_are_required(tmp_path, required, 
     assert done.returncode == status and summary in done.stdout, done.stdout + done.stderr
 
 
-def run_ci(directory, failing=""):
+def run_ci(directory, *options, failing=""):
     """Run a copy of .ci/run with stand-ins for its programs. Return the result and the targets that it made."""
     script = shutil.copytree(ROOT / ".ci", directory / ".ci") / "run"
     programs = {"make": f'echo "$1" >>targets; [ "$1" != "{failing}" ]', "go": "", "apt-get": "", "sudo": ""}
@@ -91,7 +108,7 @@ def run_ci(directory, failing=""):
         (directory / name).write_text(f"#!/bin/sh\n{code}\n")
         (directory / name).chmod(0o755)
     environment = {"PATH": f"{directory}{os.pathsep}{os.environ['PATH']}"}
-    done = subprocess.run(["bash", script], env=environment, capture_output=True, text=True)
+    done = subprocess.run(["bash", script, *options], env=environment, capture_output=True, text=True)
     return done, (directory / "targets").read_text().split()
 
 
@@ -99,7 +116,7 @@ def test_successful_ci_run_makes_each_target_once_and_prints_the_durations(tmp_p
     done, targets = run_ci(tmp_path)
     assert done.returncode == 0, done.stderr
     assert sorted(targets) == sorted(TARGETS)
-    assert [each for each in targets if each != "peers"][:2] == ["check", "test"]
+    assert [each for each in targets if each != "peers"][1:4] == ["check", "docs", "test"]
     assert len(re.findall(r"^ *\d+:\d\d  passed ", done.stdout, re.MULTILINE)) == len(TARGETS) + 1
 
 
@@ -108,3 +125,8 @@ def test_failed_stage_fails_ci_and_is_not_retried(tmp_path, target):
     done, targets = run_ci(tmp_path, failing=target)
     assert done.returncode != 0 and done.stdout.count("FAILED") == 2  # The stage and the total have failed.
     assert targets.count(target) == 1
+
+
+def test_ci_with_keep_going_runs_every_stage_and_still_fails(tmp_path):
+    done, targets = run_ci(tmp_path, "--keep-going", failing="check")
+    assert done.returncode != 0 and sorted(targets) == sorted(TARGETS)

@@ -1,14 +1,15 @@
-"""One control plane for each test module, so that no module leaves a process running."""
+"""One control plane for each test module, or for each group in tests/plugins/file_groups.py."""
 
 import pytest
 
+from tests.plugins.file_groups import shared
 from tests.testing.control_plane.planes import CRD_FILE, connect, new_plane
 
 
 @pytest.fixture(scope="module")
 def module_plane(request):
-    with new_plane(manifests=CRD_FILE, **getattr(request.module, "OPTIONS", {})) as plane:
-        yield plane
+    options = getattr(request.module, "OPTIONS", {})
+    return shared(f"control plane {options}", lambda: new_plane(manifests=CRD_FILE, **options))
 
 
 @pytest.fixture

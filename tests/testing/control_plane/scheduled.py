@@ -69,15 +69,6 @@ def test_benchmark_of_a_passing_variant(run_suite):
     print(f"\nmedian test {test:.1f} s, median variant {median(variants):.1f} s, slowest variant {max(variants):.1f} s")
 
 
-def test_fixed_operator_of_the_guide_raises_no_alarm(tmp_path):
-    for name, text in guide_files("kubernetes-operators.md"):
-        (tmp_path / name).write_text(text)
-    output = run_pytest(
-        tmp_path, "test_greetings.py::test_greeting_gets_one_config_map", "--explore-faults", **assets()
-    )
-    assert output.splitlines()[-1].startswith("1 passed") and "hello#1 passed" in output, output
-
-
 @pytest.mark.parametrize(("manager", "workers"), [(False, 2), (True, 0)])
 def test_200_tests_that_create_the_same_objects_pass_in_random_order(tmp_path, manager, workers):
     assert_identical_tests_pass(tmp_path, 200, manager, workers)

@@ -1,4 +1,4 @@
-"""``pytest --explore-faults``. The tests with complete operators are in scheduled.py."""
+"""``pytest --explore-faults``. Further operators and planted bugs are in scheduled.py."""
 
 import re
 import shlex
@@ -52,6 +52,16 @@ def test_exploration_finds_the_bug_of_the_guide_operator(tmp_path):
     test = "test_greetings.py::test_greeting_gets_one_config_map"
     output = run_pytest(tmp_path, test, "--explore-variant=crash:create:*", **assets())
     assert "failed: crash:create:configmaps/default/hello*#1" in output and "assert 2 == 1" in output, output
+
+
+@pytest.mark.all
+def test_fixed_operator_of_the_guide_raises_no_alarm(tmp_path):
+    for name, text in guide_files("kubernetes-operators.md"):
+        (tmp_path / name).write_text(text)
+    output = run_pytest(
+        tmp_path, "test_greetings.py::test_greeting_gets_one_config_map", "--explore-faults", **assets()
+    )
+    assert output.splitlines()[-1].startswith("1 passed") and "hello#1 passed" in output, output
 
 
 def secret(name="a", **fields):

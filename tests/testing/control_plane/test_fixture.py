@@ -49,8 +49,8 @@ def assert_identical_tests_pass(folder, count, manager, workers):
 
 @pytest.mark.all
 @pytest.mark.parametrize(("manager", "workers"), [(False, 2), (True, 0)])
-def test_30_tests_that_create_the_same_objects_pass_in_random_order(tmp_path, manager, workers):
-    assert_identical_tests_pass(tmp_path, 30, manager, workers)
+def test_six_tests_that_create_the_same_objects_pass_in_random_order(tmp_path, manager, workers):
+    assert_identical_tests_pass(tmp_path, 6, manager, workers)
 
 
 @pytest.mark.all

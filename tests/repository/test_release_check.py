@@ -1,0 +1,64 @@
+"""`make release-check` reports a stage as passed only if the stage ran successfully on the current commit."""
+
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.repository.test_first_make import write_programs
+from tests.upstream_tools import ROOT
+from tools.release_check import STAGES
+
+MAKE = """echo "$PYETCD_REQUIRE_TOOLS $*"
+case $1 in upstream) exit 2 ;; soak) kill -INT $PPID ;; esac"""
+
+
+def commit(directory):
+    identity = ["-c", "user.name=test", "-c", "user.email=test@example.org", "-c", "commit.gpgsign=false"]
+    subprocess.run(["git", *identity, "commit", "-qm", "test", "--allow-empty"], cwd=directory, check=True)
+
+
+@pytest.fixture
+def check(tmp_path):
+    """Return a function that runs the tool with a stand-in for make, and returns the status and the stages that ran."""
+    path = write_programs(tmp_path, {"make": MAKE, "go": "", "cargo": "", "git": f'exec {shutil.which("git")} "$@"'})
+    (tmp_path / ".gitignore").write_text("/.gitignore\n/build\n/programs\n")
+    subprocess.run(["git", "init", "-q"], cwd=tmp_path, check=True)
+    commit(tmp_path)
+
+    def run(*arguments):
+        command = [sys.executable, ROOT / "tools/release_check.py", *arguments]
+        done = subprocess.run(command, cwd=tmp_path, env={"PATH": path}, capture_output=True, text=True)
+        rows = dict(re.findall(r"^([a-z-]+) +(passed|failed|not run)", done.stdout, re.MULTILINE))
+        assert list(rows) == list(STAGES), done.stdout + done.stderr
+        return done.returncode, {name: outcome for name, outcome in rows.items() if outcome != "not run"}
+
+    return run
+
+
+def test_failed_stage_fails_the_check_and_later_stages_still_run(check, tmp_path):
+    assert check("--seed=7", "upstream", "duel") == (1, {"upstream": "failed", "duel": "passed"})
+    assert (tmp_path / "build/release-check/duel.log").read_text() == "1 duel DUEL_SEED=700\n"
+
+
+def test_stage_with_a_missing_program_is_not_run_and_fails_the_check(check):
+    assert check("exploration") == (1, {})
+
+
+def test_interrupted_check_reports_the_remaining_stages_as_not_run(check):
+    assert check("duel", "soak", "mixed") == (130, {"duel": "passed"})
+
+
+@pytest.mark.parametrize("change", [commit, lambda directory: (directory / "new.py").touch()], ids=["commit", "file"])
+def test_earlier_results_are_shown_only_until_the_source_changes(check, tmp_path, change):
+    check("duel")
+    assert check("mixed") == (0, {"duel": "passed", "mixed": "passed"})
+    change(tmp_path)
+    assert check("fuzz") == (0, {"fuzz": "passed"})
+
+
+def test_every_stage_is_a_make_target():
+    done = subprocess.run(["make", "--dry-run", *STAGES], cwd=ROOT, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
