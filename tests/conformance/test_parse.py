@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -91,6 +92,15 @@ def test_every_conformance_case_can_be_parsed_and_has_recorded_responses() -> No
     cases = load_all()
     assert sum(1 for case in cases for step in case.steps if step.outcome is not None) >= 600
     assert [case.name for case in cases if not case.recorded] == []
+
+
+def test_conformance_cases_give_members_only_loopback_peer_urls() -> None:
+    for case in load_all():
+        allowed = {"127.0.0.1", "localhost", "[::1]", "%zz"}  # The last host is invalid, and is rejected.
+        if case.members > 1:  # The runner replaces these names with the members' addresses.
+            allowed |= {f"m{number + 1}" for number in range(case.members)}
+        requests = " ".join(step.request for step in case.steps if "peerURLs" in step.request)
+        assert set(re.findall(r'://(\[.*?\]|[^:/"]+)', requests)) <= allowed, case.name
 
 
 def test_every_documented_compatibility_pitfall_has_a_conformance_case() -> None:

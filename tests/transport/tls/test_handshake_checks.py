@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import ssl
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -92,13 +93,14 @@ def test_certificate_must_match_an_allowed_cn_or_hostname() -> None:
             check_allowed(CERTIFICATE, cns, hostnames)
 
 
-def test_client_address_must_match_the_certificate_sans() -> None:
+def test_client_address_must_match_the_certificate_sans(monkeypatch) -> None:
     assert check_address(Certificate("x", (), ()), "1.2.3.4") == ()
     assert check_address(CERTIFICATE, "10.0.0.1") == ()
     assert check_address(CERTIFICATE, "10.0.0.2") == ("a.example", "*.b.example")
     with pytest.raises(TLSError, match=r"x509: certificate is valid for 10.0.0.1, not 10.0.0.2"):
         check_address(Certificate("x", (), CERTIFICATE.ip_addresses), "10.0.0.2")
     check_names("127.0.0.1", ("localhost",))
+    monkeypatch.setattr("socket.getaddrinfo", Mock(side_effect=OSError))
     with pytest.raises(TLSError, match=r'tls: "127.0.0.1" does not match any of DNSNames \["no.invalid"\]'):
         check_names("127.0.0.1", ("no.invalid",))
 

@@ -90,8 +90,8 @@ def taken() -> Iterator[int]:
 def arguments(case: str, files: Path, taken: int, data: Path) -> list[str]:
     text = case.format(a=next(free_ports), b=next(free_ports), d=files, taken=taken)
     peer = next(free_ports)
-    own = f"--name=m --data-dir={data} --advertise-client-urls=http://127.0.0.1:1 --initial-cluster=m=http://h:{peer} "
-    own += f"--initial-advertise-peer-urls=http://h:{peer}"
+    own = f"--name=m --data-dir={data} --advertise-client-urls=http://127.0.0.1:1 "
+    own += f"--initial-cluster=m=http://127.0.0.1:{peer} --initial-advertise-peer-urls=http://127.0.0.1:{peer}"
     if "--listen-peer-urls" not in text:
         own += f" --listen-peer-urls=http://127.0.0.1:{peer}"
     return [*own.split(), *text.split()]
