@@ -21,7 +21,10 @@ from tests.backup.restored_data import restored_etcd
 from tests.migrate.workload import Client, until
 from tests.upstream_tools import require_tool
 
-OTHERS = [pytest.param(name, marks=pytest.mark.all) for name in ("etcd-3.6", "etcd-3.5", "etcd-3.4", "pyetcd")]
+OTHERS = [
+    *(pytest.param(name, marks=pytest.mark.all) for name in ("etcd-3.4", "pyetcd")),
+    *(pytest.param(name, marks=pytest.mark.release) for name in ("etcd-3.5", "etcd-3.6")),
+]
 
 
 def upstream_etcd_hash(archive: Archive, noted: Hash, folder: Path) -> int:
@@ -73,6 +76,7 @@ def test_restored_data_matches_the_cluster_even_if_the_backup_process_was_killed
     assert checked.returncode == 0 and "restored revisions match the hashes" in checked.stdout
 
 
+@pytest.mark.all
 def test_gap_is_reported_if_the_source_compacts_revisions_that_were_not_backed_up(tmp_path: Path) -> None:
     archive = tmp_path / "archive"
     with EtcdProcess(str(require_tool("etcd"))) as source, BackupProcess(source.url, archive) as archiver:

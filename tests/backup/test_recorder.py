@@ -23,6 +23,8 @@ from tests.migrate.proxy import Proxy
 from tests.migrate.workload import Client, until
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 AUTH = "/etcdserverpb.Auth/"
 
 
@@ -99,7 +101,6 @@ def test_backup_keeps_both_histories_when_the_source_is_restored_from_an_older_s
     assert values_in(restore(tmp_path / "archive", f"--at={between}")) == {b"k": b"first 4"}
 
 
-@pytest.mark.all
 def test_backup_rejects_another_cluster_that_takes_over_the_address_of_the_source(
     source: EtcdProcess, tmp_path: Path
 ) -> None:

@@ -120,6 +120,7 @@ def everything_of(folder: Path) -> list[tuple[str, int, int, bytes]]:
     ]
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("locked_before", [True, False])
 def test_check_does_not_modify_the_data_directory(data_dir: Path, locked_before: bool) -> None:
     lock = data_dir / "member/lock"
@@ -206,6 +207,7 @@ EDITS: dict[str, tuple[Edit, str]] = {
 }
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("edit", EDITS)
 def test_each_database_inconsistency_is_reported(data_dir: Path, capsys: pytest.CaptureFixture[str], edit: str) -> None:
     backend = RocksBackend(str(data_dir / "member/snap/rocks"))
@@ -318,6 +320,7 @@ def test_wal_dir_that_does_not_exist_gives_no_verdict(data_dir, capsys):
     assert "--wal-dir" in output.err and not output.out
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("source", ["ours", "official"])
 def test_wal_in_another_directory_gives_no_verdict_without_the_right_wal_dir(source, request, tmp_path, capsys):
     data, wal, empty = tmp_path / "data", tmp_path / "wal", tmp_path / "unmounted"

@@ -68,6 +68,7 @@ def keys_in(snapshot: Path) -> bytes:
     return b"".join(kv.key for _, kv in key_rows(snapshot))
 
 
+@pytest.mark.all
 @pytest.mark.parametrize(
     ("voters", "flags", "keys", "warning"),
     [
@@ -103,6 +104,7 @@ def test_snapshot_save_requires_the_wal_dir_option_if_the_wal_is_stored_separate
     assert keys_in(tmp_path / "snapshot.db") == b"abc"
 
 
+@pytest.mark.all
 @pytest.mark.parametrize(
     ("problem", "message"),
     [

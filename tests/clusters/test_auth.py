@@ -14,6 +14,8 @@ from tests.clusters.raw_requests import OK, call
 from tests.migrate.workload import Client
 from tests.servers import etcdctl
 
+pytestmark = pytest.mark.all
+
 ROOT = "--user=root:word"
 
 

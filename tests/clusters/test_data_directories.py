@@ -13,8 +13,9 @@ from tests.clusters.cluster import Cluster, eventually
 from tests.servers import UPSTREAM_ETCD, NotReady, command_under_test
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
 
-@pytest.mark.all
+
 def test_pyetcd_replaces_etcd_members_in_place_one_at_a_time(tmp_path: Path) -> None:
     """Each member stops and restarts as pyetcd on the same directory, while the other members keep serving."""
     with Cluster("ooo", tmp_path) as cluster:
@@ -86,7 +87,6 @@ def test_force_new_cluster_creates_a_single_member_cluster_that_new_members_can_
         assert eventually(cluster.in_step)
 
 
-@pytest.mark.all
 @pytest.mark.parametrize(("saved", "restored", "runs"), [("p", "p", "ppp"), ("o", "p", "ppp"), ("p", "o", "opo")])
 def test_new_cluster_starts_from_restored_snapshot(saved: str, restored: str, runs: str, tmp_path: Path) -> None:
     """pyetcd restores snapshots of etcd and the reverse. Members of both implementations run on the result."""

@@ -13,6 +13,8 @@ from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.dns_server import DnsServer, can_redirect
 from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, NotReady, Server, command_under_test, etcdctl
 
+pytestmark = pytest.mark.all
+
 SIZE = "/_etcd/registry/secret/_config/size"
 LONG_TIMEOUTS = ("--discovery-dial-timeout=60s", "--discovery-request-timeout=60s")
 """A busy machine can exceed the default timeouts of two and five seconds."""
@@ -68,7 +70,6 @@ def secure_service(folder: Path, authority: Authority) -> Server:
     return server
 
 
-@pytest.mark.all
 @pytest.mark.parametrize("checked", [True, False], ids=["checked", "unchecked"])
 def test_cluster_bootstraps_through_discovery_service_with_tls_and_auth(checked: bool, tmp_path: Path) -> None:
     """etcd and pyetcd accept the same flags. If the endpoint has no scheme, the flags determine whether TLS is used."""
@@ -121,7 +122,6 @@ def peer_certificate(folder: Path) -> list[str]:
     return [f"--peer-{name}={file}" for name, file in files.items()]
 
 
-@pytest.mark.all
 @pytest.mark.skipif(not can_redirect(), reason="overriding /etc/resolv.conf for a process requires root")
 @pytest.mark.parametrize(("kinds", "scheme"), [("ppp", "http"), ("opo", "http"), ("opp", "https")])
 def test_cluster_bootstraps_through_dns_srv_records(kinds: str, scheme: str, tmp_path: Path) -> None:

@@ -16,6 +16,8 @@ from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster, eventually
 from tests.clusters.raw_requests import OK, WITH_LEADER, call, get, stream
 from tests.logs import complete_log
 
+pytestmark = pytest.mark.all
+
 LATE_HEARTBEAT = (
     "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk"
 )
@@ -101,7 +103,6 @@ def test_leader_reports_lease_renewals_and_late_heartbeats_in_its_metrics(kinds:
             assert [event.kv.value for event in next(responses).events] == [b"after"]
 
 
-@pytest.mark.all  # waits for a request timeout and for the periodic probes
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
 def test_member_warns_when_it_cannot_reach_its_peers(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path, election_ms=ETCD_ELECTION_MS) as cluster:

@@ -9,6 +9,8 @@ import pytest
 
 from tests.clusters.cluster import Cluster, eventually
 
+pytestmark = pytest.mark.all
+
 
 @pytest.mark.parametrize("kinds", ["ooo", "oop"])
 def test_member_exits_when_acknowledged_entries_are_missing(kinds: str, tmp_path: Path) -> None:

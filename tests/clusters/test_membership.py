@@ -13,6 +13,8 @@ from tests.clusters.cluster import Cluster, eventually
 from tests.migrate.workload import Client
 from tests.servers import etcdctl
 
+pytestmark = pytest.mark.all
+
 
 @pytest.mark.parametrize("kinds", ["ppp", "oop", "poo"])
 def test_cluster_grows_from_one_member_to_three_and_shrinks_again(kinds: str, tmp_path: Path) -> None:
@@ -77,7 +79,6 @@ def test_member_exits_on_restart_if_it_was_removed_from_the_cluster_while_stoppe
         assert "data-dir used by this member must be removed" in log
 
 
-@pytest.mark.all
 def test_writes_to_removed_member_fail_immediately(tmp_path: Path) -> None:
     """The writes must not wait for the request timeout, which would also delay the member's exit.
 

@@ -15,6 +15,8 @@ from tests.clusters.raw_requests import get
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.servers import Server, command_under_test, etcdctl
 
+pytestmark = pytest.mark.all
+
 
 class Migrated(Cluster):
     """A single-node cluster that starts as the mirror of another cluster."""

@@ -7,16 +7,19 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import Cluster, eventually
-from tests.clusters.mixed import KINDS, PYETCD, MixedCluster, command, snapshot
+from tests.clusters.mixed import PYETCD, MixedCluster, command, snapshot
 from tests.upstream_tools import require_tool
+
+pytestmark = pytest.mark.all
 
 
 @pytest.mark.parametrize(
     ("release", "led_by"),
     [
         ("3.7", PYETCD),
-        *(pytest.param(release, PYETCD, marks=pytest.mark.all) for release in KINDS if release != "3.7"),
-        pytest.param("3.5", "3.5", marks=pytest.mark.all),
+        pytest.param("3.6", PYETCD, marks=pytest.mark.release),
+        ("3.5", PYETCD),
+        ("3.5", "3.5"),
     ],
 )
 def test_etcd_and_pyetcd_members_catch_up_from_each_others_snapshots(release: str, led_by: str, tmp_path: Path) -> None:
@@ -28,7 +31,6 @@ def test_etcd_and_pyetcd_members_catch_up_from_each_others_snapshots(release: st
         assert eventually(cluster.in_step)
 
 
-@pytest.mark.all  # requires an earlier etcd version
 def test_etcd_3_7_can_join_a_cluster_whose_log_has_entries_from_etcd_3_5(tmp_path: Path) -> None:
     """etcd 3.7.1 crashes on entries written by 3.5, so a new member gets a snapshot instead."""
     require_tool("etcd-3.5")
@@ -39,7 +41,6 @@ def test_etcd_3_7_can_join_a_cluster_whose_log_has_entries_from_etcd_3_5(tmp_pat
         _joins(cluster, "o")
 
 
-@pytest.mark.all  # requires an earlier etcd version
 def test_etcd_3_6_can_join_a_cluster_that_was_downgraded_from_3_7(tmp_path: Path) -> None:
     """etcd 3.6 crashes on an entry that sets version 3.7.0, even if the cluster was downgraded later."""
     require_tool("etcd-3.6")

@@ -17,6 +17,8 @@ from tests.clusters.raw_requests import OK, WITH_LEADER, call, get, stream, stre
 from tests.logs import wait_for_log
 from tests.servers import free_ports
 
+pytestmark = pytest.mark.all
+
 LATE = ("UNAVAILABLE", "etcdserver: request timed out")
 EXPIRED = ("DEADLINE_EXCEEDED", "context deadline exceeded")
 NO_LEADER = ("UNAVAILABLE", "etcdserver: no leader")
@@ -91,7 +93,7 @@ def test_member_without_quorum_fails_requests_with_etcd_errors(kinds: str, tmp_p
         assert "[-]linearizable_read failed: etcdserver: request timed out" in ready.result()[1]
 
 
-@pytest.mark.parametrize("kind", [pytest.param("o", marks=pytest.mark.all), "p"])
+@pytest.mark.parametrize("kind", [pytest.param("o", marks=pytest.mark.release), "p"])
 def test_member_started_without_quorum_serves_only_its_metrics_and_peer_ports(kind: str, tmp_path: Path) -> None:
     metrics = f"127.0.0.1:{next(free_ports)}"
     member = Cluster(

@@ -18,6 +18,8 @@ from tests.logs import complete_log, wait_for_log
 from tests.servers import Server
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 SHORT_LOG = ("--snapshot-catchup-entries=20",)
 MANY = 1000
 
@@ -100,7 +102,6 @@ def test_lagging_member_catches_up_from_snapshot(kinds: str, slow: str, form: st
         assert eventually(cluster.in_step)
 
 
-@pytest.mark.all
 def test_watchers_miss_no_events_when_member_installs_snapshot(tmp_path: Path) -> None:
     """The member is paused for a while, and its clients stay connected."""
     with Cluster("ppp", tmp_path, SHORT_LOG) as cluster:

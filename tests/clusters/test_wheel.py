@@ -24,7 +24,9 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return build(tmp_path_factory.mktemp("dist"), engine="required")[1]
 
 
-@pytest.fixture(scope="module", params=PYTHONS)
+@pytest.fixture(
+    scope="module", params=[*(pytest.param(each, marks=pytest.mark.release) for each in PYTHONS[:-1]), PYTHONS[-1]]
+)
 def python(request: pytest.FixtureRequest, wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the interpreter of a virtual environment that has only the wheel and pytest installed."""
     place = tmp_path_factory.mktemp("environment")

@@ -12,14 +12,10 @@ from pyetcd.compat.runner import Commands, run_client
 from tests.servers import command_under_test
 from tests.upstream_tools import are_tools_required, require_tool
 
-CLIENTS = [
-    pytest.param(
-        client, id=client.name, marks=[pytest.mark.all] if "etcdctl" in client.name else []
-    )  # tests/e2e covers etcdctl
-    for client in select([], fast=True)
-]
+CLIENTS = [pytest.param(client, id=client.name) for client in select([], fast=True)]
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("client", CLIENTS)
 def test_third_party_client_behaves_the_same_on_etcd_and_pyetcd(client: Client) -> None:
     official = require_tool("etcd")

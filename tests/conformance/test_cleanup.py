@@ -82,6 +82,7 @@ def test_cleanup_keeps_the_lease_of_another_client_even_if_its_ttl_is_the_same(s
     assert list_leases(other) == [lease]
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("name", ["etcd-3.4", "etcd-3.5", "etcd-3.6"])
 def test_old_etcd_keeps_running_and_ends_with_authentication_disabled(name, capsys):
     cases = "auth/permissions_txn", "kv/range_sort", "txn/validation", "auth/undecodable"

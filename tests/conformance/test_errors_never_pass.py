@@ -35,6 +35,7 @@ def server_with():
         yield lambda *bugs: stack.enter_context(tampering_proxy(stack.enter_context(Etcd()).endpoint, bugs=bugs))
 
 
+@pytest.mark.all
 @pytest.mark.parametrize(
     ("command", "status"),
     [
@@ -85,6 +86,7 @@ def test_race_with_several_winners_is_a_violation(rpc, field, race, server_with)
         races.run_round()
 
 
+@pytest.mark.all
 def test_server_without_delete_range_fails_if_the_baseline_or_an_option_requires_the_full_profile(
     server_with, tmp_path, monkeypatch
 ):

@@ -29,6 +29,8 @@ from tests.conformance.external_cluster import ExternalCluster
 from tests.servers import command_under_test
 from tests.upstream_tools import require_raft_extension
 
+pytestmark = pytest.mark.all
+
 __all__ = ["programs"]
 
 CASE = Case(Path("any"), "any", "", {}, [], [])
@@ -41,7 +43,7 @@ def only(*names: str) -> list[str]:
     return [argument for name in names for argument in ("--only", name)]
 
 
-@pytest.fixture(scope="module", params=[pytest.param("ooo", marks=pytest.mark.all), "ppp"])
+@pytest.fixture(scope="module", params=[pytest.param("ooo", marks=pytest.mark.release), "ppp"])
 def three(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExternalCluster]:
     require_raft_extension()
     with ExternalCluster(request.param, tmp_path_factory.mktemp("three")) as cluster:
@@ -66,7 +68,6 @@ def test_conformance_run_does_not_remove_members_from_an_existing_cluster(
     assert any("lock out other clients" in each.attrib["message"] for each in skipped)
 
 
-@pytest.mark.all
 def test_differential_test_leaves_existing_clusters_unchanged(
     three: ExternalCluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -107,7 +108,7 @@ def test_conformance_suite_leaves_membership_unchanged_when_strict_reconfig_chec
         assert cluster.read_state() == before
 
 
-@pytest.mark.parametrize("kinds", [pytest.param("ooo", marks=pytest.mark.all), "p"])
+@pytest.mark.parametrize("kinds", ["ooo", "p"])
 def test_cluster_with_auth_is_tested_as_root_and_left_unchanged(
     kinds: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -123,7 +124,6 @@ def test_cluster_with_auth_is_tested_as_root_and_left_unchanged(
         assert cluster.read_state(*root) == before
 
 
-@pytest.mark.all
 def test_conformance_run_requires_root_credentials_when_auth_is_enabled(
     alone: ExternalCluster, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -201,7 +201,6 @@ def test_conformance_cleanup_keeps_the_keys_that_other_clients_wrote(
     assert alone.ctl("get", "app/1").split() == ["app/1", "theirs"]
 
 
-@pytest.mark.all
 def test_cleanup_succeeds_after_server_restart(alone: ExternalCluster, target: RemoteTarget) -> None:
     session = target.session(CASE)
     session.before_step(parse_step('KV.Put key: "a"'), "a")
@@ -298,7 +297,6 @@ def test_runner_skips_cases_that_enable_auth_if_the_client_certificate_belongs_t
     assert with_tls.read_state() == before
 
 
-@pytest.mark.all
 def test_upstream_etcd_passes_the_http_cases_over_tls(
     with_tls: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -51,11 +51,12 @@ def test_three_member_cluster_gives_the_same_responses_as_etcd_to_random_request
     assert code == 0, "\n".join([capsys.readouterr().err, *(each.read_text() for each in tmp_path.iterdir())])
 
 
+@pytest.mark.all
 @pytest.mark.parametrize(
     "names",
     [
         "lease/leases watch/compacted",
-        pytest.param("txn/shapes lock/lock_waiting election/election traps/07*", marks=pytest.mark.all),
+        "txn/shapes lock/lock_waiting election/election traps/07*",
     ],
 )
 def test_responses_match_etcd_when_each_request_goes_to_a_random_member(

@@ -26,7 +26,8 @@ def test_pyetcd_passes_every_recorded_case(tmp_path: Path) -> None:
     assert_passes_recorded_cases(pyetcd_command(cache), tmp_path, *skipped)
 
 
-@pytest.mark.parametrize("seed", [100, *(pytest.param(seed, marks=pytest.mark.all) for seed in (101, 102))])
+@pytest.mark.all
+@pytest.mark.parametrize("seed", [100, 101, pytest.param(102, marks=pytest.mark.release)])
 def test_pyetcd_and_etcd_give_the_same_responses_to_random_requests(
     seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -61,6 +61,7 @@ def bare_deletes(body: bytes) -> bytes:
     return response.SerializeToString()
 
 
+@pytest.mark.all
 @pytest.mark.parametrize(
     ("method", "change", "case", "path"),
     [

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.doc_pages import blocks
 from tests.docs.shell import START_WITH_KEY, STOP, commands, run_on_free_ports
 from tests.upstream_tools import require_tool
+
+pytestmark = pytest.mark.all
 
 PAGE = "guides/clustering.md"
 

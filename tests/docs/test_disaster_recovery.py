@@ -6,12 +6,16 @@ import json
 import re
 from pathlib import Path
 
+import pytest
+
 from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 from pyetcd.operations.config.initial_cluster import bootstrap_ids, parse_initial_cluster
 from pyetcd.server.bootstrap import identity
 from pyetcd.storage.wal_reader import read_wal
 from tests.docs.shell import START_WITH_KEY, commands, run, run_on_free_ports
 from tests.upstream_tools import require_tool
+
+pytestmark = pytest.mark.all
 
 PAGE = "guides/disaster-recovery.md"
 

@@ -5,10 +5,14 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from pyetcd.launch.ports import free_port
 from tests.doc_pages import section
 from tests.docs.shell import commands, run
 from tests.upstream_tools import require_tool
+
+pytestmark = pytest.mark.all
 
 PAGE = "guides/tls.md"
 OTHERS = """

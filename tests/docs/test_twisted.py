@@ -55,6 +55,7 @@ def serve_and_stop(arguments: list[str], folder: Path, port: int) -> str:
     return path.read_text()
 
 
+@pytest.mark.all
 @REACTORS
 def test_etcd_service_embedded_in_a_twisted_application_serves_clients_and_stops_cleanly(
     reactor: list[str], tmp_path: Path

@@ -15,6 +15,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import eventually
 from tests.servers import NotReady, Server, command_under_test
 
+pytestmark = pytest.mark.all
+
 VALUE, KEYS = 1 << 20, 40  # larger than a memtable, so that RocksDB flushes a table
 DAMAGED = "etcdserver: the state on disk is damaged, restore this member from a snapshot"
 FOOTER = 0x88E241B785F4CFF7.to_bytes(8, "little")  # the magic number at the end of a RocksDB table

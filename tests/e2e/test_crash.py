@@ -16,6 +16,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.cluster import eventually
 from tests.clusters.raw_requests import KeyValueClient
 from tests.servers import NotReady, Server, command_under_test
 
@@ -178,6 +179,7 @@ def test_second_server_on_same_data_directory_exits_with_error(tmp_path: Path) -
     first.stop()
 
 
+@pytest.mark.all
 def test_second_server_does_not_modify_a_wal_directory_that_is_in_use(tmp_path: Path) -> None:
     """The servers share only --wal-dir. The newest record looks torn, as it does while it is being written."""
     log = f"--wal-dir={tmp_path / 'wal'}"
@@ -216,12 +218,13 @@ def test_clean_restart_advances_the_raft_term_by_one_and_the_raft_index_by_two(t
         assert server.stop() == -15
 
 
+@pytest.mark.all
 def test_interrupted_first_start_succeeds_on_retry(tmp_path: Path) -> None:
-    """The server is killed at various points while it creates its directory. The next start has the same identity."""
-    for delay in (0.05, 0.15, 0.25, 0.3, 0.35, 0.4, 0.5):
-        server = Server(command_under_test(), tmp_path / str(delay))
+    """The server is killed when each part of its directory appears. The next start has the same identity."""
+    for number, part in enumerate(("member", "member/snap", "member/snap/rocks", "member/wal*", "member/wal/*.wal")):
+        server = Server(command_under_test(), tmp_path / str(number))
         server.launch()
-        time.sleep(delay)
+        eventually(lambda server=server, part=part: list(server.data_dir.glob(part)), interval=0.001)
         server.kill()
         server.start()
         client = Client(server.endpoint)

@@ -39,6 +39,7 @@ def test_fuzz_target_accepts_its_seed_inputs(name: str) -> None:
         TARGETS[name].run(seed)
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("name", TARGETS)
 def test_fuzz_target_raises_only_allowed_errors_on_random_input(name: str) -> None:
     target = TARGETS[name]

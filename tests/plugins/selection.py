@@ -6,7 +6,6 @@ REPEATED_ON_WHEEL = (
     "tests/conformance/test_pyetcd.py",
     "tests/e2e/",
     "tests/clusters/test_three_members.py",
-    "tests/clusters/test_snapshots.py",
 )
 """CI's second pass repeats the short tests of these paths with the mypyc build."""
 

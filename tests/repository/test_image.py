@@ -143,6 +143,7 @@ def installed(wheel, tmp_path_factory):
     return str(directory / "bin" / "pyetcd")
 
 
+@pytest.mark.all
 def test_docker_build_context_has_every_required_file(context, wheel):
     copied = re.findall(r"^COPY --chmod=755 (\S+)", DOCKERFILE, re.MULTILINE)
     assert copied == ["tools/image.sh"]
@@ -163,6 +164,7 @@ def test_editable_installation_includes_the_twistd_plugin_file(context, tmp_path
         assert "twisted/plugins/pyetcd_plugin.py" in packed.namelist()
 
 
+@pytest.mark.all
 def test_every_installed_subcommand_works_when_run_from_a_source_checkout(installed, tmp_path):
     """The commands run in the clone, whose own `pyetcd` directory must not be imported by any child process."""
     tested = set()

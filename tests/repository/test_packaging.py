@@ -17,6 +17,8 @@ from packaging.tags import sys_tags
 from tests.unpacking import unpack
 from tools.wheel import build
 
+pytestmark = pytest.mark.all
+
 ROOT = Path(__file__).resolve().parents[2]
 TOOL_PACKAGES = [
     tool for tool in ("migrate", "backup", "conformance", "compat") if (ROOT / tool / "__init__.py").exists()

@@ -33,6 +33,8 @@ from tests.servers import Server, command_under_test, free_ports
 from tests.transport.net.on_reactor import run, until
 from tests.upstream_tools import ROOT
 
+pytestmark = pytest.mark.all
+
 CLUSTER_ID = 0xC1
 
 

@@ -16,6 +16,8 @@ from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocksdb_backend import RocksBackend
 
+pytestmark = pytest.mark.all
+
 WRITER = Path(__file__).with_name("kill_writer.py")
 
 
@@ -54,7 +56,7 @@ def check(directory: Path, acknowledged: int) -> int:
     return count + len(logged)
 
 
-@pytest.mark.parametrize(("rounds", "writes"), [(12, 400), pytest.param(30, 1000, marks=pytest.mark.all)])
+@pytest.mark.parametrize(("rounds", "writes"), [(12, 400), pytest.param(30, 1000, marks=pytest.mark.release)])
 def test_sigkill_loses_no_acknowledged_write_and_leaves_no_partial_write(
     rounds: int, writes: int, tmp_path: Path
 ) -> None:

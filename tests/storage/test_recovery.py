@@ -129,7 +129,7 @@ class Follower:
         self.wal = SteppedLog(self.directory, self.wal.files, segment_size=self.segment_size, applied=self.flushed)
 
 
-@pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 150), marks=pytest.mark.all)], ids=str)
+@pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 150), marks=pytest.mark.release)], ids=str)
 def test_follower_recovers_the_expected_raft_log_after_random_storage_operations(tmp_path: Path, seeds: range) -> None:
     for seed in seeds:
         print("seed", seed)

@@ -144,6 +144,7 @@ def kill_while_writing(path: Path, seed: int) -> int:
     return max(flushed + [int(n) for n in rest])
 
 
+@pytest.mark.all
 def test_sigkill_leaves_the_database_at_a_commit_boundary(tmp_path: Path) -> None:
     for seed in range(10):
         flushed = kill_while_writing(tmp_path / "state", seed)

@@ -275,6 +275,7 @@ def test_transaction_on_many_large_keys_holds_few_values_and_reads_them_in_steps
     assert rpc.TxnResponse.FromString(body).succeeded and body.count(value) == len(request.success)
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("fragment", [False, True])
 @pytest.mark.parametrize("resumes", [False, True])
 def test_watched_deletion_holds_few_values_and_survives_a_compaction(

@@ -14,6 +14,8 @@ import pytest
 from tests.servers import ADVERTISED_PEER, UPSTREAM_ETCD, Server, command_under_test, etcdctl
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 
 @pytest.fixture
 def ours(tmp_path: Path) -> Iterator[Server]:

@@ -13,6 +13,8 @@ from tests.conformance.server_commands import kine_command
 from tests.servers import UPSTREAM_ETCD, Server
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 PODS = {"key": b"/pods/", "range_end": b"/pods0"}
 
 
@@ -67,7 +69,6 @@ def test_replay_is_incomplete_if_the_server_cannot_end_an_expired_lease(recordin
     assert status == 2 and f"{name} failed" in report["problems"][0]
 
 
-@pytest.mark.all
 def test_full_quota_makes_the_replay_incomplete_if_the_recorded_server_was_defragmented(recording):
     status, report = replay(recording, f"--server={require_tool('etcd')} --quota-backend-bytes=1")
     assert status == 2 and "larger --quota-backend-bytes" in report["problems"][0]

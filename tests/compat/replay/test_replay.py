@@ -87,7 +87,9 @@ def test_replay_on_a_correct_server_compares_every_request_and_finds_no_differen
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("name", ["etcd-3.4", "etcd-3.5", "etcd-3.6"])
+@pytest.mark.parametrize(
+    "name", ["etcd-3.4", *(pytest.param(name, marks=pytest.mark.release) for name in ("etcd-3.5", "etcd-3.6"))]
+)
 def test_replay_on_an_older_etcd_differs_only_because_the_rangestream_rpc_is_unsupported(shop: Path, name: str) -> None:
     status, report = replay(shop, f"--server={source_program(name)}")
     assert (status, report["complete"], differing_fields(report)) == (1, True, {"KV.RangeStream status"})

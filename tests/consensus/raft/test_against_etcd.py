@@ -14,6 +14,8 @@ from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, encode
 from tests.consensus.raft.etcd_raft import Library, Outcome, library
 from tests.consensus.raft.extension import Core, raftpb
 
+pytestmark = pytest.mark.all
+
 __all__ = ["library"]  # re-exports the fixture
 
 ELECTED = (raftpb.MsgVote, raftpb.MsgPreVote)

@@ -91,7 +91,7 @@ def test_raft_invariants_hold_under_random_faults(seed: int, size: int) -> None:
 
 @pytest.mark.all
 @pytest.mark.parametrize("officials", [(2,), (2, 3)])
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", [*SEEDS[:3], *(pytest.param(seed, marks=pytest.mark.release) for seed in SEEDS[3:])])
 def test_raft_invariants_hold_in_a_mixed_cluster_with_etcd_raft(
     seed: int, officials: tuple[int, ...], library: Library
 ) -> None:

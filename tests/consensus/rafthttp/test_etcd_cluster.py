@@ -17,6 +17,8 @@ from pyetcd.transport.tls.settings import TLSInfo
 from tests.consensus.rafthttp.etcd_cluster import Cluster, following, keys, until
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:

@@ -16,6 +16,8 @@ from tests.consensus.rafthttp.follower import Follower
 from tests.servers import Server, etcdctl
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 
 class Three(Cluster):
     """A three-member etcd cluster. Commands are sent to the first member."""

@@ -22,6 +22,7 @@ def put(channel: grpc.Channel, key: bytes, value: bytes) -> None:
     call(rpc.PutRequest(key=key, value=value), timeout=60, wait_for_ready=True)
 
 
+@pytest.mark.all
 def test_idle_connections_cannot_use_up_the_file_descriptors_that_storage_needs(tmp_path: Path) -> None:
     """If the database could not open a new table, all writes would fail permanently."""
     server = limited(tmp_path, 200)

@@ -15,6 +15,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 MAKE = {
     "RS256": lambda: rsa.generate_private_key(65537, 2048),
     "PS512": lambda: rsa.generate_private_key(65537, 2048),

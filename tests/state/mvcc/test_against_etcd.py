@@ -14,6 +14,8 @@ from pyetcd.state.mvcc import MemoryBackend, Query, RangeResult, Store
 from tests.state.mvcc.etcd_client import Etcd, etcd
 from tests.state.mvcc.helpers import run_compaction
 
+pytestmark = pytest.mark.all
+
 __all__ = ["etcd"]  # re-exports the fixture
 
 KEYS = [b"a", b"a\x00", b"aa", b"ab", b"b", b"b/1", b"b/2", b"c", b"d\xff", b"e", b"\xff"] + [
@@ -104,7 +106,7 @@ class Pair:
         assert (theirs.hash, theirs.compact_revision, theirs.hash_revision) == ours
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.all) for seed in (1, 2))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.release) for seed in (1, 2))])
 def test_ranges_and_hashes_match_etcd_under_a_random_workload(etcd: Etcd, seed: int) -> None:
     """Each round writes, compares ranges and hashes at many revisions, and compacts at a recent revision."""
     pair = Pair(etcd, seed)

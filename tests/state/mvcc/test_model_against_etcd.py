@@ -130,7 +130,7 @@ def txn_answer_pb(a: TxnReply) -> Any:
     return rpc.TxnResponse(header=header, succeeded=a.succeeded, responses=map(answer_pb, a.responses))
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.all) for seed in (1, 2))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.release) for seed in (1, 2))])
 def test_model_matches_etcd_for_random_transactions(etcd: Etcd, seed: int) -> None:
     draw, model = Draw(seed), Model()
     etcd.grant(5)

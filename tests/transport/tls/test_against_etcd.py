@@ -11,6 +11,8 @@ import pytest
 from pyetcd.launch.certificates import CLIENT, SERVER, Authority, CertKeyPair
 from tests.transport.tls.side_by_side import REJECTED, REJECTION_TIMEOUT, TLSServer, both, run_on_both
 
+pytestmark = pytest.mark.all
+
 CLIENT_URL = "https://127.0.0.1:{client}"
 PEER_URL = "https://127.0.0.1:{peer}"
 CUT_OFF = re.compile("connection reset by peer|broken pipe|EOF")
