@@ -14,7 +14,7 @@ from tests.simulation.seeds import first_failure
 from tests.simulation.swarm import corrupt_wal_script, swarm_script
 
 
-@pytest.mark.parametrize("seeds", [range(1, 13), pytest.param(range(13, 51), marks=pytest.mark.all)], ids=str)
+@pytest.mark.parametrize("seeds", [range(1, 13), pytest.param(range(13, 51), marks=pytest.mark.release)], ids=str)
 def test_random_cluster_simulations_keep_invariants(seeds: range) -> None:
     assert not first_failure(swarm_script, seeds)
 

@@ -26,7 +26,7 @@ from tests.simulation.thresholds import shrunk
 SEEDS = range(1, 101)
 
 
-@pytest.mark.parametrize("seeds", [SEEDS[:15], pytest.param(SEEDS[15:60], marks=pytest.mark.all)], ids=str)
+@pytest.mark.parametrize("seeds", [SEEDS[:15], pytest.param(SEEDS[15:60], marks=pytest.mark.release)], ids=str)
 def test_random_single_node_simulations_keep_invariants(seeds: range) -> None:
     assert not first_failure(script, seeds)
 

@@ -72,7 +72,7 @@ def change_etcd_membership(cluster: Cluster) -> None:
 
 
 def replace_and_roll_back(keys: int, folder: Path) -> list[Cost]:
-    with Cluster("ooo", folder) as cluster:
+    with Cluster("ooo", folder, election_ms=1000) as cluster:
         fill(Client(cluster.members["a"].endpoint), keys)
 
         def endpoints() -> list[str]:
@@ -89,7 +89,7 @@ def replace_and_roll_back(keys: int, folder: Path) -> list[Cost]:
 
 def leader_cpu(followers: str, folder: Path) -> float:
     """Return an etcd leader's CPU time per put, in microseconds, with followers of these kinds."""
-    with Cluster("o" + followers, folder, cpu=0) as cluster:
+    with Cluster("o" + followers, folder, cpu=0, election_ms=1000) as cluster:
         if cluster.leader() != "a":
             cluster.move_leader("a")
         leader = cluster.members["a"]

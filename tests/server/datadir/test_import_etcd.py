@@ -279,6 +279,7 @@ def test_import_ignores_a_torn_wal_tail_without_modifying_the_wal(data_dir: Path
     assert segment.read_bytes() == before
 
 
+@pytest.mark.all
 def test_next_startup_imports_all_etcd_data_if_the_previous_import_was_killed(
     tmp_path: Path, stopped: list[Server]
 ) -> None:
@@ -322,6 +323,7 @@ def kill_when(server: Server, appears: Path, delay: float) -> bool:
 # -- members of a multi-node cluster ---------------------------------------------------------------------------------
 
 
+@pytest.mark.all
 def test_force_new_cluster_flag_gives_the_same_result_as_in_etcd(tmp_path: Path, stopped: list[Server]) -> None:
     require_tool("etcd")
     three = [Server(UPSTREAM_ETCD, tmp_path / name) for name in ("m0", "m1", "m2")]

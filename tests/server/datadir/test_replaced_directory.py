@@ -14,6 +14,8 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.servers import NotReady, Server, command_under_test
 
+pytestmark = pytest.mark.all
+
 
 def put(server: Server, key: bytes, count: int = 1) -> None:
     with grpc.insecure_channel(server.endpoint) as channel:
