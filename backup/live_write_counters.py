@@ -7,16 +7,15 @@ import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import astuple, dataclass, replace
-from itertools import chain
 
 import grpc
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
-from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
-from pyetcd.remote_cluster.client import WATCH, ClusterClient, is_retryable
+from pyetcd.remote_cluster.client import ClusterClient, is_retryable
 from pyetcd.remote_cluster.errors import ClusterError, ClusterUnavailable
 from pyetcd.remote_cluster.recent_errors import describe_error
+from pyetcd.remote_cluster.watch_reader import BATCH_SECONDS, WatchReader
 
 from .prefix_grouping import prefix_for_key
 
@@ -134,9 +133,7 @@ class WriteCounter:
         self.source.next_endpoint(endpoint)
 
     def _watch(self) -> None:
-        create = rpc.WatchCreateRequest(key=b"\0", range_end=self.source.end_of_keys, fragment=True)
-        for body in chain.from_iterable(self.source.batched_stream(WATCH, rpc.WatchRequest(create_request=create))):
-            response = rpc.WatchResponse.FromString(body)
+        for response in WatchReader(self.source, pause=BATCH_SECONDS):
             if response.canceled:
                 raise ClusterUnavailable(
                     "the server canceled the watch: "

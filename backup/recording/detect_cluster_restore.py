@@ -10,8 +10,9 @@ import threading
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
-from pyetcd.remote_cluster.client import WATCH, ClusterClient
+from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.errors import TimelineChanged
+from pyetcd.remote_cluster.watch_reader import WatchReader
 
 from ..manifest import SourcePosition
 from .buffer import ChangeBuffer
@@ -69,11 +70,9 @@ class SourceGuard:
         # Use a watch, because a Range request can crash etcd. The crash happens if one transaction deleted and
         # re-created the requested key, and the cluster was then compacted at the revision of that transaction.
         last, missing = expected[-1].kv.mod_revision, {each.SerializeToString() for each in expected}
-        create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=start, fragment=True)
-        request = rpc.WatchRequest(create_request=create).SerializeToString()
-        call = self._source.stream(WATCH, iter([request]), timeout=WATCH_SECONDS)
+        call = WatchReader(self._source, start, timeout=WATCH_SECONDS)
         try:
-            for response in map(rpc.WatchResponse.FromString, call):
+            for response in call:
                 if response.compact_revision > start:
                     return response.compact_revision
                 if response.canceled:  # The main watch fails in the same way, and reports the reason.

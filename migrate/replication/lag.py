@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import time
 from collections import deque
+from statistics import median_low
 from threading import Lock
 
 RESEND_SECONDS = 2.0  # the source ignores a progress request while a watcher lags
+TREND_SECONDS = 10
+STEADY_REVISIONS = 50  # A smaller change of the lag is noise.
 
 
 class LagTracker:
@@ -22,6 +25,8 @@ class LagTracker:
         self.mirror_revision = self.source_revision = mirror_revision
         self.transactions = 0  # number of replicated transactions
         self.written_at = time.monotonic()  # when the last client write arrived from kine, or when replication started
+        self.stuck_watches = 0  # how many watches in a row have ended before a waiting event arrived
+        self._lags: deque[tuple[float, int]] = deque(maxlen=TREND_SECONDS)  # (time, lag), about one a second
         self._requested_at: float | None = None
         self._repeated = 0.0
         self._responses: deque[tuple[float, int]] = deque(maxlen=256)  # (request time, source revision)
@@ -46,6 +51,7 @@ class LagTracker:
         """Record that the source cluster has reached ``revision``."""
         with self._lock:
             self.source_revision = max(self.source_revision, revision)
+            self._sample()
 
     def record_progress_response(self, revision: int) -> None:
         """Record the revision that the source cluster returned for a watch progress request.
@@ -70,7 +76,24 @@ class LagTracker:
             self.transactions += transactions
             self._update_synced_at()
 
+    def _sample(self) -> None:
+        now = time.monotonic()
+        if self.mirror_revision and (not self._lags or now >= self._lags[-1][0] + 1):
+            self._lags.append((now, self.source_revision - self.mirror_revision))
+
+    @property
+    def trend(self) -> str | None:
+        """Whether the lag is "shrinking", "steady" or "growing", or None if there is no lag."""
+        with self._lock:
+            self._sample()
+            lag, earlier = self.source_revision - self.mirror_revision, [each for _, each in self._lags]
+        if not (lag and earlier):
+            return None
+        change = lag - median_low(earlier)
+        return "steady" if abs(change) <= STEADY_REVISIONS else "growing" if change > 0 else "shrinking"
+
     def _update_synced_at(self) -> None:
+        self._sample()
         while self._responses and self._responses[0][1] <= self.mirror_revision:
             self._synced_at = max(self._synced_at, self._responses.popleft()[0])
 

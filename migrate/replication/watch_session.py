@@ -5,8 +5,9 @@ from __future__ import annotations
 import queue
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
+from itertools import chain
 from typing import Any
 
 import grpc
@@ -16,6 +17,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import WATCH, ClusterClient, error_message
 from pyetcd.remote_cluster.errors import ClusterUnavailable, Diverged
 from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler, check_readable, raise_if_ended
+from pyetcd.remote_cluster.watch_reader import WatchReader
 
 from ..mirror_interface import TransactionSink
 from .lag import LagTracker
@@ -51,9 +53,9 @@ class ReplicationSession:
         self.endpoint = source.endpoint
         self.transactions = TransactionAssembler(replica.revision, gapless, self._check_readable)
         self._inbox: queue.Queue[Any] = queue.Queue(MAX_PENDING)
-        self._outbox: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._last_response_at = time.monotonic()
-        self._call: Any = None
+        self._call = WatchReader(source, self.transactions.start_revision, wants_progress=self._wants_progress)
+        self._progress_at, self._progress_attempts = time.monotonic(), 0
         self._has_progress_response = False  # whether the source has responded to a progress request
         self._is_created = self._knows_revision = False
         self._stopped = threading.Event()
@@ -70,7 +72,7 @@ class ReplicationSession:
             Diverged: If the new member's data differs from the source cluster's data.
         """
         try:
-            self._call = self.source.stream(WATCH, self._requests())
+            self.source.identity.check_request(self.endpoint, WATCH)
         except grpc.RpcError as error:
             raise ClusterUnavailable(f"{self.endpoint}: {error_message(error)}") from None
         self._last_response_at = time.monotonic()  # verifying the source's identity may have taken a long time
@@ -82,41 +84,30 @@ class ReplicationSession:
                 if self._apply_batch():
                     on_watch_healthy()
         except ClusterUnavailable:
-            # If none of the waiting events have arrived, their response may be too large for the current mode.
+            # If none of the waiting events have arrived, the source may need more time to build its response.
             is_stuck = self._is_created and first == self.transactions.last_revision < self.lag.source_revision
-            self.source.needs_fragments = is_stuck and not self.source.needs_fragments
+            self.lag.stuck_watches = self.lag.stuck_watches + 1 if is_stuck else 0
             raise
         finally:
-            self._outbox.put(None)
             self._call.cancel()
             self._stopped.set()
-            while reader.is_alive():  # the reader may be blocked on a full queue
-                _drain(self._inbox)
-                reader.join(0.01)
+            _drain(self._inbox)  # the reader may be blocked on a full queue
 
     def stop(self) -> None:
         self._stopped.set()
 
     # -- requests to the source -------------------------------------------------------------------------------------
 
-    def _requests(self) -> Iterator[bytes]:
-        end, fragment = self.source.end_of_keys, self.source.needs_fragments
-        yield self.transactions.create_request(end, progress_notify=True, fragment=fragment).SerializeToString()
-        progress = rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()).SerializeToString()
-        attempts = 0
-        while not self._stopped.is_set():
-            try:
-                if self._outbox.get(timeout=PROGRESS_SECONDS) is None:
-                    return
-            except queue.Empty:
-                if not self.lag.should_request_progress():
-                    continue
-                attempts += 1
-                # etcd's gRPC proxy logs an error for each progress request, so unanswered requests become rarer.
-                if self._has_progress_response or attempts.bit_count() == 1:
-                    yield progress
-                if attempts > 1 and self._is_created and not self._has_progress_response:
-                    self._poll_revision()
+    def _wants_progress(self) -> bool:
+        now = time.monotonic()
+        if not self._is_created or now < self._progress_at + PROGRESS_SECONDS or not self.lag.should_request_progress():
+            return False
+        self._progress_at = now
+        self._progress_attempts += 1
+        if self._progress_attempts > 1 and not self._has_progress_response:
+            self._poll_revision()
+        # etcd's gRPC proxy logs an error for each progress request, so unanswered requests become rarer.
+        return self._has_progress_response or self._progress_attempts.bit_count() == 1
 
     def _poll_revision(self) -> None:
         """Request the source cluster's current revision without using the watch stream.
@@ -136,7 +127,7 @@ class ReplicationSession:
         failure: Any = ClusterUnavailable(f"{self.endpoint} closed the watch stream")
         pending = 0  # the bytes received since the queue was last seen empty
         try:
-            for body in self._call:
+            for body in chain.from_iterable(self._call.batches()):
                 self._last_response_at = time.monotonic()
                 if self._stopped.is_set():
                     break
@@ -145,7 +136,6 @@ class ReplicationSession:
                 while pending > MAX_PENDING_BYTES and not self._inbox.empty() and not self._stopped.wait(0.01):
                     self._last_response_at = time.monotonic()  # The source is not to blame for this pause.
         except grpc.RpcError as error:
-            self.source.record_failure(self.endpoint, error)
             failure = ClusterUnavailable(f"{self.endpoint}: {error_message(error)}")
         except Exception as error:  # the applying thread raises every error
             failure = error
@@ -155,15 +145,26 @@ class ReplicationSession:
         if not self.source.is_kine:  # kine has one event per revision, so it cannot deliver a part of a revision.
             check_readable(self.source, self.endpoint, revision)
 
+    def _check_identity(self) -> None:
+        """Also check a new connection, because a load balancer can keep the older ones at another cluster."""
+        self.source.identity.check_still_same(self.endpoint)
+        client, channel = self.source.with_own_connection(self.endpoint)
+        try:
+            self.source.identity.check_connection(client)
+        finally:
+            channel.close()
+
     def _handle_response(self, response: rpc.WatchResponse) -> None:
-        if response.created:  # the stream may be on a new connection
+        if response.created:
             self.source.has_quorum = self._is_created = True  # the watch requires a leader
-            self.source.identity.check_still_same(self.endpoint)
+            self._check_identity()
         raise_if_ended(self.source, self.endpoint, response)
         for event in response.events if self.source.is_kine else ():
             if event.type == kvpb.Event.DELETE:  # kine can report the lease of a deleted key
                 event.kv.lease = 0
         for transaction in self.transactions.feed(response):
+            if self._stopped.is_set():
+                return
             self._inbox.put(transaction)
         if response.watch_id == PROGRESS_WATCH_ID:
             self.lag.record_progress_response(response.header.revision)
@@ -183,11 +184,13 @@ class ReplicationSession:
             first = self._inbox.get(timeout=0.1)
         except queue.Empty:
             self.lag.record_applied(self.replica.revision)
-            if time.monotonic() - self._last_response_at > SILENCE_SECONDS:
-                raise ClusterUnavailable(f"{self.endpoint} has not responded for {SILENCE_SECONDS:.0f} s") from None
+            limit = SILENCE_SECONDS * (1 + self.lag.stuck_watches)
+            if time.monotonic() - self._last_response_at > limit:
+                raise ClusterUnavailable(f"{self.endpoint} has not responded for {limit:.0f} s") from None
             return self._knows_revision
         batch, failure = self._batch(first)
         if batch:
+            self.lag.stuck_watches = 0
             if self.source.is_kine and any(self._is_client_write(event) for each in batch for event in each.events):
                 self.lag.written_at = time.monotonic()
             different = self.replica.apply_changes(self._encode(batch))

@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
 from heapq import nsmallest
+from itertools import islice
 from typing import Any
 
 import grpc
@@ -206,6 +207,12 @@ def renew_leases(cluster: ClusterClient, ids: list[int], timeout: float = 10.0) 
 
     Raises grpc.RpcError on failure, for example if a lease has expired but has not been revoked yet.
     """
+    if not ids:
+        return {}
     requests = (rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString() for lease in ids)
-    responses = cluster.stream(KEEP_ALIVE, requests, timeout=timeout + len(ids) / 100) if ids else ()
-    return {each.ID: each.TTL for each in map(rpc.LeaseKeepAliveResponse.FromString, responses)}
+    call = cluster.stream(KEEP_ALIVE, requests, timeout=timeout + len(ids) / 100)
+    try:
+        responses = map(rpc.LeaseKeepAliveResponse.FromString, islice(call, len(ids)))
+        return {each.ID: max(each.TTL, 0) for each in responses}  # etcd's gRPC proxy reports -1.
+    finally:
+        call.cancel()

@@ -13,11 +13,11 @@ from pathlib import Path
 from zlib import crc32
 
 from pyetcd.pb import kv_pb2 as kvpb
-from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import WATCH, ClusterClient
+from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.compaction import is_revision_compacted
 from pyetcd.remote_cluster.errors import ClusterUnavailable, SourceCompacted
 from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler, raise_if_ended
+from pyetcd.remote_cluster.watch_reader import WatchReader
 
 from .origin import read_keys
 from .save_overwritten_values import ReplacedKeys
@@ -150,11 +150,9 @@ def read_history(cluster: ClusterClient, after: int, last: int) -> Iterator[Tran
     if is_revision_compacted(cluster, max(after, 1)):
         raise SourceCompacted(f"{cluster.endpoint} has compacted revision {after}")
     assembler = TransactionAssembler(after, gapless=False)
-    call = cluster.stream(
-        WATCH, iter([assembler.create_request(fragment=False).SerializeToString()]), timeout=HISTORY_SECONDS
-    )
+    call = WatchReader(cluster, assembler.start_revision, timeout=HISTORY_SECONDS)
     try:
-        for response in map(rpc.WatchResponse.FromString, call):
+        for response in call:
             raise_if_ended(cluster, cluster.endpoint, response)
             yield from (each for each in assembler.feed(response) if each.revision <= last)
             if assembler.last_revision >= last:

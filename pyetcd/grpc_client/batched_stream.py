@@ -29,7 +29,7 @@ from pyetcd.transport.http2.frames import (
 )
 
 from .endpoints import Endpoint
-from .response_parser import STREAM, UNAVAILABLE, CallEnded, ResponseParser
+from .response_parser import STREAM, UNAVAILABLE, CallEnded, Messages, ResponseParser
 from .sockets import authority, open_socket
 
 WINDOW = 4 << 20
@@ -41,6 +41,7 @@ LARGE_READ_BYTES = 1 << 16
 CONNECT_SECONDS = 5.0
 SILENT_SECONDS = 10.0  # the server rejects more than one ping per 5 s
 PING_SECONDS = 5.0
+IDLE_SECONDS = 0.25
 
 
 class BatchedStream:
@@ -61,9 +62,12 @@ class BatchedStream:
         metadata: Iterable[tuple[str, str]] = (),
         context: ssl.SSLContext | None = None,
         pause: float = 0.1,
+        messages: Messages | None = None,
     ) -> None:
         self._pause = pause
-        self._parser = ResponseParser()
+        self._parser = ResponseParser(messages)
+        self._received_at = time.monotonic()
+        self._pinged_at = 0.0  # 0 unless a ping is unanswered
         self._last_read_size = 0  # size of the previous read, in bytes
         if context is not None:
             context.set_alpn_protocols(["h2"])
@@ -80,8 +84,15 @@ class BatchedStream:
         with suppress(OSError):
             socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # a TLS shutdown would wait for the server
 
+    def send(self, message: bytes) -> None:
+        """Send another small request, from the thread that iterates. Raises CallEnded."""
+        try:
+            self._send(_data_frame(message))
+        except OSError as problem:
+            raise _unavailable_error(problem) from None
+
     def __iter__(self) -> Iterator[list[bytes]]:
-        """Yield batches of messages. Raises CallEnded when the server ends the RPC or the connection is lost."""
+        """Yield batches of messages, and an empty batch after IDLE_SECONDS without a message."""
         with self._socket:
             while self._parser.final_status is None:
                 try:
@@ -91,8 +102,7 @@ class BatchedStream:
                 except OSError as problem:
                     raise _unavailable_error(problem) from None
                 self._parser.replies.clear()
-                if messages:
-                    yield messages
+                yield messages
         raise self._parser.final_status
 
     def _receive(self) -> bytes:
@@ -102,9 +112,10 @@ class BatchedStream:
 
         Raises OSError if the connection is closed or fails, or if the server does not respond to a ping.
         """
-        if self._last_read_size < MAX_READ_BYTES:
-            self._wait()
-        if self._last_read_size < LARGE_READ_BYTES:
+        if self._last_read_size < MAX_READ_BYTES and not self._wait():
+            return b""
+        self._received_at, self._pinged_at = time.monotonic(), 0.0
+        if self._pause and self._last_read_size < LARGE_READ_BYTES:
             time.sleep(self._pause)
         parts, size = list[bytes](), 0
         self._socket.settimeout(0)
@@ -119,15 +130,20 @@ class BatchedStream:
         self._last_read_size = size
         return b"".join(parts)
 
-    def _wait(self) -> None:
-        """Wait until the socket is readable, and ping the server if it stays silent.
+    def _wait(self) -> bool:
+        """Return whether the socket becomes readable within IDLE_SECONDS, and ping a server that stays silent.
 
         Raises OSError if the ping cannot be sent, or if the server does not respond within PING_SECONDS.
         """
-        if not self._readable.poll(SILENT_SECONDS * 1000):
+        if self._readable.poll(IDLE_SECONDS * 1000):
+            return True
+        now = time.monotonic()
+        if self._pinged_at and now > self._pinged_at + PING_SECONDS:
+            raise TimeoutError("the server did not respond to a keepalive ping")
+        if not self._pinged_at and now > self._received_at + SILENT_SECONDS:
             self._send(ping_frame(bytes(8)))
-            if not self._readable.poll(PING_SECONDS * 1000):
-                raise TimeoutError("the server did not respond to a keepalive ping")
+            self._pinged_at = now
+        return False
 
     def _send(self, data: bytes | bytearray) -> None:
         if data:
@@ -152,9 +168,13 @@ def _encode_request(endpoint: Endpoint, path: str, request: bytes, metadata: Ite
             settings_frame({INITIAL_WINDOW_SIZE: WINDOW}),
             window_frame(0, WINDOW),
             header_frames(STREAM, Encoder().encode(fields), end_stream=False),
-            frame(DATA, 0, STREAM, PREFIX.pack(0, len(request)) + request),
+            _data_frame(request),
         )
     )
+
+
+def _data_frame(message: bytes) -> bytes:
+    return frame(DATA, 0, STREAM, PREFIX.pack(0, len(message)) + message)
 
 
 def _unavailable_error(problem: OSError) -> CallEnded:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from typing import Protocol
 from urllib.parse import unquote
 
 import grpc
@@ -52,6 +53,14 @@ class CallEnded(grpc.RpcError):  # type: ignore[misc]  # grpcio has no types
         return self._text
 
 
+class Messages(Protocol):
+    """Splits the data of a stream into messages, like ``MessageReader``."""
+
+    def feed(self, data: bytes) -> None: ...
+
+    def next(self) -> bytes | None: ...
+
+
 class ResponseParser:
     """Parses the HTTP/2 frames that a gRPC server sends on a connection with a single RPC.
 
@@ -59,12 +68,12 @@ class ResponseParser:
     the gRPC status code and message.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, messages: Messages | None = None) -> None:
         self.replies = bytearray()
         self.final_status: CallEnded | None = None
         self._rest = b""
         self._has_settings = False
-        self._messages = MessageReader(MAX_WINDOW, None)
+        self._messages = messages or MessageReader(MAX_WINDOW, None)
         self._decoder = Decoder()
         self._headers = b""
 

@@ -9,15 +9,15 @@ from typing import Any, Protocol
 
 import grpc
 
-from pyetcd.grpc_client.batched_stream import BatchedStream
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import WATCH, ClusterClient, error_message
+from .client import ClusterClient, error_message
 from .errors import ClusterUnavailable, RevisionGap, TimelineChanged, WrongCluster
 from .errors import WatchCompacted as WatchCompacted
 from .recent_errors import ErrorTracker
 from .supervised_thread import SupervisedThread
 from .transactions import TransactionAssembler, check_readable, raise_if_ended
+from .watch_reader import BATCH_SECONDS, WatchReader
 
 
 class ChangeSink(Protocol):
@@ -90,7 +90,7 @@ class ChangeStream:
         self.clock = clock
         self.guard = guard
         self.fatal_error: WatchCompacted | TimelineChanged | None = None
-        self._call: BatchedStream | None = None
+        self._call: WatchReader | None = None
         self._work = SupervisedThread("watching the source cluster", self._run_watch, errors)
         self._work.start()
 
@@ -125,10 +125,10 @@ class ChangeStream:
         """Open one watch at ``endpoint``, starting at the last received revision, and process its responses."""
         check = partial(check_readable, self.source, endpoint)
         assembler = TransactionAssembler(self.buffer.last, True, check, self._check_same_history)
-        self._call = self.source.batched_stream(WATCH, assembler.create_request())
+        self._call = WatchReader(self.source, assembler.start_revision, pause=BATCH_SECONDS)
         if self._work.stopped.is_set():  # ``stop`` ran before there was a watch to cancel
             return
-        for bodies in self._call:
+        for bodies in self._call.batches():
             timestamp = self.clock()
             for body in bodies:
                 if self._work.stopped.is_set():

@@ -15,6 +15,7 @@ import grpc
 from pyetcd.grpc_client.batched_stream import BatchedStream
 from pyetcd.grpc_client.credentials import BadCertificate
 from pyetcd.grpc_client.https import GetResponse
+from pyetcd.grpc_client.response_parser import Messages
 from pyetcd.pb import rpc_pb2 as rpc
 
 from . import kine
@@ -23,6 +24,7 @@ from .connection_settings import read_endpoints
 from .endpoint_check import IdentityCheck, NoIdentityCheck
 from .errors import ClusterError, ClusterUnavailable, WrongCluster
 from .fatal_reads import FatalReads, deleted_at_compaction
+from .streams import open_stream
 
 T = TypeVar("T")
 TIMEOUT = 7.0  # seconds for one unary call
@@ -274,7 +276,7 @@ class ClusterClient:
         """Raise the error unless a retry might succeed."""
         if self._is_stale_token(error):
             self.discard_tokens()
-        elif not is_retryable(error):
+        elif not (is_retryable(error) or is_overloaded(error)):
             raise error
 
     def _checked_metadata(self, endpoint: str, path: str) -> Metadata:
@@ -343,8 +345,7 @@ class ClusterClient:
         """
         # Use a watch, because etcd sends a header even when it rejects the watch, and adds no entry to the Raft log.
         create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"\0")).SerializeToString()
-        method = self._channels[self.endpoint].stream_stream(WATCH)
-        call = method(iter([create]), metadata=ANONYMOUS, timeout=IDENTITY_TIMEOUT_SECONDS)
+        call = open_stream(self._channels[self.endpoint], WATCH, [create], ANONYMOUS, IDENTITY_TIMEOUT_SECONDS)
         try:
             header = rpc.WatchResponse.FromString(next(call, b"")).header
         except grpc.RpcError:
@@ -356,61 +357,68 @@ class ClusterClient:
     def call_many(self, path: str, requests: Sequence[Any], decode: Callable[[bytes], T]) -> list[T]:
         """Send each of ``requests`` to the unary RPC ``path`` at the current endpoint, and return the responses.
 
-        Up to 100 requests are in flight at a time. The function ``decode`` decodes each response. Failed requests are
-        not retried. Raises grpc.RpcError for the first request that fails, or WrongCluster if the endpoint does not
-        belong to the expected cluster.
+        Up to 100 requests are in flight at a time. Raises grpc.RpcError for the first request that fails, or
+        WrongCluster if the endpoint does not belong to the expected cluster.
         """
         responses: list[T] = []
-        target = self.endpoint
-        method, metadata = self._channels[target].unary_unary(path), self._checked_metadata(target, path)
         for start in range(0, len(requests), 100):
-            batch = requests[start : start + 100]
-            in_flight = [method.future(r.SerializeToString(), metadata=metadata, timeout=TIMEOUT) for r in batch]
-            try:
-                responses += [decode(future.result()) for future in in_flight]
-            except grpc.RpcError as error:
-                self.record_failure(target, error)
-                raise
+            for each in self.call_pipelined(path, requests[start : start + 100], decode, TIMEOUT):
+                if isinstance(each, grpc.RpcError):
+                    raise each
+                responses.append(each)
         return responses
 
     def call_pipelined(
         self, path: str, requests: Sequence[Any], decode: Callable[[bytes], T], timeout: float
     ) -> list[T | grpc.RpcError]:
-        """Send all ``requests`` in order over one connection, without waiting for a response in between.
+        """Send all ``requests`` over one connection, without waiting for a response in between.
 
-        Return the response or the error of each request. Failed requests are not retried.
+        Return the response or the error of each request. Only the error "too many requests" causes a retry.
         """
-        target = self.endpoint
-        method, metadata = self._channels[target].unary_unary(path), self._checked_metadata(target, path)
-        in_flight = [method.future(r.SerializeToString(), metadata=metadata, timeout=timeout) for r in requests]
+        target, began = self.endpoint, time.monotonic()
+        start = self.request_starter(target, path, timeout)
+        in_flight = list(map(start, requests))
+        while any(is_overloaded(each.exception()) for each in in_flight) and self.pause_for_retry(began):
+            pairs = zip(requests, in_flight, strict=True)
+            in_flight = [start(request) if is_overloaded(each.exception()) else each for request, each in pairs]
         responses = [future.exception() or decode(future.result()) for future in in_flight]
         for each in responses:
             if isinstance(each, grpc.RpcError):
                 self.record_failure(target, each)
         return responses
 
+    def request_starter(self, endpoint: str, path: str, timeout: float) -> Callable[[Any], grpc.Future]:
+        """Return a function that sends a request and returns a future. Report its errors to ``record_failure``."""
+        method, metadata = self._channels[endpoint].unary_unary(path), self._checked_metadata(endpoint, path)
+        return lambda request: method.future(request.SerializeToString(), metadata=metadata, timeout=timeout)
+
+    def pause_for_retry(self, began: float) -> bool:
+        """Wait briefly, and return whether a request that was first sent at ``began`` may still be retried."""
+        time.sleep(0.1)
+        return time.monotonic() < began + self.retry_timeout
+
     def stream(
         self, path: str, requests: Iterator[bytes], timeout: float | None = None, *, logs_in: bool = True
     ) -> Any:
         """Open a stream to the current endpoint. Raises grpc.RpcError.
 
-        The returned object yields the serialized responses, and has a ``cancel`` method. If ``logs_in`` is false, the
-        stream has only the rights of an anonymous client.
+        The returned object yields the serialized responses until its ``cancel`` method is called. If ``logs_in`` is
+        false, the stream has only the rights of an anonymous client.
         """
         target = self.endpoint
         own = self._checked_metadata(target, path)
         metadata = [*(own if logs_in else WITHOUT_IDENTITY), ("hasleader", "true")]
-        return self._channels[target].stream_stream(path)(requests, metadata=metadata, timeout=timeout)
+        return open_stream(self._channels[target], path, requests, metadata, timeout)
 
-    def batched_stream(self, path: str, request: Any) -> BatchedStream:
-        """Open a stream with a single request and many small responses, which are read in batches.
+    def batched_stream(self, path: str, request: Any, messages: Messages, pause: float) -> BatchedStream:
+        """Open a stream on a connection of its own, whose responses are read in batches.
 
         Raises grpc.RpcError, ClusterError or OSError.
         """
         address = self._addresses[self.endpoint]
         metadata = [*self._checked_metadata(address.target, path), ("hasleader", "true")]
         context = self.access.tls_context() if address.secure else None
-        return BatchedStream(address, path, request.SerializeToString(), metadata, context)
+        return BatchedStream(address, path, request.SerializeToString(), metadata, context, pause, messages)
 
     def server_stream(self, path: str, request: Any, endpoint: str) -> Any:
         """Call the server-streaming RPC ``path`` at ``endpoint``, and return an iterator of serialized responses."""
@@ -467,6 +475,11 @@ def error_message(error: grpc.RpcError) -> str:
 def is_retryable(error: grpc.RpcError) -> bool:
     """Return whether the request might succeed later or at another endpoint."""
     return error.code() in RETRYABLE_CODES or LEARNER_ERROR in error_message(error)
+
+
+def is_overloaded(response: object) -> bool:
+    """Return whether a member has rejected a request before proposing it, so that any request can be repeated."""
+    return isinstance(response, grpc.RpcError) and "too many requests" in error_message(response)
 
 
 def is_compacted(error: grpc.RpcError) -> bool:

@@ -19,6 +19,7 @@ from pyetcd.grpc_client.sockets import is_local_failure, open_socket
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .errors import ClusterUnavailable, MemberExited
+from .streams import open_stream
 
 EXIT_SECONDS = 0.1  # An exiting process can close its connections before it closes its port.
 CONNECT_SECONDS = 1.0
@@ -105,8 +106,8 @@ def deleted_at_compaction(channel: grpc.Channel, metadata: list[tuple[str, str]]
 
 def _oldest_deletions(channel: grpc.Channel, metadata: list[tuple[str, str]], revision: int) -> list[bytes]:
     create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=revision)
-    requests = iter([rpc.WatchRequest(create_request=create).SerializeToString()])
-    call = channel.stream_stream("/etcdserverpb.Watch/Watch")(requests, metadata=metadata, timeout=PROBE_SECONDS)
+    request = rpc.WatchRequest(create_request=create).SerializeToString()
+    call = open_stream(channel, "/etcdserverpb.Watch/Watch", [request], metadata, PROBE_SECONDS)
     try:
         for response in map(rpc.WatchResponse.FromString, call):
             if response.compact_revision > revision:

@@ -9,7 +9,7 @@ Two rules detect this loss:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import grpc
@@ -52,18 +52,9 @@ class TransactionAssembler:
         self._is_checked = True  # The cluster itself checks the first response, and one check covers all fragments.
         self._is_behind = False
 
-    def create_request(
-        self, range_end: bytes = b"\0", *, progress_notify: bool = False, fragment: bool = True
-    ) -> rpc.WatchRequest:
-        """Return the request that opens the watch.
-
-        etcd needs quadratic time to split a response into fragments, which is minutes for one large deletion.
-        """
-        start = max(self.last_revision, 1)
-        create = rpc.WatchCreateRequest(
-            key=b"\0", range_end=range_end, start_revision=start, progress_notify=progress_notify, fragment=fragment
-        )
-        return rpc.WatchRequest(create_request=create)
+    @property
+    def start_revision(self) -> int:
+        return max(self.last_revision, 1)
 
     def accept_whole(self, response: rpc.WatchResponse) -> bool:
         """Accept ``response`` if it is exactly the next transaction of a watch that has caught up.
@@ -90,7 +81,7 @@ class TransactionAssembler:
             return (Transaction(self.last_revision, list(response.events)),)
         if not self._is_checked:
             self._check_readable(self.last_revision)
-        found = list(_by_revision([*self._partial, *response.events]))
+        found = list(_by_revision(self._partial, response.events))
         self._is_checked, self._is_behind = response.fragment, response.header.revision > found[-1].revision
         self._partial = found.pop().events if response.fragment else []  # A fragment can end inside a revision.
         return [each for each in found if self._advance(each)]
@@ -116,7 +107,8 @@ def raise_if_ended(source: ClusterClient, endpoint: str, response: rpc.WatchResp
 
 def check_readable(source: ClusterClient, endpoint: str, revision: int) -> None:
     """Raise ClusterUnavailable if ``endpoint`` has compacted ``revision``. The next watch reports the compaction."""
-    request = rpc.RangeRequest(key=b"\0", revision=revision, count_only=True, serializable=True)
+    # The read is linearizable, because a proxy can answer it from a cache or from another member than the watch.
+    request = rpc.RangeRequest(key=b"\0", revision=revision, count_only=True)
     try:
         source.call(RANGE, request, bytes, endpoint=endpoint)
     except grpc.RpcError as error:
@@ -125,8 +117,8 @@ def check_readable(source: ClusterClient, endpoint: str, revision: int) -> None:
         raise
 
 
-def _by_revision(events: list[Any]) -> Iterator[Transaction]:
-    group: list[Any] = []
+def _by_revision(group: list[Any], events: Iterable[Any]) -> Iterator[Transaction]:
+    """Group events by revision. ``group`` has the earlier events of an unfinished revision."""
     for event in events:
         if group and group[0].kv.mod_revision != event.kv.mod_revision:
             yield Transaction(group[0].kv.mod_revision, group)

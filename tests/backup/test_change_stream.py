@@ -49,6 +49,8 @@ class Call:
         while not self.is_cancelled:
             time.sleep(0.01)
 
+    def send(self, _message: bytes) -> None: ...
+
     def cancel(self) -> None:
         self.is_cancelled = True
 
@@ -56,13 +58,13 @@ class Call:
 class Source:
     """A fake source that returns ``calls`` as successive watches. Its compact revision is ``compacted``."""
 
-    endpoint = "there"
+    endpoint, end_of_keys, needs_fragments = "there", b"\0", False
 
     def __init__(self, compacted: int, *calls: Call) -> None:
         self.compacted = compacted
         self.calls = iter(calls)
 
-    def batched_stream(self, _path: str, _request: Any) -> Call:
+    def batched_stream(self, _path: str, *_: Any) -> Call:
         return next(self.calls)
 
     def call(self, _path: str, request: Any, _answer: Callable[[bytes], Any], endpoint: str) -> None:

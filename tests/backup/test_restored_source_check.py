@@ -29,10 +29,10 @@ def check(current: Source, revision: int, raft_index: int, position: SourcePosit
     bodies = [rpc.WatchResponse(events=events).SerializeToString() for events in cluster(b"1", b"2").events]
 
     watched = rpc.WatchResponse(events=[event for events in current.events for event in events])
-    client = Mock()
+    client = Mock(end_of_keys=b"\0", needs_fragments=False)
     client.range.return_value = rpc.RangeResponse(header=rpc.ResponseHeader(revision=revision))
     client.status.return_value = rpc.StatusResponse(raftIndex=raft_index)
-    client.stream.return_value = Mock(__iter__=lambda _: iter([watched.SerializeToString()]))
+    client.batched_stream.return_value = Mock(__iter__=lambda _: iter([[watched.SerializeToString()]]))
     SourceGuard(client, ChangeBuffer(1, 3, RevisionTimestamp(0, 3), bodies), position).check()
 
 

@@ -25,7 +25,7 @@ def test_slow_replica_gets_small_batches_and_pauses_the_watch(monkeypatch, per_r
             part = REVISIONS[at : at + per_response]
             received.extend(part)
             events = [{"kv": {"key": b"k", "value": bytes(1000), "mod_revision": each}} for each in part]
-            yield rpc.WatchResponse(events=events).SerializeToString()
+            yield [rpc.WatchResponse(events=events).SerializeToString()]
         reader_waits.set()
 
     def apply_changes(requests):
@@ -36,7 +36,7 @@ def test_slow_replica_gets_small_batches_and_pauses_the_watch(monkeypatch, per_r
 
     call = MagicMock()
     call.__iter__.return_value = responses()
-    source = Mock(stream=lambda *_: call, is_kine=False)
+    source = Mock(batched_stream=lambda *_: call, is_kine=False, end_of_keys=b"\0", needs_fragments=False)
     replica = Mock(revision=1, apply_changes=apply_changes)
     session = watch_session.ReplicationSession(source, replica, None, LagTracker(1), gapless=True)
     wait = session._stopped.wait

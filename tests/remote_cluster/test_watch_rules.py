@@ -31,7 +31,7 @@ def backed_up(source, responses):
 
 
 def mirrored(source, responses):
-    source.stream.return_value.__iter__ = lambda _: (each.SerializeToString() for each in responses)
+    source.batched_stream.return_value = Call(*responses)
     replica = Mock(revision=1, **{"apply_changes.return_value": []})
     with suppress(ClusterError):
         ReplicationSession(source, replica, None, LagTracker(1), True).run(Mock())
@@ -56,7 +56,9 @@ RULES = {
 @pytest.mark.parametrize("rule", RULES)
 def test_follower_accepts_only_revisions_that_are_known_to_be_complete(follow, rule):
     compacted, responses, expected = RULES[rule]
-    source = Mock(endpoint=Source.endpoint, is_kine=False, call=Source(compacted).call)
+    source = Mock(
+        endpoint=Source.endpoint, is_kine=False, end_of_keys=b"\0", needs_fragments=False, call=Source(compacted).call
+    )
     stored = follow(source, [*responses, response(compacted=9)])
     assert [each.kv.mod_revision for message in stored for each in message.events] == expected
     assert source.discard_tokens.called is (rule == "canceled")
