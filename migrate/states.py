@@ -82,6 +82,7 @@ class DestinationRecord(TypedDict, total=False):
     written: int  # The destination's revision up to which every change is explained.
     strays: list[str]  # The keys, in hex, that other clients have changed.
     leases: list[int]  # The leases that the engine owns, shortest TTL first.
+    keeps_floor: bool  # Whether no key has a lower revision than in the origin. If missing, all keys are compared.
     inherited: int  # The origin's revision when both sides were last handed over. Older keys need no higher revision.
 
 

@@ -110,20 +110,19 @@ class Link:
         assert self._origin is not None
         return self._origin
 
-    def replicate(self) -> Engine:
+    def replicate(self, *, is_resumed: bool = False) -> Engine:
         """Start a new engine from the saved state. Any earlier engine must have stopped."""
-        overwrite = self.options.overwrite
         rules = Rules(
             task=MOVE,
             label="the target",
             position_key="position",
             identity_key="target",
-            overwrites=overwrite,
-            undoes_at_once=overwrite,
+            overwrites=self.options.overwrite and self.engine is None,
         )
         if self.primary is self.target:
             rules = replace(TO_OLD_CLUSTER, position_key="position")
-        rules = replace(rules, prefix=self.options.prefix)
+        may_loop = self.engine is not None and bool(self.engine.loop or self.engine.destination.leases.only_probes)
+        rules = replace(rules, prefix=self.options.prefix, probes_at_start=is_resumed or may_loop)
         engine = Engine(self.open_origin(), self.standby.client, rules, self.state_file, self.errors)
         engine.destination.progress = self.progress
         engine.start()

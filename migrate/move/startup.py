@@ -65,14 +65,16 @@ class Startup:
         self._state_file.save(source=list(link.options.endpoints), move_to=list(link.options.client_urls))
         if self._state_file.state is State.CUTTING_OVER:
             self._state_file.enter_state(State.FOLLOWING)
-        link.replicate()
+        link.replicate(is_resumed=True)
         with suppress(*EXPECTED_ERRORS):
             self._check("resume", *(ClusterFacts(side.client, quick=True) for side in (link.source, link.target)))
 
     def _begin_with_running_target(self) -> None:
         link, source, target = self._link, self._link.source.client, self._link.target.client
         self._check("start", connected_facts(source, "--from"), connected_facts(target, "--to"))
-        require_distinct(source, target, ECHO_SECONDS * (target.revision() > 1))
+        require_distinct(
+            source, target, ECHO_SECONDS * (target.revision() > 1 or source.revision() == 1), link.options.prefix
+        )
         self._adopt_source()
         self._security.compare()  # Later comparisons look for changes of these passwords.
         record = examine_target(link.open_origin(), target, overwrite=link.options.overwrite, replays=False)
@@ -94,7 +96,8 @@ class Startup:
         flags = needed_flags(source)
         self._announce(
             f"The seed is in {seed}. Leave this command running. Copy the seed to each member of the target, restore "
-            "it there, and start etcd on the restored directory. Adapt the names and peer URLs in these commands:",
+            "it there, and start etcd on the restored directory. Do not add --bump-revision, which changes the "
+            "revision numbers. Adapt the names and peer URLs in these commands:",
             restore_commands(seed, link.options.client_urls, state_file.get("seed")["token"]),
         )
         advice = f" The JWT key makes the target reject old auth tokens. {JWT_KEY}." if JWT_FLAG in flags else ""

@@ -25,7 +25,6 @@ class Context:
     data_dir: Path = Path()
     data_dir_problem: str = ""
     fence: str = ""  # the value of --fence, or "" if there will be no cutover
-    prefix: bytes = b""
     copy: str = "auto"
     accept_v2_loss: bool = False
     # The remaining fields describe the new members.

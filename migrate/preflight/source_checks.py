@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster import versions
 from pyetcd.remote_cluster.client import AUTH_ADVICE, error_message, is_retryable, is_unimplemented
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.endpoint_check import NoIdentityCheck
@@ -18,16 +20,18 @@ from pyetcd.remote_cluster.versions import parse_version
 
 from ..copy.range_copy import require_complete_listing
 from ..cutover.fences import ROOT, own_user
-from ..cutover.migration_lock import LOCK_PREFIX, lock_held_message
+from ..cutover.migration_lock import COMPLETED_PREFIX, LOCK_PREFIX, lock_held_message
+from ..source_membership import address_of
 from ..ui.formatting import format_size
 from .context import Context
 from .detect_source_clients import fence_effect
 from .facts import ClusterFacts
 from .results import BLOCKER, OK, WARNING, Finding
+from .target_checks import MoveContext
 from .tls_comparison import compare_tls
 
-RELIABLE_PROGRESS = (3, 5, 13)
-OLDEST = (3, 4, 0)
+DATA_FIXES = versions.CRASH_CONSISTENCY, versions.EVENTS_AFTER_COMPACTION, versions.FUTURE_WATCH
+FENCE_FIXES = versions.NESTED_PERMISSIONS, versions.RENEWAL_PERMISSIONS, versions.HEALTH_WITH_AUTH
 SHORT_TTL = 10
 MAX_LEASES = 200
 ONCE_ADVICE = "To copy the source's data without a cutover, pass --once"
@@ -62,15 +66,24 @@ def _member(status: rpc.StatusResponse) -> tuple[str, str]:
         return OK, f"kine, {format_size(status.dbSize)}"
     if version is None:
         return WARNING, f"version {status.version!r} is not a known etcd version and has not been tested"
-    if version < OLDEST:
+    if version < versions.OLDEST_SOURCE:
         return BLOCKER, f"version {status.version!r} is not supported; upgrade the source to etcd 3.4 or later"
     if status.isLearner:
         return WARNING, f"{text}; this member is a learner, so the mirror does not replicate from it"
-    if version < RELIABLE_PROGRESS:
-        return WARNING, (
-            f"{text}; with etcd versions before 3.5.13, the reported replication lag can be lower than the actual lag"
+    notes = []
+    if not versions.WATCH_PROGRESS.is_in(status.version):
+        fixed = versions.WATCH_PROGRESS.first_release(status.version)
+        notes.append(
+            f"with etcd versions before {fixed}, the reported replication lag can be lower than the actual lag"
         )
-    return OK, text
+    if defects := _defects(DATA_FIXES, status.version):
+        notes.append(f"this release {defects}, so run 'pyetcd migrate verify' shortly before the cutover")
+    return WARNING if notes else OK, "; ".join([text, *notes])
+
+
+def _defects(fixes: Iterable[versions.Fix], version: str) -> str:
+    missing = [each for each in fixes if not each.is_in(version)]
+    return " and ".join(f"{each.defect} (fixed in {each.first_release(version)})" for each in missing)
 
 
 class _NoStateFile:
@@ -233,6 +246,11 @@ def check_fence(context: Context) -> Iterator[Finding]:
         yield Finding(
             "fence", BLOCKER, f"cannot block writes to the source with '--fence auth', because {problem}. {advice}"
         )
+    elif context.fence == "auth" and (defects := _defects(FENCE_FIXES, version := context.source.status.version)):
+        text = (
+            f"'--fence auth' has limits on etcd {version}, which {defects}. Hold or stop the clients during the cutover"
+        )
+        yield Finding("fence", WARNING, text)
 
 
 def _auth_fence_problem(facts: ClusterFacts) -> str:
@@ -262,16 +280,21 @@ def check_migration_lock(context: Context) -> Iterator[Finding]:
         yield Finding("migration lock", BLOCKER, lock_held_message(claim))
 
 
-def check_not_retired(context: Context) -> Iterator[Finding]:
-    """Refuse a source whose clients have moved away. A cutover leaves its lock in that cluster."""
-    key = LOCK_PREFIX + b"%x" % context.source.status.header.cluster_id
-    for claim in context.source.client.range(rpc.RangeRequest(key=key, range_end=key + b"0")).kvs:
-        if (b"%s/%s" % (key, context.prefix.hex().encode())).startswith(claim.key):
-            text = (
-                "the source has already had a cutover, so its data may be outdated. Check that --from names the "
-                f"current primary; {lock_held_message(claim)}"
-            )
-            yield Finding("migration lock", BLOCKER, text)
+def check_not_retired(context: MoveContext) -> Iterator[Finding]:
+    """Refuse a source whose clients have moved away. Earlier versions left only their lock in such a cluster."""
+    source, cluster = context.source.client, b"%x" % context.source.status.header.cluster_id
+    targets = set(map(address_of, context.target.client.endpoints)) if context.target else set()
+    for key in (COMPLETED_PREFIX + cluster, LOCK_PREFIX + cluster):
+        for kv in source.range(rpc.RangeRequest(key=key, range_end=key + b"0")).kvs:
+            covers = (b"%s/%s" % (key, context.prefix.hex().encode())).startswith(kv.key)
+            urls = ",".join(re.findall(r'"address": "(.*?)"', kv.value.decode(errors="replace")))
+            if covers and (key.startswith(COMPLETED_PREFIX) or targets & set(map(address_of, urls.split(",")))):
+                text = (
+                    f"the source was already moved to {urls or 'another cluster'}, so its data may be outdated. Pass "
+                    "the current primary to --from. If the source is the primary again, delete the record of that "
+                    f"move in the source with: etcdctl del {kv.key.decode()}"
+                )
+                yield Finding("direction", BLOCKER, text)
 
 
 def check_leases(context: Context) -> Iterator[Finding]:

@@ -42,6 +42,7 @@ PAGE_OVERHEAD = 1.4  # etcd's pages are not full.
 class MoveContext(Context):
     target: ClusterFacts | None  # None until the target has been restored from the seed.
     seed: Path | None
+    prefix: bytes
     overwrite: bool
     accept_renumbering: bool
     allow_shared_fence: bool

@@ -8,11 +8,10 @@ from contextlib import closing
 from pathlib import Path
 from threading import Condition
 
-from .origin import BATCH, IDLE_SECONDS
+from .origin import BATCH, BATCH_BYTES, IDLE_SECONDS
 
 MEMORY_BYTES = 32 << 20
 FILE_BYTES = 8 << 30
-READ_BYTES = 4 << 20
 SCHEMA = """
 PRAGMA locking_mode = EXCLUSIVE;
 PRAGMA journal_mode = WAL;
@@ -63,7 +62,7 @@ class Backlog:
             with closing(self._database.execute(query, (after, BATCH))) as rows:
                 for (body,) in rows:
                     bodies.append(body)
-                    if (size := size + len(body)) > READ_BYTES:
+                    if (size := size + len(body)) > BATCH_BYTES:
                         break
         return bodies
 

@@ -2,23 +2,31 @@
 
 from __future__ import annotations
 
-import secrets
 import time
+from collections.abc import Callable
+from threading import Event
 
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.errors import SourceCompacted, WrongCluster
-from pyetcd.remote_cluster.leases import GRANT, REVOKE, describe_leases
+from pyetcd.remote_cluster.leases import describe_leases, grant_leases, revoke_leases
 
 from ..compare.clusters import pair_by_key
 from ..compare.diff import format_key
+from .loop_probes import PROBE_TTL, new_probe
 from .origin import Origin, read_keys
 
-PROBE_TTL = 60
 ECHO_SECONDS = 1.2  # An engine that replicates in the opposite direction copies a lease within this time.
+MIRROR_ECHO_SECONDS = 6.5  # A mirror copies empty leases less often.
+ECHO_ROUND_TRIPS = 8
+POLL_SECONDS = 0.3
 Pair = tuple[bytes, kvpb.KeyValue | None, kvpb.KeyValue | None]
 """A key, with its state in the origin and in the destination."""
+
+
+class ReplicationLoop(WrongCluster):
+    """Writes to the destination reach the origin."""
 
 
 def may_be_same_cluster(one: ClusterClient, other: ClusterClient) -> bool:
@@ -31,26 +39,49 @@ def may_be_same_cluster(one: ClusterClient, other: ClusterClient) -> bool:
     return progress(one) <= progress(other) <= progress(one)
 
 
-def require_distinct(origin: ClusterClient, destination: ClusterClient, seconds: float = 0.0) -> None:
-    """Raise WrongCluster if a write to ``destination`` appears in ``origin`` within ``seconds``.
+def require_distinct(
+    origin: ClusterClient,
+    destination: ClusterClient,
+    seconds: float = 0.0,
+    prefix: bytes = b"",
+    stopped: Event | None = None,
+) -> None:
+    """Raise ReplicationLoop if a write under ``prefix`` in ``destination`` appears in ``origin`` within ``seconds``."""
 
-    The write is an empty lease, which changes no revision. This test also sees through proxies and mirrors.
-    """
-    if origin.is_kine:
-        return
-    lease = secrets.randbits(62) + 1
-    destination.call(GRANT, rpc.LeaseGrantRequest(ID=lease, TTL=PROBE_TTL), bytes)
-    try:
-        time.sleep(seconds)
+    def has_any(leases: list[int]) -> bool:
         origin.revision()  # The member applies all committed entries before it responds.
-        if describe_leases(origin, [lease]):
-            raise same_cluster_error(origin.endpoint, destination.endpoint)
-    finally:
-        destination.call(REVOKE, rpc.LeaseRevokeRequest(ID=lease), bytes)
+        return bool(describe_leases(origin, leases))
+
+    if not origin.is_kine and returns_to_origin(destination, prefix, has_any, seconds, stopped or Event()):
+        raise same_cluster_error(origin.endpoint, destination.endpoint)
 
 
-def same_cluster_error(origin: str, destination: str) -> WrongCluster:
-    return WrongCluster(
+def returns_to_origin(
+    destination: ClusterClient, prefix: bytes, has_any: Callable[[list[int]], bool], seconds: float, stopped: Event
+) -> bool:
+    """Grant empty leases, which change no revision, and wait until ``has_any`` finds one in the origin."""
+
+    def probe(wait: float) -> bool:
+        leases, began = new_probe(prefix), time.monotonic()
+        has_any(leases)  # Nothing is granted while the origin is down.
+        destination.revision()
+        deadline = wait and wait + min(ECHO_ROUND_TRIPS * (time.monotonic() - began), MIRROR_ECHO_SECONDS)
+        grant_leases(destination, dict.fromkeys(leases, PROBE_TTL))
+        try:
+            deadline += time.monotonic()
+            while not has_any(leases):
+                if time.monotonic() >= deadline or stopped.wait(POLL_SECONDS):
+                    return False
+            return True
+        finally:
+            revoke_leases(destination, leases)
+
+    # The second probe rules out that another engine has chosen the same IDs.
+    return probe(seconds) and probe(MIRROR_ECHO_SECONDS)
+
+
+def same_cluster_error(origin: str, destination: str) -> ReplicationLoop:
+    return ReplicationLoop(
         f"cannot replicate from {origin} to {destination}, because both belong to the same cluster, or the second is "
         "already replicated to the first. Check the URLs, and stop any export in the opposite direction"
     )

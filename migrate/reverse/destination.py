@@ -10,8 +10,9 @@ import grpc
 from pyetcd.grpc_client.key_ranges import prefix_range
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.remote_cluster.client import ClusterClient, error_message
-from pyetcd.remote_cluster.compaction import compact
+from pyetcd.remote_cluster.compaction import compact, is_revision_compacted
 from pyetcd.remote_cluster.errors import SourceCompacted
+from pyetcd.remote_cluster.leases import describe_leases
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
@@ -20,19 +21,20 @@ from ..states import DestinationRecord, StateKey, StateRecord
 from .cluster_relation import Pair, is_exact_copy
 from .key_scan import KeyScan
 from .leases import LeaseReplicator
-from .lock_queues import is_candidate
+from .lock_queues import LeasedKeys, is_candidate
 from .operations import as_operations, delete, merge_transactions
 from .origin import Changes, History, Origin, count_keys, read_key
-from .ownership import Ownership, SentWrites, read_history
+from .ownership import Ownership, read_history
 from .reconcile import Reconciliation
 from .remote_origin import as_changes
 from .revision_floor import MAX_PADDING, PADDING_KEY, raise_revision
-from .save_overwritten_values import ReplacedKeys
-from .target_writer import TargetWriter
+from .target_writer import TargetWriter, ValueTooLarge
 from .transaction_pipeline import LockstepWriter
 
 MAX_SUSPECTS = 1000  # Above this number, comparing all keys in pages is cheaper than reading single keys.
 MERGE_ABOVE = 16  # Fewer waiting transactions are written one by one, which needs no padding.
+RENUMBERED_BATCH = 200
+RESTORED_AHEAD = "that cluster was restored with --bump-revision, or another client has changed and compacted it"
 FOREIGN_CHANGE = "another client wrote to that cluster, or a lease expired there"
 
 
@@ -46,8 +48,9 @@ class Rules:
     identity_key: StateKey  # The entry that has the destination's identity.
     prefix: bytes = b""  # With a prefix, the destination has other users, so its history is not ours to compact.
     pads: bool = True  # Whether the destination's revision may be raised.
-    overwrites: bool = False  # Whether a comparison of all keys undoes foreign changes.
-    undoes_at_once: bool = False  # Whether foreign changes are also undone as soon as they are found.
+    overwrites: bool = False  # Whether the foreign changes from before the engine's start are undone.
+    undoes_at_once: bool = False  # Whether all foreign changes are undone as soon as they are found.
+    probes_at_start: bool = False  # Whether the engine rules out a loop before its first write.
     has_own_clients: bool = False  # Whether applications are expected to use the destination during replication.
 
 
@@ -58,7 +61,9 @@ class Destination:
         position: The revision of the origin up to which the destination has all changes.
         needs_reconcile: Whether all keys must be compared before replication continues.
         keeps_floor: Whether no change has a lower revision in the destination than in the origin.
-        candidates: The origin's create revision of each candidate of a lock. It is unused in lockstep.
+        leased: The keys that may belong to locks. It is unused in lockstep.
+        overwrite_until: The destination's revision up to which foreign changes are still to be undone, or 0.
+        has_repeats: Whether the origin has repeated a write that was just replicated, as it would in a loop.
         on_progress: Is called regularly during long steps. It can raise an exception to interrupt the step.
     """
 
@@ -72,16 +77,15 @@ class Destination:
         self.lockstep: bool = state_file.get("lockstep", False) and not state_file.get("unmended")
         self.needs_reconcile = not self.lockstep  # The comparison also determines the next two attributes.
         self.keeps_floor = True
-        self.candidates: dict[bytes, int] = {}
+        self.leased = LeasedKeys()
+        self.overwrite_until = 0
+        self.has_repeats = False
         self.progress = Progress()
         self.on_progress: Callable[[], object] = lambda: None
         self.may_compact = True  # False once the destination has denied a compaction
-        sent = SentWrites(state_file.state_dir)
-        self.leases = LeaseReplicator(
-            cluster, origin, lambda: self.position, sent, errors, only_used=bool(rules.prefix)
-        )
-        replaced = None if rules.has_own_clients else ReplacedKeys(state_file.state_dir)
-        self.ownership = Ownership(cluster, rules.prefix, sent, replaced)
+        self.ownership = Ownership(cluster, rules.prefix, state_file.state_dir, saves_all=rules.undoes_at_once)
+        sent = self.ownership.sent
+        self.leases = LeaseReplicator(cluster, origin, lambda: self.position, sent, errors, prefix=rules.prefix)
         self._errors = errors
         self._writer = TargetWriter(cluster, self.leases, self.ownership)
         self._lockstep_writer = LockstepWriter(self._writer)
@@ -92,21 +96,29 @@ class Destination:
         self.inherited = record.get("inherited", 0)
         self.leases.inherit(record.get("leases", []))
         self.ownership.checked = self.position if self.lockstep else record.get("written", 0)
-        self.ownership.foreign_keys.update(map(bytes.fromhex, record.get("strays", ())))
+        self.ownership.load_foreign_keys(record.get("strays", []))
         self.ownership.foreign_writes = state_file.get("foreign_writes", 0)
+        self.has_unknown_keys = not self.position or list(record) == ["written"]  # The cluster was just adopted.
+        self._may_resume = not (self.lockstep or state_file.get("unmended")) and "keeps_floor" in record
+        if self._may_resume:
+            self.keeps_floor = record["keeps_floor"]
 
     def record(self) -> StateRecord:
         """Return the entries of the state file, except for the position."""
+        ownership = self.ownership
+        record = DestinationRecord(
+            written=ownership.checked,
+            strays=ownership.list_foreign_keys(),
+            leases=self.leases.shortest_first(),
+            inherited=self.inherited,
+        )
+        if not (self.lockstep or self.needs_reconcile or ownership.suspects or ownership.has_gap):
+            record["keeps_floor"] = self.keeps_floor
         return StateRecord(
             lockstep=self.lockstep,
             unmended=self.needs_reconcile,
-            foreign_writes=self.ownership.foreign_writes,
-            destination=DestinationRecord(
-                written=self.ownership.checked,
-                strays=sorted(key.hex() for key in self.ownership.foreign_keys),
-                leases=self.leases.shortest_first(),
-                inherited=self.inherited,
-            ),
+            foreign_writes=ownership.foreign_writes,
+            destination=record,
         )
 
     @property
@@ -120,11 +132,17 @@ class Destination:
     def apply(self, history: History) -> None:
         """Write the transactions that follow ``position``, or the first few of them."""
         if not self.lockstep:
-            self._write_renumbered(history)
+            try:
+                self._write_renumbered(history[:RENUMBERED_BATCH])
+            except ValueTooLarge as error:
+                current = read_key(self.origin.range, error.key)
+                if current is not None and len(current.value) >= error.size:
+                    raise
+                self.needs_reconcile = True  # The comparison skips the revisions in which the value existed.
         elif self.ownership.revision > self.position:
             self._skip_applied(history)
         else:
-            for revision, got in self._lockstep_writer.write_all(history):
+            for revision, got in self._lockstep_writer.write_some(history):
                 if got != revision:
                     too_large = f"the transaction at revision {revision} cannot be repeated there as one transaction"
                     self.leave_lockstep(FOREIGN_CHANGE if got else too_large)
@@ -135,7 +153,9 @@ class Destination:
         """Stay in lockstep if the destination is ahead only because responses were lost or the process was killed."""
         ahead = self.ownership.revision
         if ahead > self.origin.revision():
-            self.leave_lockstep(FOREIGN_CHANGE)
+            self.leave_lockstep(
+                RESTORED_AHEAD if is_revision_compacted(self.cluster, self.position) else FOREIGN_CHANGE
+            )
             return
         expected = [each for each in history if each[0] <= ahead]
         last = expected[-1][0] if expected else self.position
@@ -167,19 +187,21 @@ class Destination:
             operations, _ = as_operations(changes)
             kvs = [kvpb.KeyValue.FromString(body) for _, body in changes]
             deleted = {kv.key for kv, (is_deleted, _) in zip(kvs, changes, strict=True) if is_deleted}
+            self.has_repeats |= any(kv.create_revision and kv in self.ownership.sent for kv in kvs)
             # A key that one transaction has deleted and created again needs a new create revision.
             self._writer.write([delete(each.request_put.key) for each in operations if each.request_put.key in deleted])
             self._writer.write(operations)
-            for kv in kvs:
-                self.candidates.pop(kv.key, None)
-                if is_candidate(kv):
-                    self.candidates[kv.key] = kv.create_revision
+            for kv, (is_deleted, _) in zip(kvs, changes, strict=True):
+                self.leased.update(kv.key, None if is_deleted else kv)
             self.position = revision
         self.position = history[-1][0] if history else self.position
 
     def leave_lockstep(self, reason: str) -> None:
         """Give up equal revision numbers, and compare all keys next."""
+        self._may_resume = False
         if self.lockstep:
+            if self.position >= self.overwrite_until:
+                self.overwrite_until = 0
             self._errors.warn(
                 f"the revision numbers of {self.rules.label} have diverged. Replication continues. Clients that "
                 "switch to that cluster will have to restart their watches",
@@ -191,44 +213,72 @@ class Destination:
 
     def audit(self) -> None:
         """Look for changes that this process has not seen acknowledged. In lockstep, ``apply`` examines them."""
-        revision = self.cluster.revision()
-        if revision != self.ownership.revision:
-            self.cluster.identity.check_still_same()  # The response must have come from the destination.
-        self.ownership.revision = revision
-        if not (self.lockstep or self.ownership.audit()):
-            self.needs_reconcile = True
+        ownership = self.ownership
+        is_first = not ownership.revision
+        ownership.read_revision()
+        if is_first and self.rules.overwrites:
+            self.overwrite_until = ownership.revision
+        if not self.lockstep:
+            ownership.audit()
+        if ownership.has_gap:
+            self.needs_reconcile, self._may_resume, ownership.has_gap = True, False, False
 
     def repair(self) -> None:
         """Compare the keys that may differ from the origin, and write the differences."""
-        suspects = self.ownership.suspects
-        if suspects and not self.needs_reconcile:
-            keys = suspects.copy()
-            suspects.clear()
-            self.needs_reconcile = True  # This stays set if the shorter repair fails or is not enough.
-            with suppress(SourceCompacted):
-                self._repair_keys(keys)
+        with suppress(SourceCompacted):
+            if self._may_resume:
+                self._may_resume = False
+                self._resume()
+            elif self.ownership.suspects and not self.needs_reconcile:
+                self.needs_reconcile = True  # This stays set if the shorter repair fails or is not enough.
+                self.needs_reconcile = not self._repair_suspects(self.position)
         if self.needs_reconcile:
             self._repair_all()
+        if not self.lockstep:
+            self.overwrite_until = 0
 
-    def _repair_keys(self, keys: dict[bytes, bool]) -> None:
-        if len(keys) > MAX_SUSPECTS:
+    def _resume(self) -> None:
+        """Continue from the saved position if the histories of both sides show which keys can differ."""
+        ownership, revision = self.ownership, self.position
+        if ownership.is_partial:
             return
+        if self.rules.overwrites or self.rules.undoes_at_once:
+            ownership.suspects.update(dict.fromkeys(ownership.foreign_keys, True))
+        # Repeating the writes since the last saved state would bring back old values, so those revisions are skipped.
+        newest = self.origin.revision() if ownership.has_unconfirmed_writes else 0
+        while revision < newest and len(ownership.suspects) <= MAX_SUSPECTS:
+            self.on_progress()
+            self.origin.retain(revision)
+            for revision, changes in self.origin.changes(revision):  # noqa: B007, B020
+                ownership.suspect(kvpb.KeyValue.FromString(body) for _, body in changes)
+        if self._repair_suspects(revision):
+            self.position = revision
+            for lease in describe_leases(self.cluster, self.leases.owned.copy(), keys=True):
+                for kv in (kvpb.KeyValue(key=key, lease=lease.ID) for key in lease.keys):
+                    self.leased.update(
+                        kv.key, read_key(self.origin.range, kv.key, revision) if is_candidate(kv) else kv
+                    )
+            self.needs_reconcile = False
+
+    def _repair_suspects(self, revision: int) -> bool:
+        """Compare single keys with the origin at ``revision``. Return False if all keys must be compared."""
+        keys, self.ownership.suspects = self.ownership.suspects, {}
+        if not 0 < len(keys) <= MAX_SUSPECTS:
+            return not keys
         is_enough = True
 
         def pairs() -> Iterable[Pair]:
             nonlocal is_enough
             for key, has_moved in keys.items():
-                wanted = read_key(self.origin.range, key, self.position)
+                wanted = read_key(self.origin.range, key, revision)
                 if has_moved and wanted is not None and wanted.lease:  # Its place among other keys can matter.
                     is_enough = False
                     return
                 yield key, wanted, read_key(self.cluster.range, key)
 
-        self.raise_revision(self.position - 1)
-        Reconciliation(self._writer, _Decisions(self, self.position, self.rules.undoes_at_once), lambda *_: None).run(
-            pairs()
-        )
-        self.needs_reconcile = not is_enough
+        self.raise_revision(revision - 1)
+        Reconciliation(self._writer, _Decisions(self, revision), lambda *_: None).run(pairs())
+        return is_enough
 
     def _repair_all(self) -> None:
         self.cluster.identity.mark_unverified()  # Verify the cluster again, because the comparison deletes keys.
@@ -251,7 +301,7 @@ class Destination:
             keys_left -= keys
             self.on_progress()
 
-        reconciliation = Reconciliation(self._writer, _Decisions(self, revision, self.rules.overwrites), count)
+        reconciliation = Reconciliation(self._writer, _Decisions(self, revision), count)
         earlier = set(self.ownership.foreign_keys)
         scan = KeyScan(self.origin, self.cluster, prefix, revision)
 
@@ -260,9 +310,10 @@ class Destination:
             self.raise_revision(scan.revision)
 
         reconciliation.run(scan.pairs(on_newer_revision))
-        self.position, self.candidates, self.needs_reconcile = scan.revision, reconciliation.candidates, False
+        self.position, self.leased, self.needs_reconcile = scan.revision, reconciliation.leased, False
         self.ownership.foreign_keys -= earlier - self.ownership.suspects.keys()
         self.ownership.foreign_keys |= reconciliation.kept
+        self.ownership.is_partial = self.has_unknown_keys = False
 
     # -- revisions ---------------------------------------------------------------------------------------------------
 
@@ -316,7 +367,6 @@ class _Decisions:
 
     destination: Destination
     revision: int
-    overwrites: bool
 
     def read(self, key: bytes) -> kvpb.KeyValue | None:
         try:
@@ -327,7 +377,9 @@ class _Decisions:
     def should_keep(self, pair: Pair) -> bool:
         """Keep a foreign change unless the origin has changed the key since, or the key belongs to a live lease."""
         (key, wanted, actual), destination = pair, self.destination
-        if self.overwrites or key == destination.padding_key or not destination.ownership.is_foreign(key, actual):
+        if destination.rules.undoes_at_once or destination.overwrite_until >= (actual.mod_revision if actual else 1):
+            return False
+        if key == destination.padding_key or not destination.ownership.is_foreign(key, actual):
             return False
         if wanted is not None:
             return wanted.mod_revision <= destination.position and not (actual is None and wanted.lease)
@@ -335,6 +387,14 @@ class _Decisions:
             with suppress(SourceCompacted):
                 return read_key(destination.origin.range, key, destination.position) is None
         return True
+
+    def is_foreign(self, actual: kvpb.KeyValue) -> bool:
+        """Before the first copy is complete, no history shows who has written the existing keys."""
+        destination = self.destination
+        is_unknown = destination.has_unknown_keys and actual not in destination.ownership.sent
+        return actual.key != destination.padding_key and (
+            is_unknown or destination.ownership.is_foreign(actual.key, actual)
+        )
 
     def should_rewrite(self, wanted: kvpb.KeyValue, actual: kvpb.KeyValue) -> bool:
         destination = self.destination

@@ -30,6 +30,11 @@ from .remote_origin import RemoteOrigin
 REVIEW_SECONDS = 2.0
 FINISH_SECONDS = 10.0  # how long a stopping export waits for the target to make progress
 FINISH_RETRY_SECONDS = 3.0
+LONG_HISTORY = 10_000  # etcd reads all remaining history for each 1,000 revisions that it sends.
+STILL_RENEWING = (
+    "the source is unreachable, and the export keeps renewing its leases in the target, so their keys and locks do not "
+    "expire. If the source is lost, stop the export with Ctrl-C or SIGTERM"
+)
 NOT_EXPORTED = (
     "users and roles (they are not exported, because etcd's client API cannot copy password hashes)",
     "the remaining TTLs of leases (they are not exported; instead, the export keeps each lease alive in the target "
@@ -102,28 +107,47 @@ class Export:
             pads=not self.prefix,  # Applications that watch the prefix in the target would see the padding key.
             overwrites=self.overwrite,
             has_own_clients=True,
+            probes_at_start=True,
         )
         engine = self._engine = Engine(self._origin, self.target, rules, self.state_file, self.errors)
         engine.start()
         sides = (self.source, self.state_file), (self.target, TargetStateFile(self.state_file))
-        for cluster, state_file in sides:
-            member_discovery(cluster, state_file, self.errors).start()
-        while not self._stopped.wait(REVIEW_SECONDS):
+        discoveries = [member_discovery(cluster, state_file, self.errors) for cluster, state_file in sides]
+        for each in discoveries:
+            each.start()
+        while not self._stopped.wait(REVIEW_SECONDS) and not engine.loop:
             self._review(engine)
         try:
+            if engine.loop:
+                raise MigrateError(engine.loop)
             self._finish(engine)
+        finally:
+            for each in discoveries:
+                each.stop()
+            engine.stop()
+            self._origin.close()
+
+    def _finish(self, engine: Engine) -> None:
+        """Raise MigrateError if the source runs and the target has not received all of its changes."""
+        self.source.retry_timeout = self.target.retry_timeout = FINISH_RETRY_SECONDS
+        last = 0
+        try:
+            last = self.source.revision()
+            self._hand_over(engine, last)
         except EXPECTED_ERRORS as error:
             self.log.warn(
                 "export: the target was not prepared for the source's clients, and may lack recent changes. Run the "
                 "export again before you move the clients, or restart them when they move",
                 problem=describe_error(error),
             )
-            engine.stop()
-        self._origin.close()
+            if engine.position < last:
+                raise MigrateError(
+                    f"the export has stopped at revision {engine.position} of {last}: {describe_error(error)}. Run the "
+                    "same command again to continue"
+                ) from None
 
-    def _finish(self, engine: Engine) -> None:
+    def _hand_over(self, engine: Engine, last: int) -> None:
         """Replicate the remaining changes, because the source's clients may move to the target next."""
-        self.source.retry_timeout = self.target.retry_timeout = FINISH_RETRY_SECONDS
         position, deadline = engine.position, time.monotonic() + FINISH_SECONDS
 
         def check() -> None:
@@ -133,7 +157,6 @@ class Export:
             if time.monotonic() > deadline:
                 raise MigrateError(engine.stall_reason or f"the target has only reached revision {engine.position}")
 
-        last = self.source.revision()
         engine.catch_up(last, check)
         hand_over(engine, check, may_compact=not self.prefix)
         engine.destination.leases.renew_long_leases()
@@ -173,8 +196,11 @@ class Export:
         result |= {"lag_revisions": lag.revisions, "lag_seconds": round(lag.seconds, 3)}
         if engine is not None and (foreign_keys := len(engine.destination.ownership.foreign_keys)):
             result["foreign_keys"] = foreign_keys
-        if self._warnings:
-            result["warnings"] = self._warnings
+        details = engine.status(max(lag.source_revision - engine.position, 0)) if engine else {}
+        result |= {name: details[name] for name in ("lag_trend", "replaced_keys") if name in details}
+        is_renewing = engine is not None and self._origin.is_unreachable and bool(engine.destination.leases.owned)
+        if warnings := self._warnings + [STILL_RENEWING] * is_renewing:
+            result["warnings"] = warnings
         if stalled := self.errors.stalls():
             result["stands_still"] = stalled
         if self.errors.last:
@@ -238,13 +264,20 @@ class Export:
         lockstep = self._engine.lockstep if self._engine else self.state_file.get("lockstep")
         if not lockstep or self.position <= 1:
             return has_only_sent_writes(self.state_file, cluster)
-        return equal_hashes(
-            cluster, self.source.for_endpoint(self.source.endpoint, self.source.retry_timeout), self.position
-        )
+        source = self.source.for_endpoint(self.source.endpoint, self.source.retry_timeout)
+        if self._origin.is_unreachable or source.unauthenticated_header() is None:  # Renewals wait for this result.
+            return None
+        return equal_hashes(cluster, source, self.position)
 
     def _adopt_target(self, *, overwrite: bool) -> None:
         record = examine_target(self._origin, self.target, overwrite=overwrite, replays=True)
-        require_distinct(self.source, self.target, ECHO_SECONDS * (self.target.revision() > 1))
+        require_distinct(self.source, self.target, ECHO_SECONDS * (self.target.revision() > 1), self.prefix)
+        if record["lockstep"] and (count := self.source.revision() - self.target.revision()) > LONG_HISTORY:
+            self.log.warn(
+                f"export: replaying a history of {count:,} revisions, which slows down the source. It is cheaper to "
+                "restore the target from a new snapshot of the source, or to compact the source first so that only "
+                "its current keys are copied. Then start the export with a new --data-dir"
+            )
         record["prefix_hex"] = self.prefix.hex() or None
         record["target"] = None
         self.state_file.save(**record)

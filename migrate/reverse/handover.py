@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable
+from heapq import nsmallest
 from typing import NamedTuple
 
 from pyetcd.remote_cluster.compaction import is_revision_compacted
@@ -37,8 +38,9 @@ class Review(NamedTuple):
 
 
 def name_keys(keys: Iterable[bytes]) -> str:
-    names = sorted(map(format_key, keys))
-    return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")
+    every = list(keys)
+    names = ", ".join(format_key(key) or "the top level" for key in nsmallest(MAX_NAMED, every))
+    return names + (f" and {len(every) - MAX_NAMED} more" if len(every) > MAX_NAMED else "")
 
 
 def describe_foreign_keys(destination: Destination) -> list[str]:
@@ -73,7 +75,7 @@ def review_switch(destination: Destination, *, may_compact: bool) -> Review:
         )
     if destination.rules.undoes_at_once:
         review.warnings.extend(describe_undone_writes(destination.ownership.foreign_writes))
-    candidates = destination.candidates.copy()
+    candidates = destination.leased.candidates.copy()
 
     def is_renumbered(key: bytes) -> bool:
         kv = read_key(cluster.range, key)
@@ -89,6 +91,11 @@ def review_switch(destination: Destination, *, may_compact: bool) -> Review:
         review.warnings.append(
             f"the holders of locks and elections keep their keys ({name_keys(held)}), but a holder that checks its "
             "key's create revision cannot proclaim or resign there, and must close its session instead"
+        )
+    if directories := destination.leased.possible_locks():
+        review.warnings.append(
+            f"these directories have several leased keys, and are possible locks: {name_keys(directories)}. A lock "
+            "whose waiting clients remember revisions could get two holders, so stop such clients during the switch"
         )
     return review
 

@@ -8,19 +8,25 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from heapq import nsmallest
 from itertools import islice
 from typing import Any
 
-import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import TIMEOUT, ClusterClient, error_message
-from pyetcd.remote_cluster.leases import GRANT, KEEP_ALIVE, REVOKE, describe_leases, lease_ids
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.leases import (
+    KEEP_ALIVE,
+    describe_leases,
+    grant_leases,
+    lease_ids,
+    revoke_leases,
+)
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread
 
 from ..background_task_names import LEASE_RENEWALS, REVERSE_LEASES
+from .loop_probes import PROBE_TTL, is_probe, overlaps
 from .origin import Origin
 from .ownership import SentWrites
 
@@ -28,7 +34,6 @@ ROUND_SECONDS = 0.5
 RENEW_SECONDS = 0.2
 RENEWALS_PER_TTL = 3  # number of renewals per TTL
 LOST_TTL = 60  # the TTL for a lease that ended in the original cluster before its put was replicated
-IN_FLIGHT = 100
 RENEWAL_BATCH = 500
 LONG_TTL = 120  # The renewal of such a lease can wait until the shorter leases are safe.
 
@@ -38,7 +43,10 @@ class LeaseReplicator:
 
     Args:
         position: A function that returns the revision of the origin up to which the destination has all changes.
-        only_used: If true, copy only the leases that were passed to ``ensure_granted``.
+        prefix: If it is set, copy only the leases that were passed to ``ensure_granted``.
+
+    Attributes:
+        only_probes: Whether the background thread copies only probes, because a loop has not been ruled out yet.
     """
 
     def __init__(
@@ -49,13 +57,15 @@ class LeaseReplicator:
         sent: SentWrites,
         errors: ErrorTracker,
         *,
-        only_used: bool,
+        prefix: bytes,
     ) -> None:
         self.destination = destination
         self.origin = origin
         self.owned: set[int] = set()
         self._position = position
-        self._only_used = only_used
+        self.only_probes = False
+        self._prefix = prefix
+        self._probes: set[int] = set()
         self._present: set[int] = set()  # the leases that the destination is known to have
         self._ended_at: dict[int, int] = {}  # a revision of the origin that includes the end of each lease
         self._sent = sent
@@ -118,7 +128,8 @@ class LeaseReplicator:
         """Replicate grants and revocations, and return the IDs of the replicated leases that are alive."""
         owned = set(self.owned)  # A lease that is added after this line may be missing from ``alive``.
         alive = self.origin.live_leases(owned)
-        if self._only_used:
+        alive = alive - self._pass_on_probes(alive - owned)
+        if self._prefix:
             alive = alive & owned
         revision = self.origin.revision() if owned - alive else 0
         self._present = set(lease_ids(self.destination))
@@ -137,7 +148,21 @@ class LeaseReplicator:
         return alive
 
     def _sync_unless_stopped(self) -> None:
-        self.sync(self._threads[0].stopped.is_set)
+        if self.only_probes:
+            self._pass_on_probes(self.origin.live_leases(set()) - self.owned)
+        else:
+            self.sync(self._threads[0].stopped.is_set)
+
+    def _pass_on_probes(self, leases: set[int]) -> set[int]:
+        """Copy the probes among ``leases``, and return them. They are never renewed, so a loop cannot keep them."""
+        candidates = set(filter(is_probe, leases))
+        ttls = self.origin.granted_ttls(candidates)
+        probes = {each for each in candidates if ttls.get(each, PROBE_TTL) == PROBE_TTL}
+        wanted = {each for each in probes if overlaps(each, self._prefix)}
+        grant_leases(self.destination, dict.fromkeys(wanted - self._probes, PROBE_TTL))
+        self._revoke(self._probes - wanted - self.owned)
+        self._probes = wanted
+        return probes
 
     def _handle_failure(self, _: Exception) -> float:
         self.clear_cache()
@@ -146,13 +171,12 @@ class LeaseReplicator:
     def _grant(self, ttls: dict[int, int]) -> None:
         if ttls:
             self._sent.add_grants(ttls)
-        requests = [rpc.LeaseGrantRequest(ID=lease, TTL=ttl) for lease, ttl in ttls.items()]
-        self._granted.update({each.ID: each.TTL for each in self._send(GRANT, requests, "already exists")})
+        self._granted.update(grant_leases(self.destination, ttls))
         self._ttls.update(ttls)
         self._present.update(ttls)
 
     def _revoke(self, ids: Iterable[int]) -> None:
-        self._send(REVOKE, [rpc.LeaseRevokeRequest(ID=lease) for lease in ids], "not found")
+        revoke_leases(self.destination, ids)
 
     def _release(self, ids: set[int]) -> None:
         """Revoke leases that have ended. A lease with foreign keys is left to its other users."""
@@ -162,19 +186,6 @@ class LeaseReplicator:
                 known.pop(lease, None)
         self._present -= ids
         self.owned -= ids
-
-    def _send(self, path: str, requests: Sequence[Any], harmless_error: str) -> list[Any]:
-        """Send requests, and return those that have succeeded."""
-        succeeded = []
-        for part in (requests[at : at + IN_FLIGHT] for at in range(0, len(requests), IN_FLIGHT)):
-            for request, response in zip(
-                part, self.destination.call_pipelined(path, part, bytes, TIMEOUT), strict=True
-            ):
-                if not isinstance(response, grpc.RpcError):
-                    succeeded.append(request)
-                elif harmless_error not in error_message(response):
-                    raise response
-        return succeeded
 
     def _renew(self) -> None:
         """Renew the leases that are due in small batches, so that no short lease waits for many long ones."""

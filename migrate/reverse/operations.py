@@ -11,6 +11,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from .origin import Changes, History
 
 MAX_OPS = 128  # the default of --max-txn-ops
+MAX_GUARDED_KEYS = MAX_OPS - 2  # The same limit applies to comparisons, two of which check the order and the cluster.
+TOP_OPS = 3  # The most operations or comparisons at the top of a nested transaction.
 MAX_BYTES = 1 << 20
 
 
@@ -20,6 +22,11 @@ def put(key: bytes, value: bytes = b"", lease: int = 0) -> rpc.RequestOp:
 
 def delete(key: bytes, range_end: bytes = b"") -> rpc.RequestOp:
     return rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=key, range_end=range_end))
+
+
+def unchanged_since(key: bytes, revision: int) -> rpc.Compare:
+    """Return a comparison that fails if the key has a value that was written after ``revision``."""
+    return rpc.Compare(result=rpc.Compare.LESS, target=rpc.Compare.MOD, key=key, mod_revision=revision + 1)
 
 
 def is_put(operation: rpc.RequestOp) -> bool:
@@ -53,7 +60,7 @@ def as_operations(changes: Changes) -> tuple[list[rpc.RequestOp], set[int]]:
 
 
 def merge_transactions(history: History) -> Iterator[tuple[int, Changes]]:
-    """Merge consecutive transactions into batches of up to MAX_OPS changes. Yield (last revision, batch) pairs.
+    """Merge consecutive transactions into batches that fit in a request. Yield (last revision, batch) pairs.
 
     No transaction is split. A batch also ends where merging would lose the order in which keys were created: before a
     deleted key returns, and between the new keys of different leases, which may be the candidates of a lock.
@@ -66,7 +73,7 @@ def merge_transactions(history: History) -> Iterator[tuple[int, Changes]]:
         kvs = [(is_deleted, kvpb.KeyValue.FromString(body)) for is_deleted, body in changes]
         new_leases = {kv.lease for _, kv in kvs if kv.lease and kv.create_revision == kv.mod_revision}
         loses_order = len(leases | new_leases) > 1 or any(kv.key in deleted for _, kv in kvs)
-        if batch and (loses_order or len(batch) + len(changes) > MAX_OPS):
+        if batch and (loses_order or len(batch) + len(changes) > MAX_GUARDED_KEYS):
             yield last, batch
             batch, deleted, leases = [], set(), set()
         batch += changes
@@ -80,12 +87,20 @@ def merge_transactions(history: History) -> Iterator[tuple[int, Changes]]:
 def nest(operations: list[rpc.RequestOp]) -> list[rpc.RequestOp]:
     """Wrap ``operations`` in nested transactions, so that any number of them can share one revision.
 
-    etcd applies --max-txn-ops to the sum of the lengths along each path from the top to an operation.
+    One put stays at the top, because a release without the fix NESTED_QUOTA would otherwise skip its quota check.
     """
+    if len(operations) <= MAX_OPS:
+        return operations
+    at = next((index for index, each in enumerate(operations) if is_put(each)), 0)
+    return [*_as_one(operations[:at]), operations[at], *_as_one(operations[at + 1 :])]
+
+
+def _as_one(operations: list[rpc.RequestOp]) -> list[rpc.RequestOp]:
+    """etcd applies --max-txn-ops to the sum of the lengths along each path from the top to an operation."""
     depth = 1
-    while (width := ceil(len(operations) ** (1 / depth))) * depth > MAX_OPS:
+    while (width := ceil(len(operations) ** (1 / depth))) * depth > MAX_OPS - TOP_OPS:
         depth += 1
-    for _ in range(depth - 1):
+    while len(operations) > 1:
         parts = (operations[at : at + width] for at in range(0, len(operations), width))
         operations = [rpc.RequestOp(request_txn=rpc.TxnRequest(success=part)) for part in parts]
     return operations

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from threading import Event
 from typing import Any, Protocol
 
 from pyetcd.grpc_client.key_ranges import prefix_range
@@ -12,8 +13,11 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.pages import PAGE_BYTES, PAGE_KEYS, read_pages
 
+from ..replication.lag import LagTracker
+
 IDLE_SECONDS = 0.02
-BATCH = 200  # revisions read at a time
+BATCH = 1000  # revisions read at a time
+BATCH_BYTES = 4 << 20
 Changes = Sequence[tuple[bool, bytes]]
 """The changes of one transaction: (deleted, KeyValue)."""
 History = Sequence[tuple[int, Changes]]
@@ -23,6 +27,9 @@ Read = Callable[[rpc.RangeRequest], rpc.RangeResponse]
 
 class Origin(Protocol):
     """A local member or a remote cluster. Reading a compacted revision raises SourceCompacted."""
+
+    @property
+    def lag(self) -> LagTracker: ...
 
     def revision(self) -> int:
         """Return a revision that includes every acknowledged write."""
@@ -48,6 +55,9 @@ class Origin(Protocol):
 
     def require_distinct(self, destination: ClusterClient) -> None:
         """Raise WrongCluster if requests to ``destination`` reach the origin itself."""
+
+    def require_no_loop(self, destination: ClusterClient, seconds: float, stopped: Event) -> None:
+        """Raise ReplicationLoop if a write to ``destination`` is replicated to the origin within ``seconds``."""
 
 
 def read_keys(read: Read, prefix: bytes, revision: int = 0, start: bytes = b"") -> Iterator[kvpb.KeyValue]:

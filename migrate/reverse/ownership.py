@@ -9,16 +9,19 @@ import os
 import struct
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from zlib import crc32
 
 from pyetcd.pb import kv_pb2 as kvpb
-from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.client import RANGE, ClusterClient
 from pyetcd.remote_cluster.compaction import is_revision_compacted
 from pyetcd.remote_cluster.errors import ClusterUnavailable, SourceCompacted
 from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler, raise_if_ended
 from pyetcd.remote_cluster.watch_reader import WatchReader
 
+from .operations import unchanged_since
 from .origin import read_keys
 from .save_overwritten_values import ReplacedKeys
 
@@ -26,7 +29,8 @@ SENT_FILE = "sent-writes"
 DIGEST = struct.Struct(">II")
 HISTORY_SECONDS = 60.0
 MAX_FOREIGN_KEYS = 10_000
-"""Above this number, every existing key counts as foreign, so that no client's key is deleted."""
+"""The state file lists about this many keys. If there are more, a restart compares all keys to find them again."""
+READ_KEYS = 100
 
 
 class SentWrites:
@@ -74,30 +78,65 @@ class Ownership:
         foreign_keys: The keys whose last change may be foreign.
         suspects: The keys that must be compared with the origin, and whether each was deleted or created.
         foreign_writes: The number of foreign transactions.
+        is_partial: Whether ``foreign_keys`` is incomplete, so that every key may be foreign.
+        has_gap: Whether an audit may have missed deletions, because the history was compacted.
+        has_unconfirmed_writes: Whether an audit has found own writes that were not seen acknowledged.
     """
 
-    def __init__(self, cluster: ClusterClient, prefix: bytes, sent: SentWrites, replaced: ReplacedKeys | None) -> None:
+    def __init__(self, cluster: ClusterClient, prefix: bytes, directory: Path, *, saves_all: bool) -> None:
+        """If ``saves_all`` is true, each foreign value is saved when it is found, and not only when it is replaced."""
         self.revision = self.checked = self.foreign_writes = 0
         self.foreign_keys: set[bytes] = set()
         self.suspects: dict[bytes, bool] = {}
-        self.sent = sent
+        self.is_partial = self.has_gap = self.has_unconfirmed_writes = False
+        self.sent = SentWrites(directory)
+        self.replaced = ReplacedKeys(directory)
         self._cluster = cluster
         self._prefix = prefix
-        self._replaced = replaced
+        self._saves_all = saves_all
         self._own_revisions: set[int] = set()  # only those after ``checked``
+        self._own_keys: dict[bytes, int] = {}  # the last of those revisions for each key
+        self._loaded: list[str] = []
+
+    def load_foreign_keys(self, listed: list[str]) -> None:
+        self.foreign_keys, self._loaded = set(map(bytes.fromhex, listed)), listed
+        self.is_partial = len(listed) > MAX_FOREIGN_KEYS
+
+    def list_foreign_keys(self) -> list[str]:
+        listed = (key.hex() for key in islice(self.foreign_keys, MAX_FOREIGN_KEYS + 1))
+        return self._loaded if self.is_partial else sorted(listed)
+
+    def read_revision(self) -> int:
+        revision = self._cluster.revision()
+        if revision != self.revision:
+            self._cluster.identity.check_still_same()  # The response must have come from the destination.
+        self.revision = revision
+        return revision
 
     def record_own(self, revision: int, keys: Iterable[bytes] = ()) -> None:
         self.revision = max(self.revision, revision)
         if revision > self.checked:
             self._own_revisions.add(revision)
         self.advance(self.checked)
+        if revision > self.checked:
+            keys = list(keys)
+            self._own_keys.update(dict.fromkeys(keys, revision))
         if self.foreign_keys:
-            self.disown(keys)
-
-    def disown(self, keys: Iterable[bytes]) -> None:
-        """Record that these keys no longer have foreign changes."""
-        if len(self.foreign_keys) <= MAX_FOREIGN_KEYS:
             self.foreign_keys.difference_update(keys)
+
+    def save_foreign_values(self, keys: list[bytes]) -> dict[bytes, int]:
+        """Save the current values of the foreign keys among ``keys``, and return their mod revisions."""
+        requests, saved = [rpc.RangeRequest(key=key) for key in keys if key in self.foreign_keys], {}
+        for at in range(0, len(requests), READ_KEYS):
+            responses = self._cluster.call_many(RANGE, requests[at : at + READ_KEYS], rpc.RangeResponse.FromString)
+            kvs = [kv for each in responses for kv in each.kvs]
+            self.replaced.save(kvs)
+            saved.update({kv.key: kv.mod_revision for kv in kvs})
+        return saved
+
+    def guard(self, key: bytes, saved: int) -> rpc.Compare:
+        """Return a comparison that fails if the key has an unexamined value that is newer than revision ``saved``."""
+        return unchanged_since(key, max(self.checked, saved, self._own_keys.get(key, 0)))
 
     def advance(self, revision: int) -> None:
         """Record that all changes up to ``revision`` are explained."""
@@ -108,39 +147,38 @@ class Ownership:
 
     def is_foreign(self, key: bytes, kv: kvpb.KeyValue | None) -> bool:
         """Return whether ``kv``, the state of ``key`` in the destination, may come from a foreign change."""
-        if key in self.foreign_keys:
-            return True
-        return kv is not None and (len(self.foreign_keys) > MAX_FOREIGN_KEYS or self._is_unexplained(kv))
+        return self.is_partial or key in self.foreign_keys or (kv is not None and self._is_unexplained(kv))
 
-    def audit(self) -> bool:
-        """Explain all changes up to ``revision``. Return False if deletions may have gone unnoticed."""
-        is_complete = True
+    def audit(self) -> None:
+        """Explain all changes up to ``revision``."""
         try:
             for transaction in read_history(self._cluster, self.checked, self.revision):
                 if transaction.revision > self.checked:
                     self._explain([event.kv for event in transaction.events if event.kv.key.startswith(self._prefix)])
                     self.advance(transaction.revision)
         except SourceCompacted:
-            is_complete = False
+            self.has_gap = True
             for kv in read_keys(self._cluster.range, self._prefix):
                 if self._is_unexplained(kv) and kv.mod_revision <= self.revision:
                     self._explain([kv])
         self.checked = self.revision
         self._own_revisions.clear()
-        return is_complete
+        self._own_keys.clear()
+
+    def suspect(self, kvs: Iterable[kvpb.KeyValue]) -> None:
+        self.suspects.update({kv.key: kv.version <= 1 or self.suspects.get(kv.key, False) for kv in kvs})
 
     def _is_unexplained(self, kv: kvpb.KeyValue) -> bool:
         return kv.mod_revision > self.checked and kv.mod_revision not in self._own_revisions and kv not in self.sent
 
     def _explain(self, kvs: list[kvpb.KeyValue]) -> None:
         foreign = [kv for kv in kvs if kv not in self.sent]
-        if self._replaced is not None:
-            self._replaced.save([kv for kv in foreign if kv.create_revision])
+        lost = {kv.key for kv in foreign if self._own_keys.get(kv.key, 0) > kv.mod_revision}
+        self.replaced.save(kv for kv in foreign if kv.create_revision and (self._saves_all or kv.key in lost))
         self.foreign_writes += bool(foreign)
-        self.suspects.update({kv.key: kv.version <= 1 or self.suspects.get(kv.key, False) for kv in kvs})
-        for kv in foreign:  # Deletions cannot fill the set, because one expired lease can cause many of them.
-            if len(self.foreign_keys) <= (MAX_FOREIGN_KEYS if kv.create_revision else MAX_FOREIGN_KEYS // 2):
-                self.foreign_keys.add(kv.key)
+        self.has_unconfirmed_writes |= len(foreign) < len(kvs)
+        self.suspect(kvs)
+        self.foreign_keys.update(kv.key for kv in foreign if kv.key not in lost)
 
 
 def read_history(cluster: ClusterClient, after: int, last: int) -> Iterator[Transaction]:

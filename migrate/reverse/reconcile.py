@@ -10,9 +10,8 @@ from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .cluster_relation import Pair
-from .lock_queues import group_queues, is_candidate, parent
+from .lock_queues import LeasedKeys, group_queues, parent
 from .operations import MAX_BYTES, delete, put
-from .ownership import MAX_FOREIGN_KEYS
 from .target_writer import TargetWriter
 
 STEP_KEYS = 1000
@@ -34,6 +33,9 @@ class Decisions(Protocol):
     def should_keep(self, pair: Pair) -> bool:
         """Return whether a key that differs must stay as it is."""
 
+    def is_foreign(self, actual: kvpb.KeyValue) -> bool:
+        """Return whether a value may be another client's, and must be saved before it is replaced."""
+
     def should_rewrite(self, wanted: kvpb.KeyValue, actual: kvpb.KeyValue) -> bool:
         """Return whether an equal key needs a higher mod revision."""
 
@@ -50,18 +52,19 @@ class Reconciliation:
     ``on_progress`` is called between writes, with the numbers of bytes and keys since the last call.
 
     Attributes:
-        candidates: The origin's create revision of each candidate of a lock or an election.
-        kept: The keys for which ``should_keep`` was true, up to just above MAX_FOREIGN_KEYS.
+        leased: The compared keys that have a lease in the origin.
+        kept: The keys for which ``should_keep`` was true.
     """
 
     def __init__(self, writer: TargetWriter, decisions: Decisions, on_progress: Callable[[int, int], object]) -> None:
-        self.candidates: dict[bytes, int] = {}
+        self.leased = LeasedKeys()
         self.kept: set[bytes] = set()
         self._writer = writer
         self._decisions = decisions
         self._on_progress = on_progress
         self._queued: dict[bytes, Queued] = {}
         self._sessions: set[tuple[bytes, int]] = set()
+        self._replaced: list[kvpb.KeyValue] = []
         self._deletes: list[rpc.RequestOp] = []
         self._puts: list[rpc.RequestOp] = []
         self._bytes = self._keys = 0
@@ -76,15 +79,17 @@ class Reconciliation:
     def _compare(self, pair: Pair) -> None:
         key, wanted, actual = pair
         was_queued = self._queued.pop(key, None) is not None  # A key is compared again if it changes during the scan.
-        self.candidates.pop(key, None)
+        self.leased.update(key, wanted)
         is_ordered = wanted is not None and wanted.lease != 0 and (self._note_leased(wanted) or was_queued)
         is_equal = _contents(wanted) == _contents(actual)
         if is_equal:
-            self._writer.ownership.disown([key])
+            self._writer.ownership.foreign_keys.discard(key)
         elif self._decisions.should_keep(pair):
-            if len(self.kept) <= MAX_FOREIGN_KEYS:
-                self.kept.add(key)
+            self.kept.add(key)
             return
+        elif actual is not None and self._decisions.is_foreign(actual):
+            self._replaced.append(actual)
+            self._bytes += actual.ByteSize()
         if actual is not None and (wanted is None or self._decisions.should_recreate(wanted, actual)):
             self._deletes.append(delete(key))
             actual = None
@@ -107,9 +112,7 @@ class Reconciliation:
         is_first = session not in self._sessions
         self._sessions.add(session)
         self._writer.leases.owned.add(kv.lease)
-        if is_candidate(kv):
-            self.candidates[kv.key] = kv.create_revision
-        return is_first or kv.key in self.candidates
+        return is_first or kv.key in self.leased.candidates
 
     def _create_in_order(self) -> None:
         tails = [self._out_of_order(queue) for queue in group_queues(self._queued)]
@@ -140,6 +143,8 @@ class Reconciliation:
             self.flush()
 
     def flush(self) -> None:
+        self._writer.ownership.replaced.save(self._replaced)
+        self._replaced = []
         self._writer.write(self._deletes)
         self._writer.write(self._puts)
         self._on_progress(self._bytes, self._keys)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from threading import Lock
+from threading import Event, Lock
 from typing import Any
 
 import grpc
@@ -14,7 +14,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, is_compacted
 from pyetcd.remote_cluster.cluster_fingerprint import MAX_CHANGES, has_change
 from pyetcd.remote_cluster.compaction import is_revision_compacted
-from pyetcd.remote_cluster.errors import Diverged, SourceCompacted
+from pyetcd.remote_cluster.errors import ClusterError, Diverged, SourceCompacted
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread
@@ -52,6 +52,11 @@ class RemoteOrigin:
         self.lag = DestinationLag(0)
         self._watch: _Watch | None = None
         self._compacted = 1
+        self._has_failed = False
+
+    @property
+    def is_unreachable(self) -> bool:
+        return self._has_failed or bool(self.errors.stall_reason(ORIGIN_WATCH))
 
     def revision(self) -> int:
         revision = self.cluster.revision()
@@ -93,8 +98,15 @@ class RemoteOrigin:
     def live_leases(self, known: set[int]) -> set[int]:
         if self.cluster.is_kine:
             return known
-        self.cluster.identity.stay_recognizable()
-        self.cluster.identity.check_still_same()  # Its linearizable read also makes the member's list current.
+        try:
+            self.cluster.identity.stay_recognizable()
+            self.cluster.identity.check_still_same()  # Its linearizable read also makes the member's list current.
+        except ClusterError:
+            self._has_failed = True
+            raise
+        self._has_failed = False
+        if self.lag.revisions:  # A watch that waits for room in the backlog reports no newer revision.
+            self.revision()
         return set(lease_ids(self.cluster))
 
     def granted_ttls(self, ids: Iterable[int]) -> dict[int, int]:
@@ -111,7 +123,10 @@ class RemoteOrigin:
 
     def require_distinct(self, destination: ClusterClient) -> None:
         if may_be_same_cluster(self.cluster, destination):
-            require_distinct(self.cluster, destination)
+            require_distinct(self.cluster, destination, prefix=self.prefix)
+
+    def require_no_loop(self, destination: ClusterClient, seconds: float, stopped: Event) -> None:
+        require_distinct(self.cluster, destination, seconds, self.prefix, stopped)
 
     def close(self) -> None:
         self._stop_watch()

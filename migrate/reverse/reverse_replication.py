@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable
+from threading import Event
 from typing import Any
 
 from pyetcd.errors import Compacted
@@ -15,19 +16,20 @@ from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from ..background_task_names import REVERSE_REPLICATION
 from ..compare.hashes import same_history
 from ..mirror_interface import MirrorMember
+from ..replication.lag import LagTracker
 from ..state_file import StateFile
-from .cluster_relation import same_cluster_error
+from .cluster_relation import returns_to_origin, same_cluster_error
 from .destination import Rules
 from .engine import Engine
 from .leases import primary_lease_id
-from .origin import BATCH, IDLE_SECONDS, History
+from .origin import BATCH, BATCH_BYTES, IDLE_SECONDS, Changes, History
 
+MEMBER_BATCH = 200  # The revisions that one call reads on the member's event loop.
 TO_OLD_CLUSTER = Rules(
     task=REVERSE_REPLICATION,
     label="the old cluster",
     position_key="reverse_at",
     identity_key="cluster",
-    overwrites=True,
     undoes_at_once=True,
 )
 
@@ -36,6 +38,7 @@ class MemberOrigin:
     """Implements ``Origin`` for the local member. ``primary_lease`` is a lease that only the old cluster has."""
 
     def __init__(self, member: MirrorMember, primary_lease: int) -> None:
+        self.lag = LagTracker(0)
         self._member = member
         self._primary_lease = primary_lease
 
@@ -51,10 +54,20 @@ class MemberOrigin:
     def changes(self, after: int) -> History:
         if self._member.revision <= after:
             time.sleep(IDLE_SECONDS)
-        try:
-            return self._member.changes(after, BATCH)
-        except Compacted:
-            raise SourceCompacted(f"this member has compacted revision {after + 1}") from None
+        self.lag.record_source_revision(self._member.revision)
+        self.lag.record_applied(after)
+        history: list[tuple[int, Changes]] = []
+        size = 0
+        while len(history) < BATCH and size < BATCH_BYTES:
+            try:
+                part = self._member.changes(history[-1][0] if history else after, MEMBER_BATCH)
+            except Compacted:
+                raise SourceCompacted(f"this member has compacted revision {after + 1}") from None
+            history += part
+            size += sum(len(body) for _, changes in part for _, body in changes)
+            if len(part) < MEMBER_BATCH:
+                break
+        return history
 
     def retain(self, after: int) -> None:
         """Do nothing, because the member's clients decide how much history it keeps."""
@@ -63,6 +76,7 @@ class MemberOrigin:
         return self._member.compact_revision
 
     def live_leases(self, known: set[int]) -> set[int]:
+        self.lag.record_source_revision(self._member.revision)  # This also runs while the engine is stalled.
         return set(self._member.leases())
 
     def granted_ttls(self, ids: Iterable[int]) -> dict[int, int]:
@@ -74,6 +88,10 @@ class MemberOrigin:
 
     def require_distinct(self, destination: ClusterClient) -> None:
         if self._primary_lease in self._member.leases():
+            raise same_cluster_error("this member", destination.endpoint)
+
+    def require_no_loop(self, destination: ClusterClient, seconds: float, stopped: Event) -> None:
+        if returns_to_origin(destination, b"", lambda ids: bool(self.granted_ttls(ids)), seconds, stopped):
             raise same_cluster_error("this member", destination.endpoint)
 
 

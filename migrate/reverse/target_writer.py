@@ -6,26 +6,28 @@ earlier in the intended cluster, and checks that the key's mod revision has not 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+import time
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, error_message
+from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, error_message, is_overloaded
 from pyetcd.remote_cluster.cluster_fingerprint import MAX_CHANGES
 from pyetcd.remote_cluster.errors import UnexpectedWrite, WriteOutcomeUnknown
 
 from ..compare.diff import format_key
 from ..errors import MigrateError
 from .leases import LeaseReplicator
-from .operations import is_put, nest, operation_key
+from .operations import MAX_GUARDED_KEYS, is_put, nest, operation_key
 from .ownership import Ownership
 
 T = TypeVar("T")
 PUT = "/etcdserverpb.KV/Put"
 RESPONSE_TIMEOUT_SECONDS = 5.0
 IN_DOUBT_SECONDS = 8.0  # etcd abandons a request after 5 s plus two election timeouts
+GUARDED_ATTEMPTS = 3  # A client that keeps writing a key must not stop replication. The audit saves its last value.
 LIMIT_ERRORS = ("request is too large", "too many operations", "larger than max")
 Guards = list[rpc.Compare]
 """The comparisons that must hold for a transaction to be applied."""
@@ -33,6 +35,12 @@ Guards = list[rpc.Compare]
 
 class TooLarge(MigrateError):
     """The destination has rejected a request because of its size or its number of operations."""
+
+
+class ValueTooLarge(TooLarge):
+    def __init__(self, text: str, put: rpc.PutRequest) -> None:
+        super().__init__(text)
+        self.key, self.size = put.key, len(put.value)
 
 
 class TargetWriter:
@@ -59,19 +67,35 @@ class TargetWriter:
         if not operations:
             return
         try:
-            for _ in range(MAX_CHANGES):  # Each failure verifies the cluster again, and selects another guard.
+            for attempt in range(MAX_CHANGES):  # Each failure verifies the cluster again, and selects another guard.
                 with suppress(UnexpectedWrite):
-                    self.write_atomically(operations)
+                    self._save_and_write(operations, attempt)
                     return
-            self.write_atomically(operations)
+            self._save_and_write(operations, MAX_CHANGES)
         except TooLarge as error:
             if len(operations) == 1:
-                raise TooLarge(
-                    f"{self.cluster.endpoint} rejects the key {format_key(operation_key(operations[0]))}, which needs "
-                    f"{operations[0].ByteSize()} bytes ({error}). Raise --max-request-bytes on that cluster"
+                key = operation_key(operations[0])
+                raise ValueTooLarge(
+                    f"{self.cluster.endpoint} rejects the key {format_key(key)}, which needs "
+                    f"{operations[0].ByteSize()} bytes ({error}). Raise --max-request-bytes on that cluster, or delete "
+                    "the key in the primary",
+                    operations[0].request_put,
                 ) from None
             self.write(operations[: len(operations) // 2])
             self.write(operations[len(operations) // 2 :])
+
+    def _save_and_write(self, operations: list[rpc.RequestOp], attempt: int) -> None:
+        """Save the values of other clients that ``operations`` replace, and write unless there are newer ones."""
+        keys = list(map(operation_key, operations))
+        if attempt or len(keys) > MAX_GUARDED_KEYS:
+            self.ownership.read_revision()
+            self.ownership.audit()
+        saved = self.ownership.save_foreign_values(keys)
+        if attempt < GUARDED_ATTEMPTS and len(keys) <= MAX_GUARDED_KEYS:
+            with suppress(TooLarge):  # The guards are no reason to split a transaction.
+                self.write_atomically(operations, [self.ownership.guard(key, saved.get(key, 0)) for key in keys])
+                return
+        self.write_atomically(operations)
 
     def write_atomically(
         self,
@@ -98,21 +122,7 @@ class TargetWriter:
             raise UnexpectedWrite(
                 f"the data at {self.cluster.endpoint} changed unexpectedly; another client is writing to that cluster"
             )
-        return self._record_response(operations, response)
-
-    def write_pipelined(self, transactions: Sequence[tuple[list[rpc.RequestOp], Guards]]) -> Iterator[int]:
-        """Send transactions concurrently, and yield their revisions up to the first one that was not applied.
-
-        If a request fails, the method waits for the other requests before it raises an exception.
-        """
-        self.announce([each for operations, _ in transactions for each in operations])
-        requests = [rpc.TxnRequest(success=operations, compare=guards) for operations, guards in transactions]
-        responses = self.cluster.call_pipelined(TXN, requests, rpc.TxnResponse.FromString, RESPONSE_TIMEOUT_SECONDS)
-        for (operations, _), response in zip(transactions, responses, strict=True):
-            if isinstance(response, grpc.RpcError) or not response.succeeded:
-                break
-            yield self._record_response(operations, response)
-        raise_first_error(responses)
+        return self.record_response(operations, response)
 
     def announce(self, operations: list[rpc.RequestOp]) -> None:
         """Prepare for sending ``operations``."""
@@ -123,10 +133,13 @@ class TargetWriter:
         )
 
     def send(self, path: str, request: Any, decode: Callable[[bytes], T]) -> T:
-        try:
-            return self.cluster.call_once(path, request, decode, timeout=RESPONSE_TIMEOUT_SECONDS)
-        except grpc.RpcError as error:
-            raise _translate(error) from None
+        began = time.monotonic()
+        while True:
+            try:
+                return self.cluster.call_once(path, request, decode, timeout=RESPONSE_TIMEOUT_SECONDS)
+            except grpc.RpcError as error:
+                if not (is_overloaded(error) and self.cluster.pause_for_retry(began)):
+                    raise _translate(error) from None
 
     def record(self, operations: list[rpc.RequestOp], revision: int) -> int:
         """Record that ``operations`` were applied at ``revision``, and return that revision."""
@@ -134,7 +147,7 @@ class TargetWriter:
         self.ownership.record_own(revision, map(operation_key, operations))
         return revision
 
-    def _record_response(self, operations: list[rpc.RequestOp], response: rpc.TxnResponse) -> int:
+    def record_response(self, operations: list[rpc.RequestOp], response: rpc.TxnResponse) -> int:
         # If nothing has changed, the header has the revision of an earlier write, which may be foreign.
         return self.record(operations, response.header.revision) if _has_changes(response) else 0
 
@@ -144,6 +157,11 @@ def raise_first_error(responses: Sequence[object]) -> None:
     errors = [_translate(each) for each in responses if isinstance(each, grpc.RpcError)]
     if errors:
         raise max(errors, key=lambda error: isinstance(error, WriteOutcomeUnknown))
+
+
+def is_rejection(error: grpc.RpcError) -> bool:
+    """Return whether a request was not applied because of a limit."""
+    return is_overloaded(error) or isinstance(_translate(error), TooLarge)
 
 
 def _translate(error: grpc.RpcError) -> Exception:

@@ -1,188 +1,199 @@
-"""Replicate transactions quickly to a destination cluster, while keeping their revision numbers.
+"""Repeat transactions with their revision numbers, without waiting for each response.
 
-The destination is the old cluster after a cutover, or the target of an export. A transaction keeps its revision number
-only if all transactions are applied separately and in order. Waiting for each response would cost one disk sync per
-transaction. This module therefore sends several transactions at once, so that they share a disk sync. Such a group of
-transactions is called a window.
+A transaction keeps its revision only if all are applied separately and in order. etcd reorders a burst of requests, so
+the requests of the sliding window have guards (ordering_guards.py), and a short gap separates them. A failed guard
+costs one round trip, because the requests behind it fail too and are sent again.
 
-etcd can apply the transactions of a window out of order. Each transaction therefore has a guard, which is a comparison
-that passes only after the preceding transaction has been applied. For example, if the transaction at revision 7 puts
-the key "a", the next transaction has the guard ``mod_revision("a") == 7``. If that next transaction arrives first, its
-guard fails and it writes nothing. It is then sent again, with the rest of the window.
-
-The window shrinks after a guard fails, and grows otherwise. If the client is connected to the destination's leader,
-most transactions stay in order. If the client is connected to a follower, only two or three transactions at a time stay
-in order.
-
-Guards also prevent writes to the wrong cluster, which can happen if gRPC silently reconnects and another cluster now
-listens at the address. The guard in the example fails in any other cluster. ``GuardBuilder`` builds the guards.
+A transaction is sent again only after its failure has arrived. A second copy in flight could be applied after a later
+transaction has deleted its key.
 """
 
 from __future__ import annotations
 
+import time
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from heapq import heappop, heappush
+from itertools import takewhile
 from typing import NamedTuple
 
+import grpc
 from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.client import TXN
 
 from .large_deletions import write_in_one_revision
-from .operations import MAX_BYTES, MAX_OPS, as_operations, is_put, operation_key
-from .origin import Changes
-from .target_writer import Guards, TargetWriter, TooLarge
+from .operations import MAX_BYTES, is_put, operation_key, unchanged_since
+from .ordering_guards import GuardedTxn, PendingTxn, add_guards, make_pending_txn
+from .origin import History
+from .target_writer import RESPONSE_TIMEOUT_SECONDS, TargetWriter, is_rejection, raise_first_error
 
-MAX_IN_FLIGHT = 64  # maximum number of transactions in flight
+MAX_IN_FLIGHT = 128
+SLICE_SECONDS = 1.0  # After this time, the window drains, so that the engine can save its progress or stop.
+FIRST_GAP, MIN_GAP = 0.001, 0.00005
+ADAPTATION = 0.02
+LOSS_RATIO = 0.4
 
 
-class PendingTxn(NamedTuple):
-    """A transaction that is waiting to be replicated to the destination cluster.
+class Gap:
+    """The seconds between two requests. The gap settles where reordering costs LOSS_RATIO times as much as the gaps."""
 
-    ``is_exact`` is false if the transaction changes a key twice, which a request cannot do. ``is_small`` is true if the
-    transaction is also certain to fit within etcd's default request limits.
-    """
+    def __init__(self) -> None:
+        self.seconds = FIRST_GAP
 
-    revision: int
-    operations: list[rpc.RequestOp]
-    is_exact: bool
-    is_small: bool
+    def record_success(self) -> None:
+        self.seconds = max(self.seconds * (1 - ADAPTATION * LOSS_RATIO), MIN_GAP)
+
+    def record_reordering(self, lost_seconds: float) -> None:
+        self.seconds += min(ADAPTATION * lost_seconds, self.seconds / 2)
 
 
 class LockstepWriter:
-    """Replicates transactions without merging them, so that they keep their revision numbers.
-
-    Several transactions can be in flight at the same time. ``self.window_size`` is the current maximum number of
-    transactions in flight.
-    """
+    """Writes each transaction of the origin as one revision of the destination."""
 
     def __init__(self, writer: TargetWriter) -> None:
-        self.writer = writer
-        self.window_size = 1
+        self._writer = writer
+        self._gap = Gap()
+        self._term = 0
 
-    def write_all(self, changes: Iterable[tuple[int, Changes]]) -> Iterator[tuple[int, int]]:
-        """Write the transactions in ``changes`` to the destination cluster, in order.
+    def write_some(self, history: History) -> Iterator[tuple[int, int]]:
+        """Write the first transactions of ``history``, and yield their revisions in the origin and the destination.
 
-        For each written transaction, yield (original revision, revision in the destination). The two revisions are
-        equal unless another client writes to the destination. The second revision is 0 if the destination cannot apply
-        the transaction as one revision. Before the method raises an error, it yields every transaction that is known to
-        be written.
-
-        Raises:
-            WriteOutcomeUnknown: If a write got no response, so its outcome is unknown.
-            UnexpectedWrite: If a write may have reached the wrong cluster. To identify the cluster, each write checks
-                that a recently written key still has the expected mod revision. This error therefore also occurs if
-                another client has modified that key.
-            ClusterUnavailable: If the destination is unreachable.
-            grpc.RpcError: If the destination rejects a request.
+        The last pair differs if another client has written to the destination. Its second revision is 0 if the
+        destination cannot apply the transaction as one revision. The errors are those of ``TargetWriter``.
         """
-        waiting = deque(make_pending_txn(revision, each) for revision, each in changes)
+        waiting, deadline = deque(make_pending_txn(*each) for each in history), time.monotonic() + SLICE_SECONDS
         while waiting:
-            window = next_window(waiting, self.window_size, self.writer.identity_guards())
-            written = 0
-            for revision in self._write(window):
-                written += 1
-                yield waiting.popleft().revision, revision
-            self._adjust_window(len(window), written)
+            for revision in self._write_next(waiting, deadline):
+                expected = waiting.popleft().revision
+                yield expected, revision
+                if revision != expected:
+                    return
+            if time.monotonic() > deadline or (waiting and self._writer.ownership.revision >= waiting[0].revision):
+                return
 
-    def _write(self, window: Sequence[tuple[PendingTxn, Guards]]) -> Iterator[int]:
-        first, _ = window[0]
-        if len(window) > 1:
-            guarded = [(txn.operations, [*guards, _not_applied_guard(txn)]) for txn, guards in window]
-            with suppress(TooLarge):  # The window shrinks until the rejected transaction is sent alone.
-                yield from self.writer.write_pipelined(guarded)
-        elif first.is_exact:
-            yield write_in_one_revision(self.writer, first.operations, [_not_applied_guard(first)])
-        else:
-            yield 0
-
-    def _adjust_window(self, sent: int, written: int) -> None:
-        if written < sent:
-            self.window_size = written + 1
-        else:
-            self.window_size = min(max(self.window_size, 2 * sent), MAX_IN_FLIGHT)
-
-
-def make_pending_txn(revision: int, changes: Changes) -> PendingTxn:
-    operations, _ = as_operations(changes)
-    fits = len(operations) <= MAX_OPS and sum(operation.ByteSize() for operation in operations) <= MAX_BYTES
-    is_exact = len(operations) == len(changes)
-    return PendingTxn(revision, operations, is_exact, is_exact and fits)
+    def _write_next(self, waiting: deque[PendingTxn], deadline: float) -> Iterator[int]:
+        if small := list(takewhile(lambda txn: txn.is_small, waiting)):
+            self._writer.announce([each for txn in small for each in txn.operations])  # This grants all their leases.
+            window = Window(self._writer, self._gap, small)
+            yield from window.run(deadline)
+            if window.term > self._term > 0:  # A follower reorders more of the requests that it forwards.
+                self._writer.cluster.switch_to_leader()
+            self._term = max(self._term, window.term)
+            if window.acknowledged:
+                return
+        txn = waiting[0]
+        not_applied = unchanged_since(operation_key(max(txn.operations, key=is_put)), txn.revision - 1)
+        if self._writer.ownership.read_revision() >= txn.revision:  # One guard cannot protect all its keys.
+            return
+        yield write_in_one_revision(self._writer, txn.operations, [not_applied]) if txn.is_exact else 0
 
 
-def next_window(waiting: Iterable[PendingTxn], limit: int, first_guards: Guards) -> list[tuple[PendingTxn, Guards]]:
-    """Choose the next transactions to send together, and return them as (transaction, guards) pairs.
-
-    A guard is an etcd comparison. It makes a transaction fail if the transaction arrives out of order or at the wrong
-    cluster.
-
-    Args:
-        waiting: The unwritten transactions, in order. The function chooses from the front and removes nothing.
-        limit: The maximum number of transactions to return.
-        first_guards: The guards for the first transaction. They check only that the transaction has reached the right
-            cluster.
-    """
-    window: list[tuple[PendingTxn, Guards]] = []
-    builder = GuardBuilder(first_guards)
-    guards: Guards | None = first_guards
-    size = 0
-    for txn in waiting:
-        size += sum(operation.ByteSize() for operation in txn.operations)
-        if window and (guards is None or not txn.is_small or size > MAX_BYTES or len(window) == limit):
-            break
-        window.append((txn, guards or []))
-        guards = builder.add(txn) if txn.is_small else None
-    return window
+class _Request(NamedTuple):
+    number: int
+    future: grpc.Future
+    sent_at: float
+    is_due: bool  # Whether all earlier transactions were acknowledged, so that a failure is not a reordering.
 
 
-class GuardBuilder:
-    """Builds the guards for a group of transactions that are sent without waiting for each other's responses.
+class Window:
+    """Sends consecutive small transactions. ``acknowledged`` counts those that are known to be applied."""
 
-    A guard is an etcd comparison. It makes a transaction fail if the transaction arrives out of order or at the wrong
-    cluster.
+    def __init__(self, writer: TargetWriter, gap: Gap, transactions: Sequence[PendingTxn]) -> None:
+        self.acknowledged = self.term = 0
+        self._writer = writer
+        self._gap = gap
+        self._position = transactions[0].revision - 1
+        self._upcoming = add_guards(transactions, self._position, writer.identity_guards())
+        self._guarded: list[GuardedTxn] = []
+        self._endpoint = writer.cluster.endpoint
+        self._start = writer.cluster.request_starter(self._endpoint, TXN, RESPONSE_TIMEOUT_SECONDS)
+        self._unsent = list(range(len(transactions)))  # A heap.
+        self._in_flight: deque[_Request] = deque()
+        self._applied: dict[int, rpc.TxnResponse] = {}
+        self._errors: list[grpc.RpcError] = []
+        self._bytes = 0
+        self._last_number, self._sent_at = -1, 0.0
+        self._is_ending = False
 
-    ``first_guards`` lists the guards for the group's first transaction. Those guards check only that the transaction
-    has reached the right cluster.
-    """
+    def run(self, deadline: float) -> Iterator[int]:
+        """Yield the revisions in the destination, up to the first unexpected one. No request is left in flight."""
+        try:
+            while self._in_flight or (self._unsent and not self._is_ending):
+                delay = self._delay()
+                if self._in_flight and _is_done(self._in_flight[0].future, delay):
+                    self._receive()
+                    self._is_ending |= time.monotonic() > deadline
+                else:
+                    self._send()
+                while (response := self._applied.pop(self.acknowledged, None)) is not None:
+                    txn = self._guarded[self.acknowledged].txn
+                    revision = self._writer.record_response(txn.operations, response)
+                    self.acknowledged, self._position = self.acknowledged + 1, txn.revision
+                    if revision != txn.revision:
+                        self._drain()
+                        yield revision
+                        return
+                    yield revision
+        finally:
+            self._drain()
 
-    def __init__(self, first_guards: Guards) -> None:
-        self._has_identity_guard = bool(first_guards)
-        self._changes = {each.key: each for each in first_guards}  # guards that still hold
-        self._touched: set[bytes] = set()
+    def _drain(self) -> None:
+        while self._in_flight:
+            self._receive()
+        errors, self._errors = self._errors, []
+        raise_first_error(errors)
 
-    def add(self, txn: PendingTxn) -> Guards | None:
-        """Record the transaction ``txn``, and return etcd comparisons that check whether ``txn`` was applied.
-
-        The next transaction uses these comparisons as its condition, so the destination cluster cannot apply the two
-        transactions out of order. Return None if no suitable comparison exists.
-        """
-        # If ``txn`` only deletes keys, the guard checks that one of those keys is gone. Pick a key that no earlier
-        # transaction in flight changes. For example, a key that is yet to be created would already look deleted.
-        keys = list(map(operation_key, txn.operations))
-        gone = next((key for key in keys if key not in self._touched), None)
-        self._touched.update(keys)
-        for key in keys:
-            self._changes.pop(key, None)
-        put = {
-            operation_key(each): _mod_revision_guard(operation_key(each), txn.revision)
-            for each in txn.operations
-            if is_put(each)
-        }
-        self._changes |= put
-        newest = list(self._changes.values())[-1:]
-        if put:
-            return newest
-        if gone is None or (self._has_identity_guard and not newest):
+    def _delay(self) -> float | None:
+        """Return the seconds until the next request, or None if a response must arrive first."""
+        if self._is_ending or not self._unsent:
             return None
-        # The deleted key is also absent in most wrong clusters. The second guard, ``newest``, therefore checks for a
-        # change that only the destination has.
-        return [_mod_revision_guard(gone, 0), *newest]
+        number = self._unsent[0]
+        if number == len(self._guarded):
+            self._guarded.append(next(self._upcoming))
+        if number == self.acknowledged:
+            return 0.0
+        step = self._guarded[number]
+        is_full = len(self._in_flight) >= MAX_IN_FLIGHT or self._bytes + step.txn.size > MAX_BYTES
+        # After a reordering, the transactions in between are still on their way to fail.
+        if is_full or step.after > self._position or number > self._last_number + 1:
+            return None
+        return max(self._sent_at + self._gap.seconds - time.monotonic(), 0.0)
+
+    def _send(self) -> None:
+        number = heappop(self._unsent)
+        step, is_due = self._guarded[number], number == self.acknowledged
+        order = self._writer.identity_guards() if is_due else step.order
+        future = self._start(rpc.TxnRequest(compare=[*order, *step.unchanged], success=step.txn.operations))
+        self._last_number, self._sent_at = number, time.monotonic()
+        self._in_flight.append(_Request(number, future, self._sent_at, is_due))
+        self._bytes += step.txn.size
+
+    def _receive(self) -> None:
+        request = self._in_flight.popleft()
+        self._bytes -= self._guarded[request.number].txn.size
+        if (error := request.future.exception()) is not None:
+            self._writer.cluster.record_failure(self._endpoint, error)
+            self._is_ending = True
+            if not is_rejection(error):  # A rejected transaction is sent alone next.
+                self._errors.append(error)
+            return
+        response = rpc.TxnResponse.FromString(request.future.result())
+        self.term = max(self.term, response.header.raft_term)
+        if response.succeeded:
+            self._applied[request.number] = response
+            if not request.is_due or self._gap.seconds > time.monotonic() - request.sent_at:
+                self._gap.record_success()
+        elif request.is_due:
+            self._is_ending = True
+        else:
+            heappush(self._unsent, request.number)
+            if request.number == self.acknowledged:
+                self._gap.record_reordering(time.monotonic() - request.sent_at)
 
 
-def _mod_revision_guard(key: bytes, revision: int) -> rpc.Compare:
-    return rpc.Compare(result=rpc.Compare.EQUAL, target=rpc.Compare.MOD, key=key, mod_revision=revision)
-
-
-def _not_applied_guard(txn: PendingTxn) -> rpc.Compare:
-    """Return a guard against repeating ``txn`` in the origin, which passes all other guards of its exact copy."""
-    key = operation_key(max(txn.operations, key=is_put))
-    return rpc.Compare(result=rpc.Compare.LESS, target=rpc.Compare.MOD, key=key, mod_revision=txn.revision)
+def _is_done(future: grpc.Future, timeout: float | None) -> bool:
+    try:
+        future.exception(timeout)
+    except grpc.FutureTimeoutError:
+        return False
+    return True

@@ -1,15 +1,17 @@
-"""Query a cluster's leases."""
+"""Query, grant and revoke a cluster's leases."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from typing import Any
 
 import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import ClusterClient, is_unimplemented
+from .client import TIMEOUT, ClusterClient, error_message, is_unimplemented
 
+IN_FLIGHT = 100
 GRANT = "/etcdserverpb.Lease/LeaseGrant"
 REVOKE = "/etcdserverpb.Lease/LeaseRevoke"
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
@@ -42,3 +44,25 @@ def describe_leases(
 def granted_ttls(source: ClusterClient) -> dict[int, int]:
     """Return the granted TTL of every lease, by ID."""
     return {each.ID: each.grantedTTL for each in describe_leases(source, lease_ids(source))}
+
+
+def grant_leases(cluster: ClusterClient, ttls: dict[int, int]) -> dict[int, int]:
+    """Grant leases with these IDs and TTLs, and return those that did not exist."""
+    requests = [rpc.LeaseGrantRequest(ID=lease, TTL=ttl) for lease, ttl in ttls.items()]
+    return {each.ID: each.TTL for each in _send(cluster, GRANT, requests, "already exists")}
+
+
+def revoke_leases(cluster: ClusterClient, ids: Iterable[int]) -> None:
+    _send(cluster, REVOKE, [rpc.LeaseRevokeRequest(ID=lease) for lease in ids], "not found")
+
+
+def _send(cluster: ClusterClient, path: str, requests: Sequence[Any], harmless_error: str) -> list[Any]:
+    """Send requests, and return those that have succeeded."""
+    succeeded = []
+    for part in (requests[at : at + IN_FLIGHT] for at in range(0, len(requests), IN_FLIGHT)):
+        for request, response in zip(part, cluster.call_pipelined(path, part, bytes, TIMEOUT), strict=True):
+            if not isinstance(response, grpc.RpcError):
+                succeeded.append(request)
+            elif harmless_error not in error_message(response):
+                raise response
+    return succeeded

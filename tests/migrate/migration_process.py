@@ -49,10 +49,6 @@ class Mirror(Server):
         except NotRunning:  # the process is restarting
             return False
 
-    def await_recovery(self) -> None:
-        """Wait until no component is stalled after an outage. A cutover or rollback waits only a few seconds."""
-        assert until(lambda: "stands_still" not in self.status()), self.status()
-
     def await_low_reverse_lag(self, writers: Sequence[Writer]) -> None:
         """Slow the writers down until the old cluster has nearly caught up, because they can outpace replication."""
         pauses = {writer: writer.pause for writer in writers}

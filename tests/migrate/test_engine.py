@@ -50,7 +50,7 @@ class Pair:
         stack.callback(self.origin.close)
 
     def begin(self, *, exact, **rules):
-        self.state.save(**examine_target(self.origin, self.target, overwrite=False, replays=exact))
+        self.state.save(**examine_target(self.origin, self.target, overwrite="overwrites" in rules, replays=exact))
         ClusterIdentity(self.target, self.state, "target", lambda _: None, str).adopt_or_verify()
         self.rules = Rules(task="test", label="the target", position_key="position", identity_key="target", **rules)
         self.restart()

@@ -114,12 +114,14 @@ def test_exporting_a_prefix_does_not_change_other_keys_or_leases_in_the_target_c
         here.put(b"/app/leased", b"1", exported)
         here.put(b"/other", b"source", unrelated)
         there.put(b"/other", b"target")
-        there.put_expiring(b"/expires", b"1", ttl=2, lease=8)
+        there.put(b"/revoked", b"1", there.grant(600, 8))
         command = [*command_under_test(), "migrate", "export", f"--from={source.endpoint}", f"--to={target.endpoint}"]
         for value in (b"first run", b"resumed"):
             with subprocess.Popen([*command, f"--data-dir={state}", "--prefix=/app/"]) as exporter:
                 try:
                     assert until(lambda: running(state) and b"/app/leased" in values(there))
+                    if value == b"first run":
+                        there.revoke(8)
                     here.txn({b"/app/k": value, b"/app0": value}, [])
                     last = here.put(b"/skipped", value)
                     expected = {b"/app/leased": b"1", b"/app/k": value, b"/other": b"target"}

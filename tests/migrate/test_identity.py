@@ -159,7 +159,6 @@ def test_replication_pauses_while_a_different_cluster_is_running_at_the_configur
         way.lead(source.endpoint)
         revision = there.put(b"app/2", b"2")
         assert until(lambda: mirror.has(revision))
-        mirror.await_recovery()
         assert run_subcommand("verify", mirror.data_dir)["passed"]
 
         run_subcommand("cutover", mirror.data_dir, "--fence", "auth")
@@ -172,7 +171,6 @@ def test_replication_pauses_while_a_different_cluster_is_running_at_the_configur
             run_subcommand("rollback", mirror.data_dir, "--max-pause=1", "--max-lag=0", check=False)["exit_status"] == 1
         )
         way.lead(source.endpoint)
-        mirror.await_recovery()
         back = run_subcommand("rollback", mirror.data_dir)
         assert back["lockstep"] and back["hash"]["equal"] is True
         assert there.get_all().kvs == here.get_all().kvs

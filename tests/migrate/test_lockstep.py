@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
-from typing import Any, cast
+from typing import Any
 from unittest.mock import Mock
 
 import grpc
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pyetcd.migrate.reverse.leases import LeaseReplicator
+from pyetcd.migrate.reverse.ordering_guards import add_guards, make_pending_txn
 from pyetcd.migrate.reverse.origin import Changes
 from pyetcd.migrate.reverse.target_writer import TargetWriter
-from pyetcd.migrate.reverse.transaction_pipeline import MAX_IN_FLIGHT, LockstepWriter, make_pending_txn, next_window
+from pyetcd.migrate.reverse.transaction_pipeline import MAX_IN_FLIGHT, Gap, LockstepWriter
 
+from pyetcd.grpc_client.response_parser import CallEnded
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.endpoint_check import NoIdentityCheck
 from pyetcd.remote_cluster.errors import WriteOutcomeUnknown
 
@@ -27,28 +27,53 @@ operation = st.tuples(st.sampled_from(KEYS), st.booleans())
 History = list[tuple[int, Changes]]
 
 
+class Future:
+    """The cluster applies requests only while the writer waits, so no result depends on the time."""
+
+    def __init__(self, cluster, request):
+        self.cluster, self.request, self.body, self.error = cluster, request, None, None
+
+    def exception(self, timeout=None):
+        cluster = self.cluster
+        while self in cluster.pending:
+            if timeout is not None and (cluster.order is None or cluster.order.random() < 0.6):
+                raise grpc.FutureTimeoutError
+            chosen = cluster.pending.pop(cluster.order.randrange(len(cluster.pending)) if cluster.order else 0)
+            try:
+                chosen.body = cluster.txn(chosen.request)
+            except grpc.RpcError as error:
+                chosen.error = error
+        return self.error
+
+    def result(self):
+        return self.body
+
+
 class Cluster:
-    """A fake cluster that applies pipelined transactions in random order. ``held`` maps keys to mod revisions."""
+    """A fake cluster that reorders requests unless ``order`` is None. ``held`` maps keys to mod revisions."""
 
-    identity = NoIdentityCheck()
+    identity, endpoint = NoIdentityCheck(), "fake"
+    record_failure = pause_for_retry = staticmethod(lambda *_: True)
 
-    def __init__(self, order: random.Random) -> None:
-        self.held: dict[bytes, int] = {}
-        self.revision = 1
-        self.order = order
-        self.calls = 0
+    def __init__(self, order=None, errors=()):
+        self.held, self.pending, self.order, self.errors = {}, [], order, dict(errors)
+        self.revision, self.calls, self.most_in_flight = 1, 0, 0
 
-    def call_pipelined(self, _: str, requests: Sequence[Any], decode: Callable[[bytes], Any], __: float) -> list[Any]:
-        answers: dict[int, Any] = {}
-        for n in self.order.sample(range(len(requests)), len(requests)):
-            answers[n] = decode(self.txn(requests[n]))
-        return [answers[n] for n in range(len(requests))]
+    def request_starter(self, *_):
+        def start(request):
+            self.pending.append(Future(self, request))
+            self.most_in_flight = max(self.most_in_flight, len(self.pending))
+            return self.pending[-1]
+
+        return start
 
     def call_once(self, _: str, request: Any, decode: Callable[[bytes], Any], timeout: float) -> Any:
         return decode(self.txn(request))
 
     def txn(self, request: rpc.TxnRequest) -> bytes:
         self.calls += 1
+        if self.calls in self.errors:
+            raise self.errors[self.calls]
         response = rpc.TxnResponse(succeeded=all(map(self.holds, request.compare)))
         if response.succeeded and self.apply(request.success):
             self.revision += 1
@@ -71,13 +96,13 @@ class Cluster:
         return changed
 
 
-class NoLeases:
-    def ensure_granted(self, ids: set[int]) -> None:
-        assert not ids
-
-
-def way_to(cluster: Cluster) -> LockstepWriter:
-    return LockstepWriter(TargetWriter(cast(ClusterClient, cluster), cast(LeaseReplicator, NoLeases()), Mock()))
+def write_all(cluster, history, leases=None):
+    ownership = Mock(revision=0, read_revision=lambda: cluster.revision)
+    writer = LockstepWriter(TargetWriter(cluster, leases or Mock(), ownership))
+    while history:
+        for pair in writer.write_some(history):
+            yield pair
+            history = history[1:]
 
 
 def history_of(transactions: list[list[tuple[bytes, bool]]]) -> tuple[History, dict[bytes, int]]:
@@ -98,88 +123,71 @@ def history_of(transactions: list[list[tuple[bytes, bool]]]) -> tuple[History, d
     return history, held
 
 
-@given(st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40), st.randoms(use_true_random=False))
-def test_pipelined_transactions_keep_their_original_revisions_even_if_they_arrive_out_of_order(
-    transactions: list[list[tuple[bytes, bool]]], order: random.Random
-) -> None:
-    history, held = history_of(transactions)
-    cluster = Cluster(order)
-    way = way_to(cluster)
-    told = list(way.write_all(history))
-    assert told == [(revision, revision) for revision, _ in history]
-    assert cluster.held == held
-    assert cluster.calls <= 2 * len(history) + 1
+histories = st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40).map(history_of)
+IDENTITY = [rpc.Compare(target=rpc.Compare.MOD, key=b"recent", mod_revision=1)]
+PUTS, _ = history_of([[(KEYS[n % 4], False)] for n in range(200)])
 
 
-class Recognised(NoIdentityCheck):
-    """An identity check whose guard requires a change that copies of the cluster do not have."""
-
-    def txn_guard(self) -> rpc.Compare:
-        equal, mod = rpc.Compare.EQUAL, rpc.Compare.MOD
-        return rpc.Compare(result=equal, target=mod, key=b"recent", mod_revision=1)
+def guarded(history):
+    return list(
+        add_guards([make_pending_txn(*each) for each in history], history[0][0] - 1 if history else 1, IDENTITY)
+    )
 
 
-@given(st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40))
-def test_replicated_transactions_fail_if_they_reach_the_wrong_cluster(
-    transactions: list[list[tuple[bytes, bool]]],
-) -> None:
-    """The connection can switch to a copy between two transactions, so the copy must reject each one on its own."""
-    history, _ = history_of(transactions)
-    waiting = [make_pending_txn(revision, changes) for revision, changes in history]
-    while waiting:
-        window = next_window(waiting, MAX_IN_FLIGHT, [Recognised().txn_guard()])
-        for step, guards in window:
-            copy = Cluster(random.Random(1))
-            copy.txn(rpc.TxnRequest(compare=guards, success=step.operations))
-            assert copy.revision == 1 and not copy.held
-        del waiting[: len(window)]
+@given(histories, st.integers())
+def test_transactions_keep_their_revisions_even_if_they_arrive_out_of_order(made, seed):
+    (history, held), cluster = made, Cluster(random.Random(seed))
+    assert list(write_all(cluster, history)) == [(revision, revision) for revision, _ in history]
+    assert cluster.held == held and not cluster.pending
 
 
-def test_deletes_are_pipelined_even_if_each_delete_must_check_the_cluster_identity() -> None:
-    """The extra comparison checks that the transaction reached the intended cluster."""
-    history, _ = history_of([[(KEYS[n], False)] for n in range(4)] + [[(KEYS[n], True)] for n in range(4)])
-    deletes = [make_pending_txn(revision, changes) for revision, changes in history[4:]]
-    assert len(next_window(deletes, MAX_IN_FLIGHT, [Recognised().txn_guard()])) == 4
+@given(histories)
+def test_guards_hold_only_directly_after_the_predecessor_and_never_in_another_cluster(made):
+    steps, cluster = guarded(made[0]), Cluster()
+    cluster.held[b"recent"] = 1
+    for number, due in enumerate(steps):
+        sent = [each for each in steps[number:] if each.after <= cluster.revision]
+        assert [each for each in sent if all(map(cluster.holds, each.order + each.unchanged))] == [due]
+        assert not all(map(Cluster().holds, due.order))
+        cluster.txn(rpc.TxnRequest(success=due.txn.operations))
 
 
-def test_transactions_are_sent_only_once_if_the_target_cluster_receives_them_in_order() -> None:
-    history, _ = history_of([[(KEYS[n % 4], False)] for n in range(200)])
-
-    class InOrder(random.Random):
-        def sample(self, population: Any, k: int, *, counts: Any = None) -> list[Any]:
-            return list(population)
-
-    cluster = Cluster(InOrder())
-    way = way_to(cluster)
-    assert len(list(way.write_all(history))) == 200
-    assert cluster.calls == 200
-    assert way.window_size == MAX_IN_FLIGHT
+def test_deletions_of_older_keys_wait_for_no_response():
+    history, _ = history_of([[(key, is_deleted)] for is_deleted in (False, True) for key in KEYS])
+    assert {each.after for each in guarded(history[4:])} == {5}
 
 
-class Lost(grpc.RpcError):
-    """The error for a request that got no response."""
-
-    def code(self) -> grpc.StatusCode:
-        return grpc.StatusCode.UNAVAILABLE
-
-    def details(self) -> str:
-        return "connection lost"
+def test_transactions_that_stay_in_order_fill_the_window_and_are_sent_once():
+    cluster = Cluster()
+    assert len(list(write_all(cluster, PUTS))) == cluster.calls == 200
+    assert cluster.most_in_flight == MAX_IN_FLIGHT
 
 
-def test_reverse_replication_fails_instead_of_retrying_if_a_transaction_response_is_lost() -> None:
+def test_leases_are_granted_together_ahead_of_their_keys():
+    history = [(n, [(False, kv.KeyValue(key=b"k", lease=n).SerializeToString())]) for n in range(2, 6)]
+    next(write_all(Cluster(), history, leases := Mock()))
+    leases.ensure_granted.assert_called_once_with({2, 3, 4, 5})
+
+
+def test_requests_that_an_overloaded_member_rejects_are_repeated():
+    busy = CallEnded(grpc.StatusCode.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
+    cluster = Cluster(errors=dict.fromkeys(range(2, 12), busy))
+    assert list(write_all(cluster, PUTS[:4])) == [(n, n) for n in range(2, 6)]
+
+
+def test_lost_response_is_an_error_after_the_earlier_transactions_are_reported():
     """The transaction with the lost response may still be applied, which must not happen after its own retry."""
-    history, _ = history_of([[(KEYS[n], False)] for n in range(4)])
-
-    class Losing(Cluster):
-        def call_pipelined(self, *given: Any) -> list[Any]:
-            answers = super().call_pipelined(*given)
-            refused = rpc.TxnResponse(succeeded=False)
-            return [answers[0], refused, refused, Lost()]
-
-    way = way_to(Losing(random.Random(1)))
-    way.window_size = 4
-    told = []
+    cluster = Cluster(errors={2: CallEnded(grpc.StatusCode.UNAVAILABLE, "connection lost")})
+    results = write_all(cluster, PUTS[:4])
+    assert next(results) == (2, 2)
     with pytest.raises(WriteOutcomeUnknown):
-        for revision, _ in way.write_all(history):
-            told.append(revision)
-    assert told == [2]
+        next(results)
+    assert cluster.calls == 4 and not cluster.pending
+
+
+@pytest.mark.parametrize("needed", [0.0003, 0.004])
+def test_gap_settles_just_above_the_gap_that_prevents_reordering(needed):
+    gap = Gap()
+    for _ in range(1000):
+        gap.record_reordering(0.03) if gap.seconds < needed else gap.record_success()
+    assert 0.9 * needed < gap.seconds < 1.5 * needed

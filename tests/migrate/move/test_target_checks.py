@@ -6,7 +6,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 from pyetcd.migrate.compare.voters import compare_voters
-from pyetcd.migrate.cutover.migration_lock import LOCK_PREFIX
+from pyetcd.migrate.cutover.migration_lock import COMPLETED_PREFIX, LOCK_PREFIX
 from pyetcd.migrate.move.options import MoveOptions
 from pyetcd.migrate.move.plan import connected_facts, move_context
 from pyetcd.migrate.move.seed import start_commands
@@ -66,12 +66,13 @@ def test_empty_or_retired_source_is_refused_despite_overwrite(source, tmp_path):
         here = Client(source.endpoint)
         Client(target.endpoint).put(b"precious", b"")
         assert problems("start", source, target, overwrite=True)["target keys"].startswith("blocker: the source")
-        lock = LOCK_PREFIX + b"%x" % here.get_all().header.cluster_id
-        here.put(lock + b"/" + b"/a/".hex().encode(), b"{}")
-        assert "migration lock" in problems("start", source, target, prefix=b"/a/b/")
-        assert "migration lock" not in problems("start", source, target, prefix=b"/b/")
-        here.put(lock, b"{}")
-        assert problems("start", source, target, overwrite=True)["migration lock"].startswith("blocker")
+        cluster = b"%x" % here.get_all().header.cluster_id
+        here.put(COMPLETED_PREFIX + cluster + b"/" + b"/a/".hex().encode(), b"{}")
+        here.put(LOCK_PREFIX + cluster, b"{}")
+        assert "direction" in problems("start", source, target, prefix=b"/a/b/")
+        assert "direction" not in problems("start", source, target, prefix=b"/b/")
+        here.put(LOCK_PREFIX + cluster, b'{"address": "http://%s"}' % target.endpoint.encode())
+        assert problems("start", source, target, overwrite=True)["direction"].startswith("blocker")
 
 
 def test_voter_is_unchecked_while_it_is_down_and_differs_if_it_has_another_snapshot(source, tmp_path):
