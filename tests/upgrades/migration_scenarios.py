@@ -7,13 +7,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from pyetcd.migrate.control_socket import send_command
+from pyetcd.migrate.state_file import StateFile
 
-from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import RELEASES, Cluster
+from tests.migrate.auth_client import User
 from tests.migrate.migration_process import upstream_server
 from tests.migrate.phases import reach, saved_state
 from tests.migrate.replace.harness import ReplaceCommand
-from tests.migrate.workload import KV, Client, until
+from tests.migrate.workload import Client, until
 
 CRASHES = {
     "cutover-before-commit": "cutting over",
@@ -45,7 +46,7 @@ def commit(*args, original=StateFile.commit_state, **values):
 
 def send(client, endpoint, path, *args, original=ClusterClient._send):
     response = original(client, endpoint, path, *args)
-    if path == TXN:
+    if path == TXN and b"k/0/0" in args[0].SerializeToString():
         crash_at("write")
     return response
 
@@ -68,10 +69,9 @@ def reach_crash(phase, source, mirror):
     verb = "cutover" if "cutover" in phase else "rollback"
     reach("following" if verb == "cutover" else "reversing", source, mirror)
     if "diverged" in phase:
-        client = Client(mirror.endpoint)
-        put_many(client)
-        client.call(KV + "DeleteRange", rpc.DeleteRangeRequest(key=b"k/", range_end=b"k0"), rpc.DeleteRangeResponse)
+        User(source.endpoint, "root", StateFile(mirror.data_dir).get("fence")["password"]).put(b"stray", b"1")
         assert until(lambda: mirror.status()["reverse"]["lockstep"] is False)
+        assert until(lambda: StateFile(mirror.data_dir).get("lockstep") is False)
     if "commit" in phase:
         (mirror.folder.parent / phase.split("-")[-2]).touch()
         with ThreadPoolExecutor() as pool:

@@ -43,7 +43,15 @@ def test_server_keeps_its_data_and_accepts_writes_after_an_upgrade_from_an_earli
         assert contents.next_revision(server.endpoint) == written + 1
 
 
-@pytest.mark.parametrize("version", MULTI_NODE_COMMITS)
+@pytest.mark.all
+@pytest.mark.parametrize(
+    "version",
+    [
+        MULTI_NODE_COMMITS[0],
+        *(pytest.param(each, marks=pytest.mark.release) for each in MULTI_NODE_COMMITS[1:-1]),
+        MULTI_NODE_COMMITS[-1],
+    ],
+)
 @pytest.mark.parametrize(
     "command", [command_under_test(), WITHOUT_ENGINE], ids=["as installed", "without the Raft extension"]
 )

@@ -1,5 +1,6 @@
 """A migration that an earlier version began can be finished from every phase."""
 
+from contextlib import closing
 from itertools import product
 
 import pytest
@@ -9,7 +10,6 @@ from pyetcd.migrate.states import StateRecord
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.leases import REVOKE
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
-from tests.migrate.move.move_process import Move
 from tests.migrate.phases import PHASES, expected_value, saved_state, value_at
 from tests.migrate.workload import Client, until
 from tests.servers import Server, command_under_test
@@ -23,11 +23,11 @@ from tests.upgrades.migration_scenarios import (
     replace_and_roll_back,
 )
 from tests.upgrades.record_migrations import MIGRATIONS, extract
-from tests.upgrades.record_moves import MOVES
+from tests.upgrades.record_moves import MOVES, move_of
 from tests.upstream_tools import require_raft_extension
 
 pytestmark = pytest.mark.all
-LATEST = MIGRATIONS / "7fdb9dd.tar.xz"
+VERSIONS = ["7fdb9dd", "ec1356d"]
 STATES = PHASES | CRASHES
 
 
@@ -37,7 +37,14 @@ def succeeds(verb, mirror):
     return result["exit_status"] == 0
 
 
-@pytest.mark.parametrize(("version", "phase"), [*product(["9cf9ee7"], PHASES), *product(["7fdb9dd"], STATES)])
+@pytest.mark.parametrize(
+    ("version", "phase"),
+    [
+        *product(["9cf9ee7"], PHASES),
+        *product(VERSIONS, CRASHES),
+        *(pytest.param(*each, marks=pytest.mark.release) for each in product(VERSIONS, PHASES)),
+    ],
+)
 def test_migration_of_an_earlier_version_resumes_and_completes(version, phase, tmp_path):
     source = upstream_server(tmp_path / "source", *FAST_ELECTION)
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
@@ -61,10 +68,11 @@ def test_migration_of_an_earlier_version_resumes_and_completes(version, phase, t
         assert Client(server.endpoint).time_to_live(7).keys == [b"key"]
 
 
+@pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("phase", EXPORTS)
-def test_export_of_an_earlier_version_resumes_and_still_owns_its_keys_and_leases(phase, tmp_path):
+def test_export_of_an_earlier_version_resumes_and_still_owns_its_keys_and_leases(version, phase, tmp_path):
     source, target = export_servers(tmp_path)
-    extract(LATEST, phase, tmp_path)
+    extract(MIGRATIONS / f"{version}.tar.xz", phase, tmp_path)
     with source, target:
         here, there = Client(source.endpoint), Client(target.endpoint)
         here.txn({b"k/new": b"1"}, [b"k/2/0"])
@@ -82,22 +90,37 @@ def test_export_of_an_earlier_version_resumes_and_still_owns_its_keys_and_leases
                 assert until(lambda: there.time_to_live(7).TTL == -1)
 
 
-def test_rolling_replacement_continues_from_each_state_file_of_an_earlier_version(tmp_path):
+@pytest.mark.parametrize("version", [VERSIONS[0], pytest.param(VERSIONS[1], marks=pytest.mark.release)])
+def test_rolling_replacement_continues_from_each_state_file_of_an_earlier_version(version, tmp_path):
     require_raft_extension()
     replace_and_roll_back(
-        command_under_test(), tmp_path, lambda phase, state, values: extract(LATEST, phase, state.parent, **values)
+        command_under_test(),
+        tmp_path,
+        lambda phase, state, values: extract(MIGRATIONS / f"{version}.tar.xz", phase, state.parent, **values),
     )
 
 
-@pytest.mark.parametrize("phase", MOVES)
-def test_recorded_move_resumes_and_completes(phase, tmp_path):
+@pytest.mark.parametrize(
+    ("name", "phase"), [*product(["move-format-1"], ["reversing", "rolled-back"]), *product(["ec1356d-move"], MOVES)]
+)
+def test_recorded_move_resumes_and_completes(name, phase, tmp_path):
     source, target = export_servers(tmp_path)
-    extract(MIGRATIONS / "move-format-1.tar.xz", phase, tmp_path)
-    with source, target, Move(source, target, tmp_path / "move") as move:
-        if phase == "reversing":
+    extract(MIGRATIONS / f"{name}.tar.xz", phase, tmp_path)
+    move = move_of(phase, source, target)
+    (move.state / "migrate" / "target").mkdir(exist_ok=True)  # The archive omits empty directories.
+    assert StateFile(move.state).state.value == MOVES[phase][0]
+    if phase == "done":
+        assert "is complete" in move.run_to_end("start").stderr
+        return
+    with source, closing(target) if phase == "seeded-waiting" else target, move:
+        if phase == "seeded-waiting":
+            move.restore_target()
+        if MOVES[phase][0] == "reversing":
+            Client(target.endpoint).put(b"unfenced", b"1")
             move.send("rollback")
         Client(source.endpoint).put(b"key2", b"1")
+        expected = contents(source)
         move.send("verify")
-        move.send("cutover")
+        assert move.send("cutover")["lockstep"] == ("seeded" in phase)
         move.send("stop", "--complete")
-        assert contents(target) == {b"key": (b"old", 7), b"key2": (b"1", 0)}
+        assert contents(target) == expected and expected[b"key"] == (b"old", 7)
