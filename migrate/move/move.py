@@ -211,3 +211,4 @@ class Move:
         yield "synced_at", time.time() - lag.seconds
         yield "lockstep", engine.status(behind)["lockstep"]
         yield "foreign_keys", len(engine.destination.ownership.foreign_keys) or None
+        yield from ((name, engine.status(behind).get(name)) for name in ("lag_trend", "replaced_keys"))

@@ -13,8 +13,9 @@ const MOVE_STATES = {
   reversing: 'The target is the primary. Its writes are replicated to the old cluster, so you can roll back.',
   done: 'Replication has stopped, and the migration process exits.',
 };
-// Adapts a fixed text about the mirror to a remote target.
-const about = text => picture.status.target ? text.replace(/(t)(his member|he mirror)/gi, '$1he target') : text;
+const WAITING = 'The seed is ready. Restore it on each member of the target, and start the target.';
+const target = (local = 'this member') => picture.status.target ? 'the target' : local;
+const sentence = text => text[0].toUpperCase() + text.slice(1);
 const STEPS = {reversing: 'primary, can roll back'};  // labels for states whose names are not self-explanatory
 const word = state => STEPS[state] || state;
 const NAMES = {cutover: 'Cutover', rollback: 'Rollback', complete: 'Completion'};
@@ -23,8 +24,10 @@ function draw() {
   const {status} = picture, state = status.state;
   const switched = state === 'reversing' || state === 'done', busy = sending || Boolean(picture.action.running);
   show('main', true);
-  $('headline').textContent = {reversing: about('This member is the primary'), done: 'The migration is complete'}[state] || `${status.target ? 'Move' : 'Mirror'} of ${status.source.join(', ')}`;
-  $('explained').textContent = (status.target ? MOVE_STATES : STATES)[state];
+  $('headline').textContent = {reversing: sentence(`${target()} is the primary`), done: 'The migration is complete'}[state] || `${status.target ? 'Move' : 'Mirror'} of ${status.source.join(', ')}`;
+  $('explained').textContent = status.restore_commands ? WAITING : (status.target ? MOVE_STATES : STATES)[state];
+  show('restore', status.restore_commands);
+  $('restore-commands').textContent = (status.restore_commands || []).join('\n');
   if (status.target) { $('about-head').textContent = 'Source and target'; $('sample-side').textContent = 'Target revision'; }
   $('steps').replaceChildren(...Object.keys(STATES).filter(each => each !== 'failed' || each === state).map(each => {
     const step = make('li', word(each));
@@ -80,7 +83,7 @@ function drawVerify(status, state, busy) {
   text.className = done ? (now.passed ? 'good' : 'bad') : '';
   text.textContent = now.running ? `Compared ${number(now.compared)} of ${number(now.total)} keys`
     : !done ? ('unfinished' in now ? `Interrupted after ${number(now.unfinished)} keys. The next verification resumes from there.` : 'No verification has run yet.')
-    : (now.passed ? '✓ No differences in ' : about('✗ The mirror differs from the source. Compared ')) + `${number(now.compared)} keys, ${duration(now.age_seconds)} ago`;
+    : (now.passed ? '✓ No differences in ' : `✗ ${sentence(target('the mirror'))} differs from the source. Compared `) + `${number(now.compared)} keys, ${duration(now.age_seconds)} ago`;
   const equal = yes => yes === null || yes === undefined ? ['not comparable', ''] : yes ? ['equal', ''] : ['different', 'bad'];
   list('verify-result', done && last.keys ? [
     ['Keys', `${number(now.missing)} missing, ${number(now.extra)} extra, ${number(now.different)} different`, now.missing + now.extra + now.different ? 'bad' : ''],
@@ -122,8 +125,11 @@ function drawSwitch(status, state, busy) {
       : ['Hashes', !hash || hash.equal === null ? 'not comparable' : `equal at revision ${number(hash.revision)}`],
     ...(report.fence ? [['Fence', report.fence]] : []),
     ...(lockstep === undefined ? [] : [['Old cluster', status.reverse && status.reverse.last_error ? 'replication is stalled' : lockstep ? 'has the same revision numbers' : 'has different revision numbers', lockstep ? '' : 'warn']]),
-    ...(switched && status.old_cluster ? [['Old cluster access', status.old_cluster]] : []),
+    ...(switched && status.old_cluster ? [['Old cluster access', status.old_cluster.split(':')[0]]] : []),
+    ...('hold_ms' in report ? [['From hold to route', `${number(report.hold_ms)} ms`]] : []),
     ...(status.reverse && status.reverse.foreign_writes ? [['Writes by other clients', number(status.reverse.foreign_writes), 'bad']] : [])]);
+  show('access', switched && status.old_cluster);
+  $('access-text').textContent = status.old_cluster || '';
   show('address-line', switched && status.serves);
   $('address').textContent = (status.serves || []).join(',');
   show('afterwards-line', switched && picture.afterwards);
@@ -149,14 +155,14 @@ function drawAbout(status, switched) {
 $('do-verify').onclick = () => send('verify', {});
 $('do-cutover').onclick = async () => {
   const fence = document.querySelector('input[name=fence]:checked').value, pause = Number($('max-pause').value) || 10;
-  const text = `This blocks writes to ${picture.status.source.join(', ')} and makes ${about('this member')} the primary. If writes pause for more than ${pause} s, the cutover is undone.`;
-  if (await confirmed(about('Cut over to this member?'), text, 'Cut over', fence)) send('cutover', {fence, max_pause: pause});
+  const text = `This blocks writes to ${picture.status.source.join(', ')} and makes ${target()} the primary. If writes pause for more than ${pause} s, the cutover is undone.`;
+  if (await confirmed(`Cut over to ${target()}?`, text, 'Cut over', fence)) send('cutover', {fence, max_pause: pause});
 };
 $('do-rollback').onclick = async () => {
-  const text = 'This blocks writes to this member, waits for the old cluster to catch up, and makes the old cluster the primary. This member becomes a mirror again.';
-  if (await confirmed('Roll back to the old cluster?', about(text), 'Roll back')) send('rollback', {max_pause: Number($('max-pause').value) || 10});
+  const text = `This blocks writes to ${target()}, waits for the old cluster to catch up, and makes the old cluster the primary. ${sentence(target())} then follows it again.`;
+  if (await confirmed('Roll back to the old cluster?', text, 'Roll back')) send('rollback', {max_pause: Number($('max-pause').value) || 10});
 };
 $('do-complete').onclick = async () => {
-  const text = 'This stops replication to the old cluster, so you can no longer roll back. This member keeps serving clients.';
-  if (await confirmed('Complete the migration?', about(text), 'Complete')) send('complete', {});
+  const text = `This stops replication to the old cluster, so you can no longer roll back. ${sentence(target())} keeps serving clients.`;
+  if (await confirmed('Complete the migration?', text, 'Complete')) send('complete', {});
 };

@@ -29,9 +29,8 @@ def show_progress(poll: ProgressSource) -> Iterator[None]:
     from pyetcd.command_line.console import ForegroundConsole
     from rich.progress import BarColumn, Progress, TextColumn
 
-    progress = Progress(
-        BarColumn(), TextColumn("{task.description}"), console=ForegroundConsole(stderr=True), transient=True
-    )
+    console = ForegroundConsole(stderr=True, soft_wrap=True)  # Line breaks would break the printed commands.
+    progress = Progress(BarColumn(), TextColumn("{task.description}"), console=console, transient=True)
     finished = threading.Event()
     drawer = threading.Thread(target=_draw, args=(progress, poll, finished), name="progress bar", daemon=True)
     drawer.start()

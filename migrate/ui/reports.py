@@ -7,8 +7,8 @@ printed as JSON.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any
 
 from .formatting import (
@@ -30,12 +30,13 @@ STATES = {
     "planned": "the initial copy has not started",
     "copying": "copying the data of the source",
     "following": "replicating from the source",
-    "cutting over": "making this member the primary",
-    "reversing": "this member is the primary and replicates to the old cluster",
-    "done": "this member is the primary, and the migration is complete",
+    "cutting over": "making {target} the primary",
+    "reversing": "{target} is the primary and replicates to the old cluster",
+    "done": "{target} is the primary, and the migration is complete",
     "failed": "the initial copy failed",
 }
-DIFFERENCES = {"missing": "missing from the mirror", "extra": "only in the mirror", "different": "different"}
+COPIES_AGAIN = ", so after a rollback, the new member must copy the old cluster's data again"
+DIFFERENCES = {"missing": "missing from {target}", "extra": "only in {target}", "different": "different"}
 
 
 def table(rows: Iterable[tuple[str, str]]) -> str:
@@ -84,14 +85,13 @@ def _hashes(found: Result) -> str:
 # -- status -----------------------------------------------------------------------------------------------------------
 
 
-def _reverse(reverse: Result) -> str:
+def _reverse(reverse: Result, target: str = "the new member", if_diverged: str = COPIES_AGAIN) -> str:
     parts = [f"the old cluster is {format_count(reverse['lag_revisions'], 'revision')} behind"]
     if "last_error" not in reverse:
         parts.append(
-            "the old cluster and the new member have the same history and revision numbers"
+            f"the old cluster and {target} have the same history and revision numbers"
             if reverse["lockstep"]
-            else "the revision numbers of the old cluster and the new member have diverged, so after a rollback, the "
-            "new member must copy the old cluster's data again"
+            else f"the revision numbers of the old cluster and {target} have diverged{if_diverged}"
         )
     if "foreign_writes" in reverse:
         parts.append(
@@ -111,29 +111,37 @@ def _stalls(stalls: list[Result]) -> str:
     return "\n".join(f"{stall_name(each)}, since {format_past(each['since'])}: {each['why']}" for each in stalls)
 
 
+def _state(state: str, target: str = "this member") -> str:
+    return f"{state} ({STATES[state].format(target=target)})"
+
+
 STATUS: Fields = {
-    "state": ("State", lambda state: f"{state} ({STATES[state]})"),
+    "state": ("State", _state),
     "running": ("Process", lambda _: "not running"),
     "source": ("Source", _addresses),
     "target": ("Target", _addresses),
     "prefix": ("Prefix", str),
     "serves": ("Client URLs", _addresses),
     "copy": ("Copy", lambda copy: f"{copy['what']} {format_copy(copy)}"),
+    "restore_commands": ("Restore with", "\n".join),
     "revision": ("Revision", str),
     "position": ("Revision", str),
     "source_revision": ("Source revision", str),
     "lag_revisions": ("Lag", lambda lag: format_count(lag, "revision")),
     "lag_seconds": ("Lag in time", "{:.1f} s".format),
+    "lag_trend": ("Lag trend", str),
     "synced_at": ("Last in sync", format_past),
     "lockstep": ("Same revisions", lambda same: "yes" if same else "no"),
     "leases": ("Leases", _number),
     "foreign_keys": ("Keys of other clients", _number),
+    "replaced_keys": ("Values in replaced.jsonl", _number),
     "not_carried": ("Not exported", "\n".join),
     "verify": ("Verification", format_verification),
     "cutover": ("Last cutover", _operation_summary),
     "rollback": ("Last rollback", _operation_summary),
     "reverse": ("Replication", _reverse),
     "old_cluster": ("Old cluster", str),
+    "route_error": ("ERROR", str),
     "stands_still": ("Stalled", _stalls),
     "suspended": ("Suspended", str),
     "warnings": ("Warnings at startup", "\n".join),
@@ -143,34 +151,31 @@ STATUS: Fields = {
 }
 
 
-def _about_target(text: str) -> str:
-    """Adapt a fixed text about a mirror to a remote target. The text must not contain keys or user names."""
-    return re.sub("this member|the new member|the mirror", "the target", text.partition(", so after a rollback")[0])
-
-
-def _for_target(field: tuple[str, Callable[[Any], str]]) -> tuple[str, Callable[[Any], str]]:
-    return field[0], lambda value: "; ".join(map(_about_target, field[1](value).split("; ")))
-
-
 def format_status(status: Result, *, terminal: bool) -> str:
-    is_stopped_export = "position" in status and "move_to" not in status  # An export stays in the state "planned".
-    fields = {name: each for name, each in STATUS.items() if not (is_stopped_export and name == "state")}
+    fields = dict(STATUS)
     if "target" in status:
-        fields |= {name: _for_target(fields[name]) for name in fields.keys() & {"state", "reverse"}}
+        fields["state"] = "State", partial(_state, target="the target")
+        fields["reverse"] = "Replication", partial(_reverse, target="the target", if_diverged="")
+    if "restore_commands" in status:
+        fields["state"] = "State", "{} (waiting until you have restored and started the target)".format
+    if "position" in status and "move_to" not in status:  # A stopped export, which stays in the state "planned".
+        del fields["state"]
     return format_fields(status, fields, terminal=terminal)
 
 
 # -- verification -----------------------------------------------------------------------------------------------------
 
 
-def _keys(keys: Result) -> str:
-    found = ", ".join(f"{keys[kind]:,} {text}" for kind, text in DIFFERENCES.items() if keys[kind])
+def _keys(target: str, keys: Result) -> str:
+    found = ", ".join(
+        f"{keys[kind]:,} {text.format(target=target)}" for kind, text in DIFFERENCES.items() if keys[kind]
+    )
     return f"{keys['compared']:,} compared, {found or 'all equal'}"
 
 
-def _leases(leases: Result) -> str:
+def _leases(target: str, leases: Result) -> str:
     ids = {kind: ", ".join(f"{each:x}" for each in leases.get(kind, ())) for kind in DIFFERENCES}
-    found = "; ".join(f"{DIFFERENCES[kind]}: {text}" for kind, text in ids.items() if text)
+    found = "; ".join(f"{DIFFERENCES[kind].format(target=target)}: {text}" for kind, text in ids.items() if text)
     if "reason" in leases:
         return f"not compared: {leases['reason']}"
     return f"{leases['compared']:,} compared, {found or 'all equal'}"
@@ -183,32 +188,28 @@ def _auth(auth: Result) -> str:
     return f"{format_count(auth['users'], 'user')}, {'equal' if auth['equal'] else 'DIFFERENT'}{details}"
 
 
-VERIFICATION: Fields = {
-    "keys": ("Keys", _keys),
-    "hash": ("History hashes", _hashes),
-    "leases": ("Leases", _leases),
-    "auth": ("Users and roles", _auth),
-}
-
-
 def format_verification_result(outcome: Result, *, terminal: bool) -> str:
-    is_remote = "differences" in outcome["auth"]
-    wording: Callable[[str], str] = _about_target if is_remote else str
-    fields = {**VERIFICATION, **{name: _for_target(VERIFICATION[name]) for name in ("keys", "leases") if is_remote}}
-    samples = table((wording(DIFFERENCES[each["kind"]]), _sample(each, wording)) for each in outcome["keys"]["samples"])
-    verdict = (
-        "passed: the mirror matches the source" if outcome["passed"] else "FAILED: the mirror differs from the source"
-    )
+    target = "the target" if "differences" in outcome["auth"] else "the mirror"
+    fields: Fields = {
+        "keys": ("Keys", partial(_keys, target)),
+        "hash": ("History hashes", _hashes),
+        "leases": ("Leases", partial(_leases, target)),
+        "auth": ("Users and roles", _auth),
+    }
+    samples = table(_sample(target, each) for each in outcome["keys"]["samples"])
+    verdict = f"passed: {target} matches" if outcome["passed"] else f"FAILED: {target} differs from"
     return paragraphs(
         format_fields(outcome, fields, terminal=terminal),
         samples and f"Examples of the differences:\n{samples}",
-        f"Verification {wording(verdict)}.",
+        format_warnings(outcome),
+        f"Verification {verdict} the source.",
     )
 
 
-def _sample(sample: Result, wording: Callable[[str], str]) -> str:
-    sides = (f"revision {sample[side]['mod_revision']} in the {side}" for side in ("source", "mirror") if sample[side])
-    return f"{sample['key']} ({wording(', '.join(sides))})"
+def _sample(target: str, sample: Result) -> tuple[str, str]:
+    names = {"source": "the source", "mirror": target}
+    sides = (f"revision {sample[side]['mod_revision']} in {name}" for side, name in names.items() if sample[side])
+    return DIFFERENCES[sample["kind"]].format(target=target), f"{sample['key']} ({', '.join(sides)})"
 
 
 # -- cutover, rollback and stop ---------------------------------------------------------------------------------------
@@ -217,6 +218,7 @@ OPERATION_FIELDS: Fields = {
     "revision": ("Revision", str),
     "bumped_revision": ("Bumped revision", str),
     "pause_ms": ("Write pause", "{} ms".format),
+    "hold_ms": ("From hold to route", "{} ms".format),
     "hash": ("History hashes", _hashes),
     "hash_after": ("Hashes afterward", _hashes),
     "leases": ("Leases", _number),

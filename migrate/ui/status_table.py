@@ -41,7 +41,7 @@ class MigrationRenderer:
         if "copy" in status:
             parts.append(f"{status['copy']['what']} {format_copy(status['copy'])}")
         if "revision" in status:
-            parts.append(f"revision {status['revision']}, lag {status['lag_revisions']}")
+            parts.append(f"revision {status['revision']}, lag {status['lag_revisions']}{_trend(status)}")
         if "verify" in status:
             parts.append(f"verify: {format_verification(status['verify'])}")
         parts += stall_lines(status)
@@ -61,9 +61,13 @@ def render_status(status: dict[str, Any], lags: list[int]) -> RenderableType:
         _add_copy(rows, status["copy"])
     if "revision" in status:
         rows.add_row("revision", f"{status['revision']:,} of {status['revision'] + status['lag_revisions']:,}")
-        _add_lag(rows, lags, f"{status['lag_revisions']:,} revisions, {status['lag_seconds']:.1f} s")
+        _add_lag(rows, lags, f"{status['lag_revisions']:,} revisions, {status['lag_seconds']:.1f} s{_trend(status)}")
     elif "reverse" in status:
-        _add_lag(rows, lags, f"the old cluster is {status['reverse']['lag_revisions']:,} revisions behind")
+        _add_lag(
+            rows, lags, f"the old cluster is {status['reverse']['lag_revisions']:,} revisions behind{_trend(status)}"
+        )
+    if replaced := status.get("reverse", status).get("replaced_keys"):
+        rows.add_row("replaced", f"{replaced:,} values of other clients, saved in migrate/replaced.jsonl")
     if "verify" in status:
         rows.add_row("verify", format_verification(status["verify"]))
     if "cutover" in status and "pause_ms" in status["cutover"]:
@@ -80,6 +84,11 @@ def format_error_age(status: dict[str, Any]) -> str:
     """Format how long ago the last error occurred. The error may have been resolved in the meantime."""
     at = status.get("last_error_at")
     return "" if at is None else f", {format_duration(max(time.time() - at, 0.0))} ago"
+
+
+def _trend(status: dict[str, Any]) -> str:
+    trend = status.get("reverse", status).get("lag_trend")
+    return f", {trend}" if trend else ""
 
 
 def _add_copy(rows: Table, copy: dict[str, Any]) -> None:

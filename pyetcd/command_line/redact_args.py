@@ -8,7 +8,7 @@ HIDDEN = "***"
 PASSWORDS = frozenset(("password", "to-password", "discovery-password"))
 LOGINS = frozenset(("user", "to-user", "discovery-user"))
 """Flags whose value is NAME:PASSWORD."""
-COMMANDS = frozenset(("fence-command", "unfence-command", "run"))
+COMMANDS = frozenset(("fence-command", "unfence-command", "hold-command", "route-command", "run"))
 """Flags whose value is a user-supplied command line, which can contain any secret."""
 TAKE_A_VALUE = PASSWORDS | LOGINS | COMMANDS
 

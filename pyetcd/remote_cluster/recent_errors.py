@@ -137,6 +137,11 @@ class ErrorTracker:
                     f"{self._operation}: recovered: {component}", after_seconds=round(time.time() - stall["since"], 1)
                 )
 
+    def forget_stall(self, component: str) -> None:
+        """End the stall of a component that has stopped instead of recovering."""
+        with self._lock:
+            self._stalled.pop(component, None)
+
     def stall_reason(self, component: str) -> str:
         """Return the reason why ``component`` is stalled, or "" if the component is not stalled.
 

@@ -76,7 +76,7 @@ class SupervisedThread:
         """Run the task repeatedly on the current thread until ``stop`` is called."""
         while not self.stopped.is_set():
             self.stopped.wait(self.run_once())
-        self.mark_recovered()  # a stopped component is not stalled
+        self._errors.forget_stall(self.name)
 
     def run_once(self) -> float:
         """Run the task once, and return the seconds to wait before the next run."""

@@ -13,6 +13,8 @@ from tests.migrate.migration_process import run_subcommand
 from tests.migrate.source_clusters import SecuredSource
 from tests.servers import command_under_test, free_ports
 
+pytestmark = pytest.mark.all
+
 
 @pytest.fixture(scope="module")
 def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecuredSource]:

@@ -23,7 +23,7 @@ def source(source: Server) -> Server:
 
 @pytest.mark.parametrize(
     "source",
-    ["etcd", *(pytest.param(each, marks=pytest.mark.all) for each in ("etcd-3.6", "etcd-3.7.5"))],
+    ["etcd", *(pytest.param(each, marks=pytest.mark.release) for each in ("etcd-3.6", "etcd-3.7.5"))],
     indirect=True,
 )
 def test_cutover_and_rollback_under_load_lose_no_writes(source: Server, mirror: Mirror) -> None:
@@ -100,6 +100,7 @@ def test_cutover_checks_preconditions_and_is_reverted_on_failure(
     assert until(lambda: mirror.status()["state"] == "following")  # replication resumes before the state is saved
 
 
+@pytest.mark.all
 def test_migration_can_be_completed_even_if_its_process_crashes_after_the_cutover(
     source: Server, mirror: Mirror
 ) -> None:
@@ -134,6 +135,7 @@ def test_migration_can_be_completed_even_if_its_process_crashes_after_the_cutove
         plain.kill()
 
 
+@pytest.mark.all
 def test_compactions_after_the_cutover_are_replicated_to_the_old_cluster(source: Server, mirror: Mirror) -> None:
     """The old cluster stays bounded in size, a lost response keeps lockstep, and a rollback can compare hashes."""
     assert run_subcommand("verify", mirror.data_dir)["passed"]

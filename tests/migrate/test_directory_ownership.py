@@ -24,6 +24,8 @@ from tests.migrate.workload import Client, until
 from tests.server.history import fingerprint
 from tests.servers import ADVERTISED_PEER, NotReady, Server, command_under_test
 
+pytestmark = pytest.mark.all
+
 PATIENCE = 300
 
 

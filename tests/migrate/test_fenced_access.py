@@ -12,6 +12,8 @@ from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.workload import Client
 from tests.servers import Server, etcdctl
 
+pytestmark = pytest.mark.all
+
 
 @pytest.fixture
 def source(source: Server) -> Server:

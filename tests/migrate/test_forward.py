@@ -19,6 +19,8 @@ from tests.migrate.workload import KV, Client, Watcher, Writer, until
 from tests.servers import Server
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 
 @pytest.fixture
 def mirror(source: Server, tmp_path: Path) -> Iterator[Mirror]:
@@ -62,7 +64,6 @@ def test_forwarded_writes_never_fail_during_cutover_and_rollback(source: Server,
         assert sorted(set(revisions)) == list(range(revision, last + 1))
 
 
-@pytest.mark.all
 def test_forwarded_writes_all_succeed_and_none_are_lost_during_a_cutover(
     mirror: Mirror,
 ) -> None:
@@ -82,7 +83,6 @@ def test_forwarded_writes_all_succeed_and_none_are_lost_during_a_cutover(
     assert [(writer.refused, writer.lost(here.get_all())) for writer in writers] == [(0, [])] * 3
 
 
-@pytest.mark.all
 def test_read_from_the_migration_target_sees_every_write_acknowledged_by_the_source_cluster(
     source: Server, mirror: Mirror
 ) -> None:
@@ -171,7 +171,6 @@ def test_lease_granted_just_before_a_rollback_still_exists_after_the_rollback(so
     assert [lease for lease in granted if there.time_to_live(lease).TTL < 0] == []
 
 
-@pytest.mark.all
 def test_revisions_stay_identical_on_both_clusters_when_leases_expire_during_cutover(
     source: Server, mirror: Mirror
 ) -> None:

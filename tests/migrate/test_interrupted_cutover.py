@@ -27,6 +27,8 @@ from tests.plugins.cleanup import after_test
 from tests.servers import Server, command_under_test
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 
 class Gate:
     """A fence command that blocks until the test releases it, and the matching unfence command."""
@@ -95,7 +97,6 @@ def status(data_dir: Path) -> dict[str, Any]:
     return run_subcommand("status", data_dir)
 
 
-@pytest.mark.all
 @pytest.mark.parametrize("how", ["SIGTERM", "SIGINT", "SIGHUP", "stop"])
 def test_cutover_in_progress_is_undone_if_the_migration_process_stops_gracefully(
     mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor, how: str
@@ -174,7 +175,6 @@ def test_next_migrate_command_makes_the_source_cluster_writable_again_after_a_cr
     assert until(lambda: "an interrupted cutover or rollback at 20" in mirror.log.read_text()[mirror.log_start :])
 
 
-@pytest.mark.all
 def test_crash_recovery_restores_write_permissions_and_needs_no_stored_password(tmp_path: Path) -> None:
     """Authentication was already enabled. The fence has revoked permissions, and no process knows a password."""
     require_tool("etcd")
@@ -234,7 +234,6 @@ def test_status_command_undoes_an_interrupted_cutover_even_if_the_state_file_has
     assert not closed.exists() and json.loads(said.out)["state"] == "following"
 
 
-@pytest.mark.all
 def test_stop_command_works_while_the_migration_is_restarting_after_a_rollback(source: Server, tmp_path: Path) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()

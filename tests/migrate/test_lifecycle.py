@@ -88,6 +88,7 @@ def life(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MigrationLifecycl
     found.close()
 
 
+@pytest.mark.all
 @pytest.mark.parametrize(("state", "event", "after"), cells())
 def test_each_event_causes_the_expected_transition_in_each_migration_state(
     life: MigrationLifecycle, bystanders: Bystanders, state: str, event: str, after: str

@@ -16,6 +16,8 @@ from tests.migrate.workload import Client, until
 from tests.servers import Server
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 READWRITE = authpb.Permission.READWRITE
 
 

@@ -126,7 +126,8 @@ def _add_start(group: CommandParser) -> None:
             "Resume the migration even if a different cluster now runs at the --from URLs. Warning: This option "
             "discards data. Before the cutover, it overwrites the new pyetcd member with a copy of the cluster at "
             "--from. After the cutover, it overwrites the cluster at --from with the keys of the new pyetcd member. "
-            "With --to, the option only replaces the keys that the target already has."
+            "With --to, the option only replaces the keys that the target already has, once when the command "
+            "starts. The replaced values are saved in migrate/replaced.jsonl."
         ),
     )
     add("--ui", default="", metavar="[HOST]:PORT", help=UI_HELP)
@@ -357,7 +358,7 @@ def _add_export(group: CommandParser) -> None:
         "--overwrite",
         action="store_true",
         help="Export even if the target already contains keys that differ from the source. Those keys are overwritten "
-        "or deleted.",
+        "or deleted once, when the command starts. The replaced values are saved in migrate/replaced.jsonl.",
     )
     add_connection_flags(parser, "", "the source")
     add_connection_flags(parser, "to-", "the target")

@@ -56,6 +56,7 @@ def test_seeded_move_stays_exact_if_the_source_compacts_and_the_move_is_killed_w
         here.put(b"also in the backlog", b"")
         assert until(lambda: b"also in the backlog" in backlog.read_bytes())
         assert "state is 'copying'" in move.refusal("verify")
+        assert move.status()["restore_commands"][0] in move.log_text(0)
         move.kill()
         here.compact(last)
         move.start()
@@ -152,6 +153,9 @@ def test_old_cluster_can_be_reopened_if_the_target_is_lost_after_the_cutover(sou
         move.send("cutover")
         target.kill()
         assert "stop --complete --unfence" in move.refusal("rollback")
+        move.kill()
+        assert "'pyetcd migrate start' command again" in move.refusal("stop", "--complete", "--unfence")
+        move.start()
         assert not move.send("stop", "--complete", "--unfence")["source_fenced"]
     assert Client(source.endpoint).put(b"k", b"")
 
@@ -206,7 +210,10 @@ def test_printed_commands_start_a_target_at_a_high_enough_revision(source, targe
             assert Client(high.endpoint).get_all().kvs[0].mod_revision >= revision
 
 
-@pytest.mark.parametrize(("old", "new"), [("3.4", "etcd-3.6"), ("etcd-3.6", "pyetcd"), ("pyetcd", "etcd-3.5")])
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [("3.4", "etcd-3.6"), pytest.param("etcd-3.6", "pyetcd", marks=pytest.mark.release), ("pyetcd", "etcd-3.5")],
+)
 def test_move_and_rollback_work_between_other_servers(tmp_path, old, new):
     def server(name):
         if name == "pyetcd":
@@ -246,6 +253,7 @@ def test_move_has_the_web_ui_and_the_metrics_of_a_mirror(source, target, browser
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as metrics:
             assert b"pyetcd_migrate_revision 2.0" in metrics.read()
         move.send("verify")
+        assert until(lambda: "/#" in move.log_text(0))
         browser.open(re.search(r'http://[^"]*/#[\w-]+', move.log_text(0))[0])
         browser.wait(f"{STATE} === 'following'")
         press(browser, "#do-cutover", "reversing")

@@ -11,6 +11,7 @@ from pyetcd.migrate.states import PRIMARY_STATES
 
 from tests.migrate.migration_process import Mirror, upstream_server
 from tests.migrate.move.move_process import Move
+from tests.migrate.source_clusters import advertising_server
 from tests.migrate.switch import faulty_main
 from tests.migrate.test_kine import Kine, create
 from tests.migrate.workload import Client, until
@@ -21,7 +22,9 @@ class Scene(ExitStack):
     def __init__(self, folder, method, kind="etcd", *, has_faults=False):
         super().__init__()
         self.folder, self.kind, self.proxy = folder, kind, folder / "proxy"
-        self.source = Kine(folder / "source") if kind == "kine" else upstream_server(folder / "source", *FAST_ELECTION)
+        self.source = (
+            Kine(folder / "source") if kind == "kine" else advertising_server(folder / "source", *FAST_ELECTION)
+        )
         if method == "mirror":
             self.process = self.target = Mirror([self.source.endpoint], folder / "mirror")
             self.process.flags += (f"--advertise-client-urls=http://{self.target.endpoint}",)

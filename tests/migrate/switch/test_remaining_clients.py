@@ -1,0 +1,106 @@
+"""A switch or a completion is refused if it would leave working clients in the old cluster."""
+
+import subprocess
+from contextlib import contextmanager
+from threading import Event, Thread
+
+import pytest
+from pyetcd.migrate.control_socket import send_command
+from pyetcd.migrate.errors import MigrateError
+
+from tests.migrate.auth_client import User
+from tests.migrate.switch.scene import Scene
+from tests.migrate.workload import Client
+from tests.servers import etcdctl
+from tests.upstream_tools import require_tool
+
+pytestmark = pytest.mark.all
+LOGIN = "--user=root:secret"
+
+
+@contextmanager
+def connected(server, *words):
+    """Run etcdctl, and wait for its first output."""
+    command = [require_tool("etcdctl"), f"--endpoints={server.endpoint}", *words]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as client:
+        try:
+            assert client.stdout.readline()
+            yield client
+        finally:
+            client.kill()
+
+
+@contextmanager
+def repeating(action):
+    def run():
+        while not done.wait(0.05):
+            action()
+
+    done = Event()
+    thread = Thread(target=run)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()
+
+
+@pytest.mark.parametrize("method", ["mirror", "move"])
+def test_renewals_on_an_older_release_block_the_cutover_and_the_completion(tmp_path, method):
+    with Scene(tmp_path, method) as scene:
+        scene.source.command = (str(require_tool("etcd-3.5.16")),)
+        scene.start()
+        with connected(scene.source, "lock", "--ttl=600", "/job"):
+            with pytest.raises(MigrateError, match=r"cannot block renewals on etcd 3\.5\.16.*--hold-command"):
+                scene.switch("cutover")
+            assert "renew leases" in str(scene.switch("cutover", accept_unfenced_clients=True)["warnings"])
+            with pytest.raises(MigrateError, match="clients still renew leases"):
+                send_command(scene.data_dir, "stop", complete=True)
+        assert "warnings" not in send_command(scene.data_dir, "stop", complete=True)
+
+
+def test_single_renewals_block_the_completion_and_watchers_cause_a_warning(tmp_path):
+    with Scene(tmp_path, "move") as scene:
+        client = Client(scene.start().source.endpoint)
+        client.put(b"/key", b"", client.grant(600, 7))
+        with repeating(lambda: client.put(b"/other", b"")), pytest.raises(MigrateError, match=r"write .*/other"):
+            scene.switch("cutover", fence="nospace")
+        with connected(scene.source, "watch", "--rev=1", "/key"):
+            scene.switch("cutover", fence="none")
+            with repeating(lambda: client.renew(7)), pytest.raises(MigrateError, match="clients still renew leases"):
+                send_command(scene.data_dir, "stop", complete=True)
+            assert "still watch" in str(send_command(scene.data_dir, "stop", complete=True)["warnings"])
+
+
+def secured_mirror(scene, *steps):
+    def enable_auth():
+        for step in ("put /key 1", "user add root:secret", "user grant-role root root", *steps, "auth enable"):
+            assert etcdctl(scene.source.endpoint, *step.split()).returncode == 0
+
+    scene.process.flags += (LOGIN,)
+    scene.start(enable_auth)
+
+
+def test_clients_of_a_cluster_with_only_root_block_the_cutover_until_a_hold_disconnects_them(tmp_path):
+    with Scene(tmp_path, "mirror") as scene:
+        secured_mirror(scene)
+        with connected(scene.source, "watch", "--rev=1", "/key", LOGIN) as client:
+            plan = scene.switch("cutover", dry_run=True)
+            assert "only the user root" in str(plan["obstacles"]) and "their writes fail" not in str(plan)
+            with pytest.raises(MigrateError, match=r"undone .* still use the source after --hold-command"):
+                scene.switch("cutover", **scene.commands, max_pause=10)
+            scene.switch("cutover", **{**scene.commands, "hold_command": f"kill {client.pid}"}, fence="none")
+            assert scene.primary is scene.target and scene.is_routed
+
+
+def test_write_that_no_ordinary_user_may_make_reveals_a_root_client(tmp_path):
+    steps = "user add app:secret", "role add app", "role grant-permission app --prefix readwrite /app/"
+    with Scene(tmp_path, "mirror") as scene:
+        secured_mirror(scene, *steps, "user grant-role app app")
+        root, app = (User(scene.source.endpoint, name, "secret") for name in ("root", "app"))
+        with repeating(lambda: root.put(b"/admin", b"")), pytest.raises(MigrateError, match="root may write /admin"):
+            scene.switch("cutover")
+        with repeating(lambda: app.put(b"/app/key", b"")):
+            plan = scene.switch("cutover", dry_run=True)
+        assert plan["obstacles"] == [] and "logins were not checked" in str(plan["warnings"])
