@@ -43,10 +43,12 @@ from .pause import Pause
 ACCEPT = "To accept lost writes and locks with two holders, pass --accept-unfenced-clients"
 REMEDY = f"Hold these clients with --hold-command and --route-command, or stop them first. {ACCEPT}"
 RENEWAL = "LeaseKeepAlive"
+OTHER_STREAMS = ("Watch", "Snapshot", "Observe", "RangeStream")
 WRITES = ("Put", "Txn", "DeleteRange", "LeaseGrant", "LeaseRevoke")
 POLL_SECONDS = 0.02
 READER_SECONDS = 0.3  # How long the pause waits for clients that the fence makes harmless.
-LEAK_SECONDS, ROOT_LEAK_SECONDS = 0.1, 1.0  # How long the pause looks for writes that pass an unproven fence.
+LEAK_SECONDS, HOLD_LEAK_SECONDS, ROOT_LEAK_SECONDS = 0.1, 0.4, 1.0
+"""How long the pause looks for writes that pass an unproven fence, bypass the hold, or come from root."""
 MAX_TRANSACTIONS = 1000
 
 
@@ -221,6 +223,8 @@ class RemainingClients:
     def wait_until_left(self, pause: Pause) -> list[str]:
         """Return warnings once the held clients are gone. Raises MigrateError if clients bypass the hold."""
         if not self._tolerates_readers:
+            self.leak_seconds = HOLD_LEAK_SECONDS
+        elif self._options.fence == "auth" and self._fenced_ranges:  # Some clients may know the password of root.
             self.leak_seconds = LEAK_SECONDS
         if (metrics := self._metrics) is None:
             return [not_checked(self.name, "its metrics also count the clients of other prefixes")]
@@ -244,12 +248,12 @@ class RemainingClients:
 
 
 def review_completion(old_cluster: ClusterClient, prefix: bytes, leases: list[int]) -> Inspection:
-    """Look for clients of the old cluster, which notice nothing while it is replicated to, and nothing afterward."""
+    """Look for clients of the old cluster. They appear to have moved, because replication keeps their data current."""
     name = "the old cluster"
     if prefix:
         return Inspection([], [not_checked(name, "its metrics also count the clients of other prefixes")])
     try:
-        old_cluster = old_cluster.for_endpoint(old_cluster.endpoint)  # It may have been shut down already.
+        old_cluster.for_endpoint(old_cluster.endpoint).status()  # This fails soon if it has been shut down already.
         intervals = [each.grantedTTL / RENEWALS_PER_TTL for each in describe_leases(old_cluster, leases[:MAX_LEASES])]
         seconds = max([MIN_SECONDS * bool(leases), *(each + 1 for each in intervals if each < MAX_SECONDS)])
         with closing(MemberMetrics(old_cluster)) as metrics:
@@ -292,6 +296,6 @@ def _single_renewals(readings: list[dict[str, Counters]]) -> bool:
         first, last = readings[0][member], readings[-1][member]
         streams: Counter[str] = last.streams - first.streams
         started = last.started - first.started
-        if streams.total() - streams[CLIENT_VERSION] > started["Watch"] + started["Snapshot"] + started["Observe"]:
+        if streams.total() - streams[CLIENT_VERSION] > sum(started[each] for each in OTHER_STREAMS):
             return True
     return False

@@ -117,7 +117,7 @@ def lock_holder(endpoint: str, name: str) -> Iterator[None]:
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("source", ["etcd", "etcd-3.5"], indirect=True)
+@pytest.mark.parametrize("source", ["etcd", pytest.param("etcd-3.5", marks=pytest.mark.release)], indirect=True)
 def test_cutover_dry_run_warns_if_lock_holders_are_still_connected_to_the_source_cluster(
     source: Server, tmp_path: Path
 ) -> None:

@@ -46,7 +46,7 @@ def claims(server: Server) -> int:
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("source", ["etcd", "etcd-3.5"], indirect=True)
+@pytest.mark.parametrize("source", ["etcd", pytest.param("etcd-3.5", marks=pytest.mark.release)], indirect=True)
 def test_cutover_of_a_second_migration_fails_with_an_error_that_names_the_lock_holder(
     source: Server, rivals: tuple[Mirror, Mirror], tmp_path: Path
 ) -> None:

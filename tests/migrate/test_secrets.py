@@ -12,6 +12,7 @@ from pyetcd.migrate.status import without_passwords
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.cli.exposed_arguments import exposed_command_lines
+from tests.logs import wait_for_log
 from tests.migrate.auth_client import User, add_user, ask
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, until
@@ -109,7 +110,7 @@ def test_migration_process_remembers_the_source_cluster_password_after_restartin
         mirror.start()
         revision = root.put(b"d", b"4")
         assert until(lambda: mirror.has(revision))
-        assert "restarting to load the new copy" in mirror.log_text()
+        wait_for_log(mirror, "restarting to load the new copy")
         assert places_of_the_secret(mirror) == []
     finally:
         mirror.kill()
