@@ -42,7 +42,8 @@ def plan_or_start(args: argparse.Namespace, server_flags: Sequence[str]) -> int:
     options = _options(args, server_flags)
     if args.verb == "plan":
         return _plan(args, options)
-    remove_leftover_fence(options.data_dir)  # Held clients must not wait for the checks of the other cluster.
+    if StateFile(options.data_dir).get("pending_route"):  # Held clients must not wait for the other cluster.
+        remove_leftover_fence(options.data_dir)
     lock_data_dir(str(options.data_dir), MOVE_KINDS)  # The directory stays locked until the process exits.
     sys.setswitchinterval(0.0005)  # The thread that reads ahead needs the interpreter several times for each page.
     status = MoveCommand(options, as_json=args.json).run()
