@@ -82,6 +82,7 @@ def mirror_fields(replication: Replication, state: State) -> Iterator[tuple[str,
         yield "source_revision", lag.source_revision
         yield "lag_revisions", lag.revisions
         yield "lag_seconds", round(lag.seconds, 3)
+        yield "lag_trend", lag.trend
         yield "transactions", lag.transactions
         yield "synced_at", max(replication.health.synced_at, replication.state_file.get("synced_at", 0.0)) or None
     yield "leases", replication.member.lease_count
