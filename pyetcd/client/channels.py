@@ -21,6 +21,10 @@ from .core.transport import DEADLINE_EXCEEDED, UNAVAILABLE, UNKNOWN, CallFailed,
 OPTIONS: list[tuple[str, int | str]] = [
     *KEEPALIVE.items(),
     ("grpc.min_reconnect_backoff_ms", 2_000),  # half of the request timeout, so another endpoint can be tried
+    # Without a retry policy, gRPC repeats only requests that no server has processed, for example after a GOAWAY.
+    ("grpc.enable_retries", 1),
+    ("grpc.service_config_disable_resolution", 1),  # DNS must not supply a retry policy
+    ("grpc.per_rpc_retry_buffer_size", 2 << 20),  # fits the largest request that etcd accepts by default
 ]
 CONNECT_FAILURES = ("failed to connect to all addresses", "errors resolving ", "DNS resolution failed")
 LOST = ("Stream removed", "Socket closed", "Connection reset", "Broken pipe", "GOAWAY", "ping timeout", "keepalive")

@@ -30,6 +30,11 @@ def build_credentials(user: str | None, password: str | None) -> Login | None:
     return Login(validate_text(user, "user"), validate_text(password or "", "password")) if user else None
 
 
+def can_hang(token: str | None) -> bool:
+    """Return whether ``token`` ends with a Raft index. etcd waits for that index even if another cluster issued it."""
+    return (token or "").partition(".")[2].isdecimal()
+
+
 class AuthTokenCache:
     """Provides the auth token for requests. The token is "" if no authentication is needed.
 
@@ -65,6 +70,11 @@ class AuthTokenCache:
             raise NotSent(
                 DEADLINE_EXCEEDED, f"{endpoint} did not respond to the authentication request within {seconds:.3g} s"
             ) from None
+
+    def discard(self, token: str | None) -> None:
+        """Make the next request authenticate again, unless ``token`` has been replaced already."""
+        if self._token == token:
+            self._token = None
 
     async def _log_in(self, login: Login, target: Target, rejected_token: str | None) -> str:
         token = self._token

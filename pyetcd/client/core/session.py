@@ -8,12 +8,12 @@ from typing import NamedTuple, TypeVar
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .auth import AuthTokenCache, Login
+from .auth import AuthTokenCache, Login, can_hang
 from .backoff import Outage
 from .failures import NO_RESPONSE, ClientClosed, RetryAction, classify_failure, may_have_been_applied, to_client_error
 from .key_codec import KeyCodec
 from .rpc_methods import KEEP_ALIVE, RANGE, Message, Method
-from .transport import UNAVAILABLE, CallFailed, NotSent, Stream, Target, Transport
+from .transport import CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Transport
 from .unacquired_lock_warning import UnusedLocks
 
 A = TypeVar("A")
@@ -200,13 +200,16 @@ class Session:
                 token = await self._tokens.token(
                     endpoint, self._attempt_timeout(deadline, True), rejected_token, background
                 )
-                response = await attempt(
-                    Target(endpoint, token, self._attempt_timeout(deadline, idempotent), background)
-                )
+                seconds = self._attempt_timeout(deadline, idempotent)
+                if background and idempotent and can_hang(token):  # A lease must outlast the attempt and a new login.
+                    seconds = min(seconds, max((deadline - self.transport.now()) / 2, PAUSE))
+                response = await attempt(Target(endpoint, token, seconds, background))
                 self._outage.is_active = False
                 return response
             except CallFailed as failure:
                 attempts += 1
+                if failure.code in (CANCELLED, DEADLINE_EXCEEDED) and can_hang(token):
+                    self._tokens.discard(token)  # The endpoint may lead to another cluster now.
                 rejected_token = (
                     token if self._handle_failure(failure, endpoint, idempotent) is RetryAction.LOG_IN else None
                 )
