@@ -71,6 +71,7 @@ nav:
       - Migration:
           - guides/migration/overview.md
           - guides/migration/move.md
+          - guides/migration/hold-clients.md
           - guides/migration/cutover.md
           - guides/migration/check-applications.md
           - guides/migration/in-place.md

@@ -16,6 +16,7 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.doc_pages import blocks
 from tests.docs.shell import commands, run, run_on_free_ports
+from tests.migrate.held_clients.holding_proxy import SCRIPT, require_haproxy
 from tests.migrate.migration_process import RELAXED_LIMITS, upstream_server
 from tests.migrate.replace.test_secured import member_flags
 from tests.servers import UPSTREAM_ETCD
@@ -113,16 +114,33 @@ def test_kubeadm_example_requires_a_client_certificate_and_causes_no_warning(tmp
     assert "warnings" not in output and output.endswith("OK\nrejected\n")
 
 
+def move_steps(start: str, restore: str, *rest: str) -> str:
+    """Join the blocks of a move, and wait between them as a reader would."""
+    wait = 'until grep -qs "{}" move.log; do sleep 0.1; done\n'.format
+    switches = with_relaxed_limits("rollback", with_relaxed_limits("cutover", "".join(rest)))
+    script = start.replace(" &", " >move.log & move=$!") + wait("snapshot restore") + restore
+    return script + wait("The target follows the source") + switches
+
+
 @pytest.mark.all
 def test_move_guide_ends_on_a_newer_etcd_with_the_same_revisions_and_no_pyetcd_process(tmp_path: Path) -> None:
+    require_haproxy()
     plan, start, restore, *rest = blocks("guides/migration/move.md", "sh", "Move exactly")
-    wait = 'until grep -qs "{}" move.log; do sleep 0.1; done\n'.format
-    script = "etcdctl put a 1\n" + plan + start.replace(" &", " >move.log & move=$!") + wait("etcdutl") + restore
-    script += wait("The target follows the source") + with_relaxed_limits("cutover", "".join(rest))
-    script += "wait $move\netcdctl --endpoints=10.0.0.2:2379 get '' --prefix -w json\n"
+    script = f"PATH=$PATH:{SCRIPT.parent}\n" + commands("guides/migration/hold-clients.md", "Use one proxy")
+    script += "etcdctl --endpoints=127.0.0.1:12379 put a 1\n" + plan + move_steps(start, restore, *rest)
+    script += "wait $move\netcdctl --endpoints=127.0.0.1:12379 get '' --prefix -w json\n"
     with EtcdProcess([str(require_tool("etcd-3.5"))], tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
     assert '"kvs":[{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"MQ=="}]' in output
+    assert [file.name for file in tmp_path.glob("*.db")] == ["after-move.db"]
+
+
+@pytest.mark.all
+def test_move_rehearsal_reads_the_targets_write_from_the_source_after_the_rollback(tmp_path: Path) -> None:
+    require_tool("etcdctl")
+    source, *steps = blocks("guides/migration/move.md", "sh", "Rehearse on one machine")
+    output = run_on_free_ports(source + move_steps(*steps), tmp_path)
+    assert output.endswith("greeting\nmoved\n")
 
 
 @pytest.mark.all

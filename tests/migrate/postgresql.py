@@ -13,13 +13,17 @@ from tests.servers import free_ports
 from tests.upstream_tools import skip_or_fail
 
 
-@contextmanager
-def postgresql():
-    """Run a server, and yield its URL."""
+def postgresql_programs():
     initdb = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
     if not initdb:
         skip_or_fail("PostgreSQL is not installed: install the Debian package postgresql")
-    programs, port = Path(initdb).resolve().parent, str(next(free_ports))
+    return Path(initdb).resolve().parent
+
+
+@contextmanager
+def postgresql():
+    """Run a server, and yield its URL."""
+    programs, port = postgresql_programs(), str(next(free_ports))
     # PostgreSQL refuses to run as root, and another user cannot enter pytest's directories.
     with tempfile.TemporaryDirectory(dir="/tmp") as folder:
         options = {"cwd": folder, "stdout": subprocess.DEVNULL}
@@ -27,7 +31,7 @@ def postgresql():
             shutil.chown(folder, "nobody")
             options["user"] = "nobody"
         settings = ["--username=kine", "--auth=trust", "--encoding=UTF8", "--no-locale", "--no-sync"]
-        subprocess.run([initdb, *settings, "data"], check=True, **options)
+        subprocess.run([programs / "initdb", *settings, "data"], check=True, **options)
         address = ["-h", "127.0.0.1", "-p", port]
         with subprocess.Popen([programs / "postgres", "-D", "data", "-F", "-k", "", *address], **options) as server:
             try:

@@ -1,4 +1,4 @@
-"""Follow the Kubernetes migration guide with a busy API server on three etcd 3.5 members that require mutual TLS."""
+"""Follow the Kubernetes migration guide with two busy API servers on three etcd 3.5.16 members with mutual TLS."""
 
 from __future__ import annotations
 
@@ -31,11 +31,13 @@ CONFIG_MAPS, EVENTS = config_maps_path("default"), "/api/v1/namespaces/default/e
 
 @pytest.fixture
 def shell(tmp_path):
-    """Start the old cluster and the proxy."""
+    """Start the old cluster and the proxies."""
     with ExitStack() as cleanup:
         shell = GuideShell(tmp_path, cleanup)
         peers = ",".join(f"old{n}=https://10.0.0.{n}:2380" for n in "123")
-        common = " ".join((str(require_tool("etcd-3.5")), *member_flags(shell.authority), f"--initial-cluster={peers}"))
+        common = " ".join(
+            (str(require_tool("etcd-3.5.16")), *member_flags(shell.authority), f"--initial-cluster={peers}")
+        )
         for n in "123":
             client, peer = f"https://10.0.0.{n}:2379", f"https://10.0.0.{n}:2380"
             shell.start(
@@ -47,26 +49,29 @@ def shell(tmp_path):
         assert until(lambda: all(READY in (tmp_path / f"old{n}.log").read_text() for n in "123"))
         definitions, start_proxy = blocks(PAGE, "sh", "Give the API servers a fixed address")
         shell.definitions += definitions
-        shell.run(start_proxy)
+        shell.proxy_urls = [shell.start_proxy(node, start_proxy) for node in ("node1", "node2")]
         yield shell
 
 
 class BusyControlPlane:
-    """An API server behind the proxy, with writers and informers."""
+    """An API server behind each of the proxies at ``urls``, with writers and informers."""
 
-    def __init__(self, shell):
+    def __init__(self, shell, urls):
         pair, cleanup = shell.api_server_pair, shell.cleanup
         flags = [f"--etcd-cafile={shell.authority.file}", f"--etcd-certfile={pair.cert}", f"--etcd-keyfile={pair.key}"]
-        url, program = f"https://{shell.addresses['127.0.0.1:12379']}", [str(from_conda("kube-apiserver"))]
+        program = [str(from_conda("kube-apiserver"))]
         flags.append("--lease-reuse-duration-seconds=60")  # the default, with which Events share a lease
         self.informers = []
         cleanup.callback(lambda: [informer.join() for informer in self.informers])  # after the server has stopped
-        server = cleanup.enter_context(KubeAPIServer(url, program, shell.folder / "kubernetes", flags))
-        self.api = api = Api(server.port, server.token, str(server.certificate))
-        cleanup.callback(api.disconnect)
+        apis = []
+        for n, url in enumerate(urls):
+            server = cleanup.enter_context(KubeAPIServer(url, program, shell.folder / f"kubernetes{n}", flags))
+            apis.append(Api(server.port, server.token, str(server.certificate)))
+            cleanup.callback(apis[-1].disconnect)
+        self.api = api = apis[0]
         assert until(lambda: api.call("POST", CONFIG_MAPS, config_map("first"))[0] in (201, 409))
-        self.informers += [Informer(api, CONFIG_MAPS), Informer(api, "/api/v1/configmaps")]
-        self.writers = [Writer(api, CONFIG_MAPS, objects(CONFIG_MAPS, name, config_map), 0.1) for name in "ab"]
+        self.informers += [Informer(api, CONFIG_MAPS), Informer(apis[-1], "/api/v1/configmaps")]
+        self.writers = [Writer(apis[-n], CONFIG_MAPS, objects(CONFIG_MAPS, f"w{n}", config_map), 0.1) for n in (0, 1)]
         self.writers.append(Writer(api, EVENTS, events(EVENTS, "event"), 0.3))
         for informer in self.informers:
             informer.start()
@@ -83,6 +88,7 @@ class BusyControlPlane:
     def check(self):
         for writer in self.writers:
             writer.finish()
+        assert [failure.text for writer in self.writers for failure in writer.failures] == []
         last = revision(self.api.create(CONFIG_MAPS, config_map("last")))
         assert until(lambda: all(informer.has(last) for informer in self.informers))
         assert find_violations(self.api, self.informers, self.writers) == []
@@ -104,8 +110,8 @@ def switch_back_and_forth(shell, plane, verify, cutover, rollback, complete):
     plane.check()
 
 
-def test_move_to_etcd_3_7_and_back_loses_no_write_and_no_informer_event(shell):
-    plane = BusyControlPlane(shell)
+def test_move_to_etcd_3_7_and_back_fails_no_request_and_loses_no_informer_event(shell):
+    plane = BusyControlPlane(shell, shell.proxy_urls)
     addresses, start, restore, *switches = blocks(PAGE, "sh", "Move to another etcd cluster")
     shell.definitions += addresses
     move = shell.start("move", start)
@@ -119,8 +125,8 @@ def test_move_to_etcd_3_7_and_back_loses_no_write_and_no_informer_event(shell):
     assert move.wait(120) == 0
 
 
-def test_move_to_pyetcd_and_back_loses_no_write_and_no_informer_event(shell):
-    plane = BusyControlPlane(shell)
+def test_move_to_pyetcd_and_back_fails_no_request_and_loses_no_informer_event(shell):
+    plane = BusyControlPlane(shell, shell.proxy_urls[:1])
     start, *switches = blocks(PAGE, "sh", "Move to pyetcd")
     shell.start("mirror", start)
     await_following(shell.folder / "mirror")
