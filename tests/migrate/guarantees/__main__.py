@@ -12,9 +12,9 @@ from collections import Counter
 from concurrent.futures import ProcessPoolExecutor, as_completed
 
 from tests import fast_start
-from tests.migrate.guarantees.operator_steps import LEFT_LOCKSTEP
 from tests.migrate.guarantees.plan import SCENARIOS, generate
 from tests.migrate.guarantees.run import run_in_temporary_directory
+from tests.migrate.guarantees.switch_steps import LEFT_LOCKSTEP
 
 REPRESENTATIVE_RUNS = 100
 

@@ -18,10 +18,13 @@ from tests.migrate.guarantees.session import Session, Stuck, eventually, is_refu
 
 PREFIX = "/app/"
 LOCK_PREFIX = f"{PREFIX}locks/"
+LIVE_PREFIX = f"{PREFIX}live/"  # These keys belong to live_clients.py.
 LOCKS = (f"{LOCK_PREFIX}a/", f"{LOCK_PREFIX}b/")
 HOT_KEYS = tuple(f"{PREFIX}hot/{n}" for n in range(4))
 CONSTANT_KEYS = tuple(f"{PREFIX}constant/{n}" for n in range(10))
 LONG_TTL, SHORT_TTL = 7200, 4  # A long lease outlasts any run.
+MEDIUM_TTL = 110  # Replication renews such a lease rarely, but a switch must renew it before the clients continue.
+LONG_NAME = "x" * 8000  # The names of 220 such keys exceed etcd's default request size.
 MAX_OPERATIONS = 128
 PADDING = b" "
 
@@ -42,6 +45,15 @@ def _operations(changes: dict[str, str | None], lease: int = 0, size: int = 0) -
 
 def _item(kv: Any) -> h.Item:
     return h.Item(kv.value.rstrip(PADDING).decode(), kv.lease, kv.create_revision, kv.mod_revision, kv.version)
+
+
+def as_read(response: rpc.RangeResponse, ignored: tuple[str, ...] = ()) -> h.Read:
+    items = {key: _item(kv) for kv in response.kvs if not (key := kv.key.decode()).startswith(ignored)}
+    return h.Read(items, response.header.revision, time.monotonic())
+
+
+def as_event(event: Any) -> h.WatchEvent:
+    return h.WatchEvent(event.kv.mod_revision, event.kv.key.decode(), None if event.type else _item(event.kv).value)
 
 
 class Application:
@@ -99,8 +111,7 @@ class Application:
         return eventually("a read", lambda: self.session.call("KV/Range", request, rpc.RangeResponse))
 
     def read(self) -> h.Read:
-        response = self._range(PREFIX)
-        read = h.Read({kv.key.decode(): _item(kv) for kv in response.kvs}, response.header.revision, time.monotonic())
+        read = as_read(self._range(PREFIX), (LIVE_PREFIX,))
         self.history.append(read)
         return read
 
@@ -132,9 +143,17 @@ class Application:
         eventually("a nested transaction", lambda: self._send(parts[0] | parts[1] | parts[2], nested))
 
     def large_deletion(self) -> None:
-        keys = self._new_keys("deleted", self._random.randint(MAX_OPERATIONS + 1, 300))
+        keys = self._new_keys("deleted", self._random.choice((MAX_OPERATIONS + 1, 200, 300, 1200)))
         self.put(keys)
         self._delete_group(keys)
+
+    def huge_deletion(self) -> None:
+        """Delete two ranges around a key that survives. No request can list all of the deleted keys."""
+        first, survivor, last = self._new_keys("huge", 3)
+        keys = [f"{part}/{n}{LONG_NAME}" for part in (first, last) for n in range(110)]
+        self.put([survivor, *keys])
+        deletions = [rpc.RequestOp(request_delete_range=key_range(f"{part}/")) for part in (first, last)]
+        eventually("a deletion", lambda: self._send(dict.fromkeys(keys), deletions))
 
     def oversized_transaction(self) -> None:
         """Exceed etcd's default request size. Only a cluster with a higher limit accepts the transaction."""
@@ -143,8 +162,7 @@ class Application:
             self._put_once(keys, size=420_000)
         self._delete_group(keys)
 
-    def compact(self) -> None:
-        revision = self.read().revision - self._random.choice((0, 0, 3))
+    def compact_at(self, revision: int) -> None:
         self.history.append(h.Compaction(revision))
         with Session(self.session.endpoint, "root", self.session.password) as root:
             root.ensure("KV/Compact", rpc.CompactionRequest(revision=revision), done="has been compacted")
@@ -193,9 +211,7 @@ class Application:
             for response in responses:
                 if response.canceled:
                     return h.Watch(index, None) if response.compact_revision else None
-                for event in response.events:
-                    value = None if event.type else _item(event.kv).value
-                    events.append(h.WatchEvent(event.kv.mod_revision, event.kv.key.decode(), value))
+                events += (each for each in map(as_event, response.events) if not each.key.startswith(LIVE_PREFIX))
                 if events and events[-1].revision >= last:
                     return h.Watch(index, [event for event in events if event.revision <= last])
         return None
@@ -225,13 +241,36 @@ class Application:
             if ttl <= max_ttl and lease not in self._abandoned:
                 self.history.append(eventually("a lease renewal", partial(self._renew, lease)))
 
+    def read_remaining_ttls(self) -> None:
+        for lease in (lease for lease, ttl in self.leases.items() if ttl == MEDIUM_TTL):
+            response = eventually("the remaining TTL", partial(self.session.time_to_live, lease))
+            self.history.append(h.RemainingTtl(lease, response.TTL, time.monotonic()))
+
+    def hold_medium_lease(self) -> None:
+        self.put(self._new_keys("leased", 1), self._grant(MEDIUM_TTL))
+
+    def outlast_short_lease(self) -> None:
+        """Renew a lease for longer than its TTL, so that it expires in a destination that does not renew it."""
+        self.hold_short_lease()
+        for _ in range(SHORT_TTL + 1):
+            time.sleep(1)
+            self.renew_leases(SHORT_TTL)
+
+    def stagger_expiries(self) -> None:
+        """Make keys expire throughout the next few seconds."""
+        for _ in range(3):
+            for ttl in range(SHORT_TTL, SHORT_TTL + 4):
+                self._abandoned.add(self.hold_short_lease(ttl))
+            time.sleep(0.3)
+        time.sleep(SHORT_TTL / 2)
+
     def hold_lease(self) -> None:
         for count in (0, 2):
             self._revocable.append(lease := self._grant(LONG_TTL))
             self.put(self._new_keys("leased", count), lease)
 
-    def hold_short_lease(self) -> int:
-        lease = self._grant(SHORT_TTL)
+    def hold_short_lease(self, ttl: int = SHORT_TTL) -> int:
+        lease = self._grant(ttl)
         with suppress(grpc.RpcError):  # on a slow machine, the lease may have expired already
             self._put_once(self._new_keys("expiring", 2), lease)
         return lease
@@ -245,7 +284,8 @@ class Application:
 
     def large_revocation(self) -> None:
         lease = self._grant(LONG_TTL)
-        self.put(self._new_keys("revoked", self._random.randint(MAX_OPERATIONS + 1, 200)), lease)
+        suffix = LONG_NAME if self._random.random() < 0.2 else ""
+        self.put([key + suffix for key in self._new_keys("revoked", 220)], lease)
         self._revoke(lease)
 
     def await_expiry(self) -> None:
@@ -259,11 +299,13 @@ class Application:
     # -- locks and elections, which use the same keys and queries ----------------------------------------------------
 
     def contend_for_lock(self) -> None:
-        lock = self._random.choice(LOCKS)
-        for _ in range(self._random.randint(1, 3)):
+        self.add_candidates(self._random.choice(LOCKS), self._random.randint(1, 3))
+
+    def add_candidates(self, lock: str, count: int) -> None:
+        for _ in range(count):
             lease = self._grant(LONG_TTL)
             self.put([f"{lock}{lease:x}"], lease)
-            self._candidates[lock][lease] = self._creation_revisions(lock).get(lease, 0)
+            self._candidates.setdefault(lock, {})[lease] = self._creation_revisions(lock).get(lease, 0)
 
     def _creation_revisions(self, lock: str) -> dict[int, int]:
         return {kv.lease: kv.create_revision for kv in self._range(lock).kvs}

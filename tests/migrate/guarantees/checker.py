@@ -22,6 +22,9 @@ class Rule(Enum):
     ONE_PRIMARY = "After a command ends, one cluster accepts the application's writes."
     OWNERSHIP = "Keys, leases and users that the migration does not own are unchanged."
     EXACTNESS = "A switch in lockstep keeps revisions, versions and the watch history."
+    LOCKSTEP = "Lockstep survives unless a step of the run can end it."
+    HOLD = "Held clients see no failed call, and end at the primary."
+    LEFT_BEHIND = "A command is refused if it would leave an active client behind."
 
 
 class Violation(NamedTuple):
@@ -56,6 +59,7 @@ class _Model:
         self.last_items: dict[str, h.Item] = {}
         self.revision = self.compacted = 0
         self.renumbered_at = -1
+        self.was_exact = True  # whether the latest switch was in lockstep
         self.renewals: dict[int, h.Renewal] = {}
         self.ended: set[int] = set()
         self.holders: dict[str, int] = {}
@@ -85,8 +89,32 @@ class _Model:
                 holder, self.holders[lock] = self.holders.get(lock, lease), lease
                 if holder != lease and holder not in self.ended:
                     yield Rule.LOCK, f"{holder:x} holds {lock}, but {lease:x} also acquired it: {evidence}"
-            case h.Switch(exact=False):
-                self.renumbered_at, self.last_items = index, {}
+            case h.Conflict(key) if key not in self.untimed:
+                yield Rule.EXACTNESS, f"the revisions or the version of {key} changed without a write"
+            case h.RemainingTtl(lease, seconds, now):
+                if not self._may_have_expired(lease, now + max(seconds, 0) + TTL_ROUNDING_SECONDS):
+                    yield Rule.LEASE, f"the lease {lease:x} has only {seconds} seconds left, so a renewal was lost"
+            case _:
+                yield from self._apply_migration_record(index, record)
+
+    def _apply_migration_record(self, index: int, record: h.Record) -> Findings:
+        match record:
+            case h.Switch(exact, must_be_exact):
+                self.was_exact = exact
+                if not exact:
+                    self.renumbered_at, self.last_items = index, {}
+                    if must_be_exact:
+                        yield Rule.LOCKSTEP, "the command reported different revision numbers"
+            case h.ClientHistory(prefix, records):
+                for rule, position, detail in check(records):
+                    if self.was_exact or rule is not Rule.EXACTNESS:
+                        yield rule, f"record {position} of the client {prefix}: {detail}"
+            case h.Route(primary, routed) if routed != primary:
+                yield Rule.HOLD, f"the primary is {primary}, but the clients are routed to {routed}"
+            case h.HeldRequests(errors) if errors:
+                yield Rule.HOLD, f"{len(errors)} calls failed, beginning with {errors[0]}"
+            case h.UnfencedClient(command, refused=False):
+                yield Rule.LEFT_BEHIND, f"'{command}' did not report the client"
             case h.ClientRestart():
                 self.revision = 0
             case h.WriteProbe(primary, accepting) if accepting != [primary]:

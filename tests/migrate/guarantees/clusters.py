@@ -23,13 +23,19 @@ LARGE_REQUESTS = "--max-request-bytes=3000000"
 ELECTION_MS = 2500  # etcd raises TTLs to 1.5 times this value, and SHORT_TTL must not change
 
 
+class StallingProxy(Proxy):
+    def resume(self) -> None:
+        """End a stall. Unlike ``mend``, this method does not end a cut."""
+        self._passing.set()
+
+
 class Cluster:
     """The base class of the clusters. ``root`` is an administrator's connection."""
 
     def __init__(self, endpoints: Sequence[str]) -> None:
         self.endpoints = endpoints
         self.endpoint = endpoints[0]
-        self.proxies = [Proxy(endpoint) for endpoint in endpoints]
+        self.proxies = [StallingProxy(endpoint) for endpoint in endpoints]
         self.urls = ",".join(f"http://{proxy.endpoint}" for proxy in self.proxies)
         self.root = Session(self.endpoint, "root", PASSWORD)
 
@@ -77,6 +83,9 @@ class InProcessCluster(Cluster):
         super().close()
         self._server.close()
 
+    def stop(self) -> None:
+        self._server.stop()
+
     def restart_member(self, random: Random) -> None:
         self._server.restart()
 
@@ -87,8 +96,8 @@ class InProcessCluster(Cluster):
 class UpstreamCluster(Cluster):
     """Three members of upstream etcd."""
 
-    def __init__(self, folder: Path, *flags: str) -> None:
-        self.members = three_member_cluster(require_tool("etcd"), folder, election_ms=ELECTION_MS)
+    def __init__(self, folder: Path, *flags: str, program: str = "etcd") -> None:
+        self.members = three_member_cluster(require_tool(program), folder, election_ms=ELECTION_MS)
         for member in self.members:
             member.flags += (LOW_BCRYPT_COST, *flags)
         super().__init__([member.endpoint for member in self.members])
@@ -102,6 +111,9 @@ class UpstreamCluster(Cluster):
 
     def close(self) -> None:
         super().close()
+        self.stop()
+
+    def stop(self) -> None:
         for member in self.members:
             member.kill()
 

@@ -7,7 +7,8 @@ import time
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.cluster_contents import capture_contents, write_sample_data
-from tests.migrate.guarantees.application import CONSTANT_KEYS, SHORT_TTL
+from tests.migrate.guarantees import history as h
+from tests.migrate.guarantees.application import CONSTANT_KEYS, LOCK_PREFIX, PREFIX, SHORT_TTL, key_range
 from tests.migrate.guarantees.clusters import PASSWORD
 from tests.migrate.guarantees.environment import Environment
 from tests.migrate.guarantees.session import Session, Stuck, eventually
@@ -20,14 +21,21 @@ class FaultSteps:
         self.app, self.migration, self.random = environment.app, environment.migration, environment.random
 
     def _resume(self) -> None:
+        self.env.note_outage()
         self.migration.launch()
         self.migration.await_replication()
+
+    def _compact_unreplicated_revisions(self) -> None:
+        self.env.may_have_diverged = True
+        self.app.compact_at(self.app.read().revision - self.random.choice((0, 0, 3)))
 
     def _work_without_migration(self) -> None:
         """Let the migration fall behind, and sometimes compact the revisions that it needs."""
         if self.app.session.endpoint != self.migration.endpoint:
             self.app.small_writes()
-            self.random.choice((self.app.compact, self.app.revoke_lease, self.app.contend_for_lock))()
+            self.random.choice(
+                (self._compact_unreplicated_revisions, self.app.revoke_lease, self.app.contend_for_lock)
+            )()
 
     def kill_migration(self) -> None:
         self.env.write_for(0.05)
@@ -58,9 +66,20 @@ class FaultSteps:
             self._resume()
 
     def cut_network(self) -> None:
+        self.env.note_outage()
         self.env.under_load(self.env.disconnect)
 
+    def contend_during_stall(self) -> None:
+        """Queue up for a new lock within a backlog, which replication merges if it is out of lockstep."""
+        self.env.await_health()
+        self.env.note_outage()
+        with self.env.stalled_replication():
+            self.app.burst()
+            self.app.add_candidates(f"{LOCK_PREFIX}{len(self.app.history)}/", 3)
+        self.env.catch_up()
+
     def restart_member(self) -> None:
+        self.env.note_outage()
         cluster = self.random.choice(list(self.env.clusters.values()))
         self.env.under_load(lambda: cluster.restart_member(self.random))
 
@@ -76,7 +95,24 @@ class FaultSteps:
             self.app.small_writes()
             self.app.put([key.decode()])
 
+    def foreign_burst(self) -> None:
+        """Add many keys to the destination. An old cluster must lose them, and a target must keep them."""
+        self.env.await_health()
+        root, prefix = self.env.cluster(self.env.standby).root, f"{PREFIX}foreign/{len(self.app.history)}/"
+        batches, size = self.random.choice(((12, 100), (150, 1)))
+        for batch in range(batches):
+            puts = [{"request_put": {"key": f"{prefix}{batch}/{n}".encode()}} for n in range(size)]
+            root.ensure("KV/Txn", rpc.TxnRequest(success=puts))
+        if self.env.standby == "new":
+            name, request = f"the number of keys in {prefix}", rpc.RangeRequest(**key_range(prefix), count_only=True)
+            self.app.history.append(h.Unowned(name, batches * size))
+            self.env.write_for(1.5)  # Replication looks for foreign changes once a second.
+            self.env.await_health()
+            self.env.record_unowned(name, lambda: root.call("KV/Range", request, rpc.RangeResponse).count)
+            root.ensure("KV/DeleteRange", rpc.DeleteRangeRequest(**key_range(prefix)))
+
     def fill_disk(self) -> None:
+        self.env.note_outage()
         if not self.env.disk.is_small:
             self.env.reached.add("fill_disk skipped, because mounting is not permitted")
             return
@@ -123,4 +159,5 @@ class FaultSteps:
             for n in rerouted:
                 source.proxies[n].lead(source.endpoints[n])
 
+        self.env.note_outage()
         self.env.under_load(reroute)

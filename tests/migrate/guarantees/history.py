@@ -58,6 +58,13 @@ class Comparison:
 
 
 @dataclass(frozen=True)
+class Conflict:
+    """A compare-and-swap failed, although it used the revisions and the version from the latest Read."""
+
+    key: str
+
+
+@dataclass(frozen=True)
 class Watch:
     """A watch from the Read at the history index ``after`` to the latest Write. No ``events`` means "compacted"."""
 
@@ -81,6 +88,13 @@ class Renewal:
 
 
 @dataclass(frozen=True)
+class RemainingTtl:
+    lease: int
+    seconds: int
+    answered_at: float
+
+
+@dataclass(frozen=True)
 class LeaseEnd:
     """The application has revoked the lease, or has waited for its expiry for much longer than the TTL."""
 
@@ -101,6 +115,7 @@ class Switch:
     """Another cluster became the primary. ``exact`` means that the command reported equal revision numbers."""
 
     exact: bool
+    must_be_exact: bool = False  # whether the run has done nothing that can end lockstep
 
 
 @dataclass(frozen=True)
@@ -124,7 +139,38 @@ class Unowned:
     contents: object
 
 
+@dataclass(frozen=True)
+class Route:
+    """The side to which the migration's commands have sent the clients, or None if the clients are still held."""
+
+    primary: str
+    routed: str | None
+
+
+@dataclass(frozen=True)
+class HeldRequests:
+    """The calls that failed during a healthy switch with held clients."""
+
+    errors: list[str]
+
+
+@dataclass(frozen=True)
+class UnfencedClient:
+    """A command ran while a client was active that the fence cannot stop."""
+
+    command: str
+    refused: bool
+
+
+@dataclass(frozen=True)
+class ClientHistory:
+    """The history of a client that ran during the latest Switch, and used only the keys under ``prefix``."""
+
+    prefix: str
+    records: list[Record]
+
+
 Record = (
-    Write | Read | Comparison | Watch | Compaction | Renewal | LeaseEnd | Acquisition | Switch | ClientRestart
-    | WriteProbe | Unowned
+    Write | Read | Comparison | Conflict | Watch | Compaction | Renewal | RemainingTtl | LeaseEnd | Acquisition | Switch
+    | ClientRestart | WriteProbe | Unowned | Route | HeldRequests | UnfencedClient | ClientHistory
 )  # fmt: skip

@@ -15,6 +15,7 @@ from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import Program
 from tests.migrate.guarantees.application import PREFIX
 from tests.migrate.guarantees.clusters import LARGE_REQUESTS, PASSWORD
+from tests.migrate.guarantees.mutations import mutated_command
 from tests.migrate.guarantees.plan import Plan
 from tests.migrate.guarantees.session import PATIENCE_SECONDS, Stuck, eventually
 from tests.migrate.migration_process import run_subcommand
@@ -36,6 +37,8 @@ class Migration(Program):
             flags += [LOW_BCRYPT_COST, LARGE_REQUESTS]
         if plan.forwards:
             flags.append("--forward-writes")
+        if plan.overwrites:
+            flags.append("--overwrite")
         if plan.prefix:
             flags.append(f"--prefix={PREFIX}")
         if plan.scenario == "exact-move":
@@ -45,7 +48,8 @@ class Migration(Program):
             for side in ("", "to-") if target else ("",):
                 flags += [f"--{side}user=root", f"--{side}password-file={folder / 'password'}"]
         verb = "export" if plan.method == "export" else "start"
-        super().__init__((*command_under_test(), "migrate", verb), folder, flags)
+        program = mutated_command(plan.mutation) if plan.mutation else command_under_test()
+        super().__init__((*program, "migrate", verb), folder, flags)
 
     def arguments(self) -> list[str]:
         return [*self.command, f"--from={self.source}", f"--data-dir={self.data_dir}", *self.flags]
@@ -91,6 +95,10 @@ class Migration(Program):
             return self.process.wait(PATIENCE_SECONDS)
         except subprocess.TimeoutExpired:
             raise Stuck(f"the migration did not exit within {PATIENCE_SECONDS:g} seconds") from None
+
+    def require(self, name: str, *flags: str) -> None:
+        if (result := self.subcommand(name, *flags))["exit_status"]:
+            raise Stuck(f"'{name}' failed: {result['stderr'].strip() or str(result)[:1000]}")
 
     def subcommand(self, name: str, *flags: str) -> dict[str, Any]:
         """Run and log a subcommand, and return its JSON output with ``exit_status`` and ``stderr``."""

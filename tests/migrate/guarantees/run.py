@@ -11,19 +11,23 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.migrate.guarantees import history as h
-from tests.migrate.guarantees.application import SHORT_TTL
+from tests.migrate.guarantees.application import MEDIUM_TTL
 from tests.migrate.guarantees.checker import check
 from tests.migrate.guarantees.environment import Environment
 from tests.migrate.guarantees.fault_steps import FaultSteps
 from tests.migrate.guarantees.operator_steps import OperatorSteps
-from tests.migrate.guarantees.plan import Plan
+from tests.migrate.guarantees.plan import LOCKSTEP_BREAKERS, Plan
 from tests.migrate.guarantees.session import Stuck
+from tests.migrate.guarantees.switch_steps import SwitchSteps
+
+SETTINGS = ("authentication", "prefix", "holds", "lags", "overwrites", "old_release")
 
 
 @dataclass(frozen=True)
 class Outcome:
     reached: set[str]
     failure: str  # empty if the run has passed
+    problems: tuple[str, ...] = ()
 
 
 def run_in_temporary_directory(plan: Plan) -> Outcome:
@@ -57,27 +61,28 @@ def run(plan: Plan, folder: Path) -> Outcome:
     options = f"--scenarios {plan.scenario} --first {plan.seed} --seeds 1{' --upstream' * plan.upstream}"
     report = [
         f"seed {plan.seed} ({plan.scenario}) FAILED",
-        f"settings: fence={plan.fence} authentication={plan.authentication} prefix={plan.prefix}",
+        f"settings: fence={plan.fence} " + " ".join(name for name in SETTINGS if getattr(plan, name)),
         "steps: " + ", ".join(f"{number} {step}" for number, step in enumerate(steps, 1)),
         *problems,
         f"logs and history: {folder}",
         f"to repeat: python -m tests.migrate.guarantees {options}",
     ]
-    return Outcome(reached, "\n  ".join(report))
+    return Outcome(reached, "\n  ".join(report), tuple(problems))
 
 
 def _execute(env: Environment, starts: list[int]) -> None:
-    app, operator = env.app, OperatorSteps(env)
-    actors = (app, operator, FaultSteps(env))
+    app = env.app
+    actors = (app, FaultSteps(env), OperatorSteps(env), SwitchSteps(env))
     env.start_source()
     for step in env.plan.steps:
         starts.append(len(app.history))
         actor = next(actor for actor in actors if hasattr(actor, step))
+        env.may_have_diverged |= step in LOCKSTEP_BREAKERS
         getattr(actor, step)()
-        app.renew_leases(SHORT_TTL)
+        app.renew_leases(MEDIUM_TTL)
         app.read()
         app.poll_locks()
-        if actor is operator and check(app.history):
+        if (isinstance(actor, SwitchSteps) or step.startswith("complete")) and check(app.history):
             break
     for name, capture in env.unowned.items():
         env.record_unowned(name, capture)
@@ -85,7 +90,7 @@ def _execute(env: Environment, starts: list[int]) -> None:
 
 def _observed_states(plan: Plan, history: list[h.Record]) -> set[str]:
     states = {f"scenario {plan.scenario}", f"fence {plan.fence}"}
-    states |= {name for name in ("authentication", "prefix") if getattr(plan, name)}
+    states |= {name for name in SETTINGS if getattr(plan, name)}
     last_switch = -1
     for index, record in enumerate(history):
         match record:

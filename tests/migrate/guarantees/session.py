@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
@@ -16,6 +16,7 @@ from tests.clusters.raw_requests import KeyValueClient
 T = TypeVar("T")
 PATIENCE_SECONDS = 120.0
 RECONNECT_QUICKLY = (("grpc.initial_reconnect_backoff_ms", 100), ("grpc.max_reconnect_backoff_ms", 200))
+MAX_LOGINS = 3
 REFUSALS = ("PERMISSION_DENIED", "INVALID_ARGUMENT", "FAILED_PRECONDITION", "UNAUTHENTICATED", "NOT_FOUND")
 TOKEN_ERRORS = ("invalid auth token", "user name is empty", "revision of auth store is old")
 
@@ -55,14 +56,15 @@ class Session(KeyValueClient):
         self.user, self.password = user, password
 
     def call(self, method: str, request: Any, answer: Any = None, timeout: float | None = None) -> Any:
-        try:
-            return super().call(method, request, answer, timeout)
-        except grpc.RpcError as error:
-            if not self.password or not any(text in error.details() for text in TOKEN_ERRORS):
-                raise
-        self.metadata = []
-        login = rpc.AuthenticateRequest(name=self.user, password=self.password)
-        self.metadata = [("token", super().call("Auth/Authenticate", login, rpc.AuthenticateResponse).token)]
+        for _ in range(MAX_LOGINS if self.password else 0):
+            try:
+                return super().call(method, request, answer, timeout)
+            except grpc.RpcError as error:
+                if not any(text in error.details() for text in TOKEN_ERRORS):
+                    raise
+            login = rpc.AuthenticateRequest(name=self.user, password=self.password)
+            send = self._unary("Auth/Authenticate", login, rpc.AuthenticateResponse)
+            self.metadata = [("token", send(login, PATIENCE_SECONDS).token)]
         return super().call(method, request, answer, timeout)
 
     def ensure(self, method: str, request: Any, done: str = "already exists") -> None:
@@ -78,13 +80,17 @@ class Session(KeyValueClient):
 
         eventually(f"{method} at {self.endpoint}", attempt)
 
-    @contextmanager
-    def stream(self, method: str, request: Any, answer: Any) -> Iterator[Iterator[Any]]:
-        """Open a stream with one request, and yield its responses."""
+    def open(self, method: str, requests: Iterable[Any], answer: Any) -> Any:
+        """Open a stream, which the caller must cancel."""
         if self.password:
             self.call("KV/Range", rpc.RangeRequest(key=b"/app/"))  # refreshes the token
         start = self.channel.stream_stream(f"/etcdserverpb.{method}", None, answer.FromString)
-        responses = start(iter([request.SerializeToString()]), PATIENCE_SECONDS, self.metadata)
+        return start((request.SerializeToString() for request in requests), PATIENCE_SECONDS, self.metadata)
+
+    @contextmanager
+    def stream(self, method: str, request: Any, answer: Any) -> Iterator[Iterator[Any]]:
+        """Open a stream with one request, and yield its responses."""
+        responses = self.open(method, [request], answer)
         try:
             yield responses
         finally:

@@ -16,6 +16,10 @@ def watch(*events):
     return h.Watch(0, [h.WatchEvent(revision, "k", value) for revision, value in events])
 
 
+def live(*records):
+    return h.ClientHistory("/live/", [*WRITTEN, *records])
+
+
 WRITTEN = [read(1), h.Write({"k": "a"}, 2), h.Write({"k": "b"}, 3)]
 RENUMBERED = [*WRITTEN, h.Switch(exact=False)]
 IN_DOUBT = [*WRITTEN, h.Write({"k": "c"}, None)]
@@ -29,6 +33,7 @@ MISTAKES = {
     Rule.DURABILITY: {
         "lost put": (RENUMBERED, [read(3, k="b")], [read(3)]),
         "stale read": (RENUMBERED, [read(3, k="b")], [read(3, k="a")]),
+        "stale read of a live client": (RENUMBERED, [live(read(3, k="b"))], [live(read(3, k="a"))]),
         "lost deletion": ([*WRITTEN, h.Write({"k": None}, 4)], [read(4)], [read(4, k="b")]),
         "invented value": (IN_DOUBT, [read(3, k="b"), read(4, k="c")], [read(4, k="x")]),
         "write in doubt seen and then lost": ([*IN_DOUBT, read(4, k="c")], [read(4, k="c")], [read(4, k="b")]),
@@ -57,6 +62,7 @@ MISTAKES = {
         "key expires early": (LEASED, [read(3, at=10)], [read(3, at=8)]),
         "renewal is ignored": (LEASED, [read(3, at=12)], [h.Renewal(7, 10, 5, 5), read(3, at=12)]),
         "lease expires early": (LEASED, [h.Renewal(7, 0, 5, 10)], [h.Renewal(7, 0, 5, 6)]),
+        "renewal is lost": (LEASED, [h.RemainingTtl(7, 6, 3)], [h.RemainingTtl(7, 4, 3)]),
         "changed TTL": (LEASED, [h.Renewal(7, 10)], [h.Renewal(7, 60)]),
         "key outlives its lease": (REVOKED, [read(3)], [read(3, lease=7, k="a")]),
         "revoked lease returns": (REVOKED, [h.Renewal(7, 0)], [h.Renewal(7, 10)]),
@@ -75,7 +81,22 @@ MISTAKES = {
     Rule.OWNERSHIP: {
         "deleted user": ([h.Unowned("users", ["app"])], [h.Unowned("users", ["app"])], [h.Unowned("users", [])]),
     },
+    Rule.LOCKSTEP: {
+        "needless renumbering": ([], [h.Switch(True, must_be_exact=True)], [h.Switch(False, must_be_exact=True)]),
+    },
+    Rule.HOLD: {
+        "still held": ([], [h.Route("old", "old")], [h.Route("old", None)]),
+        "failed call": ([], [h.HeldRequests([])], [h.HeldRequests(["permission denied"])]),
+    },
+    Rule.LEFT_BEHIND: {
+        "no refusal": ([], [h.UnfencedClient("cutover", refused=True)], [h.UnfencedClient("cutover", refused=False)]),
+    },
     Rule.EXACTNESS: {
+        "needless conflict": (
+            [],
+            [h.Switch(exact=False), live(h.Conflict("k"))],
+            [h.Switch(exact=True), live(h.Conflict("k"))],
+        ),
         "needless compaction": ([*WRITTEN, h.Switch(exact=True)], [h.Compaction(3), COMPACTED], [COMPACTED]),
         "changed metadata": (
             [*WRITTEN, read(3, k="b")],
