@@ -21,12 +21,13 @@ from tests.migrate.guarantees.router import Router
 from tests.migrate.guarantees.session import Session, Stuck, eventually, is_refusal
 
 LIVE_TTL = 30
+MAX_SLOWDOWN = 8
 
 
 class LiveClient(threading.Thread):
     """Repeats ``work`` on the side that the router chooses. ``rounds`` counts the successful repetitions."""
 
-    pause = 0.1
+    min_pause = 0.1
 
     def __init__(self, router: Router, sessions: Mapping[str, Session], prefix: str) -> None:
         super().__init__(daemon=True)
@@ -35,7 +36,13 @@ class LiveClient(threading.Thread):
         self.errors: list[str] = []  # the failed calls, except for streams
         self.rounds = 0
         self.stopped = threading.Event()
+        self.busy_since = time.monotonic()
         self._crash = ""
+
+    @property
+    def pause(self) -> float:
+        """The time between requests, which grows so that a slow command stays cheap."""
+        return self.min_pause * min(1 + time.monotonic() - self.busy_since, MAX_SLOWDOWN)
 
     def work(self) -> None:
         raise NotImplementedError
@@ -113,7 +120,7 @@ class LiveClient(threading.Thread):
 class Writer(LiveClient):
     """Reads its keys, and updates one of them if its mod revision, create revision and version are unchanged."""
 
-    pause = 0.03
+    min_pause = 0.03
     _generation = 0
     _outdated: tuple[str, h.Item] | None = None
 
@@ -138,7 +145,7 @@ class Writer(LiveClient):
 class Watcher(LiveClient):
     """Keeps a watch open on a writer's keys, and resumes it after the last event."""
 
-    pause = 0.01
+    min_pause = 0.01
 
     def __init__(self, writer: Writer) -> None:
         super().__init__(writer.router, writer.sessions, writer.prefix)
@@ -212,7 +219,7 @@ class Contender(LiveClient):
         self.lease = self.grant(LONG_TTL)
         if self._acquire():
             self.history.append(h.Acquisition(self.prefix, self.lease, type(self).__name__))
-            time.sleep(0.15)
+            self.stopped.wait(self.pause)
 
     def _acquire(self) -> bool:
         request = lock_pb2.LockRequest(name=self.prefix[:-1].encode(), lease=self.lease)
@@ -261,6 +268,8 @@ class LiveClients:
             client.start()
 
     def await_progress(self) -> None:
+        for client in self._all:
+            client.busy_since = time.monotonic()
         for client, before in [(each, each.rounds) for each in self._workers + self._contenders if each.is_alive()]:
             client.await_condition(f"progress of {client.prefix}", lambda c=client, n=before: c.rounds > n)
 

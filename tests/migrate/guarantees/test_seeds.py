@@ -9,12 +9,12 @@ from tests.migrate.guarantees.run import run
 
 # Each seed is listed with the step for which it was chosen. Choose another seed if the generator drops that step.
 SEEDS = [
-    ("mirror", 12, "oversized_transaction"),
-    ("exact-export", 6, "long_outage"),
-    ("renumbered-export", 3, "contend_for_lock"),
-    pytest.param("forwarding-mirror", 89, "long_outage", marks=pytest.mark.all),
-    pytest.param("exact-move", 6, "large_revocation", marks=pytest.mark.all),
-    pytest.param("renumbered-move", 5, "contend_for_lock", marks=pytest.mark.all),
+    ("exact-export", 13, "long_outage"),
+    pytest.param("renumbered-export", 3, "end_export", marks=pytest.mark.all),
+    pytest.param("mirror", 22, "foreign_write", marks=pytest.mark.all),
+    pytest.param("forwarding-mirror", 4, "long_outage", marks=pytest.mark.all),
+    pytest.param("exact-move", 27, "killed_cutover", marks=pytest.mark.all),
+    pytest.param("renumbered-move", 15, "huge_deletion", marks=pytest.mark.all),
 ]
 
 
