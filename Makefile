@@ -64,6 +64,7 @@
 #+  make cluster-faults      Inject faults into a three-node cluster.
 #+                             Example: FAULTS="--seconds 1800 --seed 2 --members opp"
 #+  make migrate-faults      Inject faults into migrations, rollbacks and exports, and check what clients observe.
+#+  make migrate-mutations   Plant bugs in the migration, and report whether the checker finds them.
 #+                             Example: MIGRATE="--seeds 20"
 #+  make soak                Check memory, file and disk usage under sustained load and crashes.
 #+                             Example: SOAK="--seconds 600"
@@ -254,16 +255,21 @@ fuzz: $(VENV)/.installed-test
 	$(INSTALL) --editable '.[test,fuzz]'
 	$(BIN)/python -m tests.fuzz $(FUZZ)
 
-migrate-faults: $(VENV)/.installed-test bytecode $(PEERS)/.built
+migrate-faults: $(VENV)/.installed-test bytecode $(PEERS)/.built releases
 	$(BIN)/python -m tests.migrate.guarantees --upstream $(MIGRATE)
 	$(BIN)/python -m tests.migrate.replace.faults $(MIGRATE)
 
-migrate-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built
+.PHONY: migrate-mutations
+migrate-mutations: $(VENV)/.installed-test bytecode
+	$(BIN)/python -m tests.migrate.guarantees.mutation_report $(MIGRATE)
+
+migrate-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built releases
 	@mkdir -p build
 	$(BIN)/python -m tests.migrate.bench $(MIGRATE)
 	$(BIN)/python -m tests.migrate.replace.bench $(MIGRATE)
 	$(BIN)/python -m tests.migrate.bench_load
 	$(BIN)/python -m tests.migrate.move.bench
+	$(BIN)/python -m tests.migrate.held_clients.bench
 
 .PHONY: exploration
 exploration: $(VENV)/.installed-test backup-peers build/helm/bin/helm

@@ -89,6 +89,7 @@ class BusyControlPlane:
         for writer in self.writers:
             writer.finish()
         assert [failure.text for writer in self.writers for failure in writer.failures] == []
+        self.api.disconnect()  # The API server closes a connection after 90 idle seconds.
         last = revision(self.api.create(CONFIG_MAPS, config_map("last")))
         assert until(lambda: all(informer.has(last) for informer in self.informers))
         assert find_violations(self.api, self.informers, self.writers) == []
