@@ -55,6 +55,7 @@ STAGES = {
     "compat": Stage(programs=("npm", "mvn")),
     "kubernetes": Stage(),
     "operators": Stage(),
+    "migrate-mutations": Stage(),
     "migrate-kubernetes": Stage(),
 }
 

@@ -77,7 +77,7 @@ MUTATIONS = {
         "pyetcd.server.mirror.migration_interface:MirrorControl",
         "stop_reads",
         _skip,
-        lambda plan: plan.forwards and "rollback" in plan.steps and _has_foreign_burst(plan),
+        lambda plan: plan.forwards and "rollback" in plan.steps and any("foreign" in step for step in plan.steps),
     ),
     "no-periodic-renewal": Mutation(LEASES, "_renew", _skip, _replicates_exactly("outlast_short_lease")),
     "no-compaction": Mutation(DESTINATION, "sync_compaction", _skip, _replicates_exactly("compact")),
