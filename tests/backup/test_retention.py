@@ -28,6 +28,8 @@ from pyetcd.state.lease.lease import from_record
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.restored_data import restored_keys
 
+pytestmark = pytest.mark.all
+
 SECOND = 1000
 YEAR = 365 * 86400
 

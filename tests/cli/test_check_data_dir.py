@@ -81,6 +81,7 @@ STEPS = (
 )
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("program", ["etcd", "pyetcd"])
 def test_data_directory_passes_the_consistency_check_after_each_auth_change(
     program: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -88,6 +88,7 @@ def test_async_client_supports_the_convenience_methods_for_keys_and_leases(serve
     asyncio.run(scenario())
 
 
+@pytest.mark.all
 @pytest.mark.parametrize(
     ("module", "name"),
     [

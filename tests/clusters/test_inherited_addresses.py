@@ -6,7 +6,11 @@ import shutil
 import socket
 from pathlib import Path
 
+import pytest
+
 from tests.clusters.cluster import Cluster, eventually
+
+pytestmark = pytest.mark.all
 
 
 def test_member_serves_the_client_url_of_a_removed_member_until_a_replacement_is_added(tmp_path: Path) -> None:

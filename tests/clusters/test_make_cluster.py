@@ -51,6 +51,7 @@ def test_member_whose_address_is_in_use_is_not_reported_ready(tmp_path: Path) ->
     assert "infra2 is ready" in said and "infra3 is ready" in said
 
 
+@pytest.mark.all
 def test_make_cluster_starts_and_stops_three_members(tmp_path: Path) -> None:
     members = new_members()
     said = run_until_ready(members, tmp_path)

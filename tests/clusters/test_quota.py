@@ -11,6 +11,8 @@ from tests.clusters.cluster import Cluster, eventually
 from tests.logs import wait_for_log
 from tests.servers import etcdctl
 
+pytestmark = pytest.mark.all
+
 LARGE = "x" * 100_000
 
 

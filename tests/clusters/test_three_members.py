@@ -52,6 +52,7 @@ def test_leader_crash_loses_no_writes(tmp_path: Path) -> None:
             assert eventually(cluster.in_step)
 
 
+@pytest.mark.all
 def test_followers_replace_a_crashed_leader_without_waiting_for_the_election_timeout(tmp_path: Path) -> None:
     """Refused connections reveal the crash. A paused leader gives no such signal."""
     with Cluster("ppp", tmp_path, ["--election-timeout=40000", "--heartbeat-interval=1000"]) as cluster:
@@ -73,6 +74,7 @@ def test_data_survives_restart_of_all_members(tmp_path: Path) -> None:
             assert eventually(cluster.in_step)
 
 
+@pytest.mark.all
 @pytest.mark.parametrize("kinds", ["ppp", "oop"])
 def test_leader_transfers_leadership_on_sigterm(kinds: str, tmp_path: Path) -> None:
     """The shutdown waits neither for an election nor for connections that other members keep open."""
@@ -93,6 +95,7 @@ def test_leader_transfers_leadership_on_sigterm(kinds: str, tmp_path: Path) -> N
         assert terms() == before
 
 
+@pytest.mark.all
 def test_leader_exits_on_wal_write_error_and_cluster_continues(tmp_path: Path) -> None:
     """The other members have all acknowledged writes, and the old leader rejoins when it can write again."""
     with Cluster("ppp", tmp_path) as cluster:

@@ -10,7 +10,7 @@ from tests.compat.releases import RECORDED, differences
 from tests.servers import command_under_test
 
 
-@pytest.mark.parametrize("release", ["3.5", pytest.param("3.6", marks=pytest.mark.release)])
+@pytest.mark.parametrize("release", ["3.5", "3.6"])
 @pytest.mark.all  # earlier releases
 def test_compat_release_flag_reproduces_the_recorded_behavior_of_that_etcd_version(release: str) -> None:
     ours = differences(shlex.join([*command_under_test(), f"--compat-release={release}"]))

@@ -10,15 +10,20 @@ from pyetcd.conformance.targets.target import RemoteTarget
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 
 
-def assert_passes_recorded_cases(command, folder, *options):
-    """Cases share one server, unless that would skip a step or hide a hash, an ID or a counter."""
+def assert_passes_recorded_cases(command, folder, *options, servers=("shared", "separate")):
+    """Cases share one server, unless that would skip a step or hide a hash, an ID or a counter.
+
+    ``servers`` selects the cases that share a server, the other cases, or both.
+    """
     cases = load_all()
     with EtcdProcess(command, advertised=LOCALHOST) as server:
         target = RemoteTarget(server.endpoint)
         target.check(allow_dirty=False)
         shared = [case for case in cases if _can_share(case, target)]
-        _run(shared, folder, f"--endpoint={server.url}")
-    _run([case for case in cases if case not in shared], folder, f"--server={command}", *options)
+        if "shared" in servers:
+            _run(shared, folder, f"--endpoint={server.url}")
+    if "separate" in servers:
+        _run([case for case in cases if case not in shared], folder, f"--server={command}", *options)
 
 
 def _can_share(case, target):

@@ -21,6 +21,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.conformance.server_commands import pyetcd_command
 from tests.servers import command_under_test
 
+pytestmark = pytest.mark.all
+
 TIMEOUT = 120.0
 
 
@@ -65,7 +67,6 @@ def test_conformance_cases_pass_on_an_existing_server_without_leaving_changes_be
     assert server_state(server) == before
 
 
-@pytest.mark.all
 @pytest.mark.parametrize(
     ("number", "times"), [(signal.SIGINT, 1), (signal.SIGINT, 5), (signal.SIGTERM, 1), (signal.SIGHUP, 1)]
 )

@@ -16,6 +16,8 @@ from pyetcd.conformance.fault_injection.sandbox.system_commands import Unsupport
 
 from tests.upstream_tools import ROOT
 
+pytestmark = pytest.mark.all
+
 MEMBER = """
 import os, sys
 with open(sys.argv[1], "wb") as file:

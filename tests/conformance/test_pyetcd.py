@@ -18,12 +18,13 @@ from tests.upstream_tools import are_tools_required, has_raft_extension, require
 
 
 @pytest.mark.timeout(LONG_TIMEOUT)  # The cases start about 100 servers, which takes minutes on a busy machine.
-def test_pyetcd_passes_every_recorded_case(tmp_path: Path) -> None:
+@pytest.mark.parametrize("servers", ["shared", pytest.param("separate", marks=pytest.mark.all)])
+def test_pyetcd_passes_every_recorded_case(servers: str, tmp_path: Path) -> None:
     """Multi-node cases run only if the Raft extension is built, as it is in CI."""
     alone = not has_raft_extension() and not are_tools_required()
     skipped = ["--skip", "members"] if alone else []
     cache = SMALL_CACHE if os.environ.get("PYETCD_UNDER_TEST") else NO_CACHE  # Each of the two CI passes checks one.
-    assert_passes_recorded_cases(pyetcd_command(cache), tmp_path, *skipped)
+    assert_passes_recorded_cases(pyetcd_command(cache), tmp_path, *skipped, servers=[servers])
 
 
 @pytest.mark.all

@@ -8,11 +8,14 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 from pyetcd.launch.ports import free_port
 from tests.doc_pages import blocks
 from tests.docs.shell import run
+
+pytestmark = pytest.mark.all
 
 INSTALLED = re.compile(r"^(pip|pipx) install .*vars\.PYETCD_SOURCE")
 

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.doc_pages import blocks
 from tests.docs.shell import START_WITH_KEY, STOP, run_on_free_ports
 from tests.upstream_tools import require_tool
+
+pytestmark = pytest.mark.all
 
 
 def test_upgraded_node_passes_the_data_directory_check_and_keeps_its_keys(tmp_path: Path) -> None:

@@ -20,6 +20,8 @@ from tests.logs import wait_for_log
 from tests.servers import Server, command_under_test, etcdctl
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 FLAGS = ["--enable-pprof", "--bootstrap-defrag-threshold-megabytes=1000"]
 
 

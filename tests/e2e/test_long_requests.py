@@ -11,6 +11,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.raw_requests import Connection
 from tests.servers import Server, command_under_test
 
+pytestmark = pytest.mark.all
+
 KEYS = 20_000
 OPERATIONS = 128
 ALIVE = 7
@@ -44,7 +46,6 @@ def fill(client: Connection, lease: int) -> None:
         client.call("KV/Txn", request, rpc.TxnResponse)
 
 
-@pytest.mark.all
 def test_renewals_are_served_while_large_lease_is_revoked(ours: Server) -> None:
     """Renewals are served between time slices. On a slow machine, a single attempt may observe none."""
     busy, quiet = connect(ours), connect(ours)

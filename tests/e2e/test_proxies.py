@@ -13,6 +13,8 @@ from tests.e2e.transcript import Background, Pair, Side
 from tests.servers import UPSTREAM_ETCD, Server
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 OWN_FLAGS = {"gateway": [], "grpc-proxy": ["--advertise-client-url=127.0.0.1:23790"]}
 
 

@@ -12,6 +12,8 @@ import pytest
 
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test, etcdctl
 
+pytestmark = pytest.mark.all
+
 SLOW = ("--warning-unary-request-duration=1ns", "--warning-apply-duration=1ns")
 Lines = list[dict[str, Any]]
 
@@ -120,7 +122,6 @@ def test_request_logs_contain_no_values_or_passwords(slow: tuple[Lines, Lines]) 
     assert [line for line in ours if "secret" in json.dumps(line)] == []
 
 
-@pytest.mark.all
 def test_normal_run_logs_no_errors(slow: tuple[Lines, Lines], debugged: tuple[Lines, Lines]) -> None:
     for lines in (slow[1], debugged[1]):
         assert [line for line in lines if line["level"] not in ("debug", "info", "warn")] == []

@@ -23,6 +23,8 @@ from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as service
 
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 OF_OPERATIONS = {"range", "put", "delete_range", "txn", "compact", "lease_grant", "lease_revoke"}
 TRACE, PARENT = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
 

@@ -14,6 +14,8 @@ from tests.member.stepped import World
 from tests.member.stepped_cluster import SteppedCluster
 from tests.pb.unusual_encodings import field, groups, large_requests, nest, put, txn_put, unusual_requests
 
+pytestmark = pytest.mark.all
+
 UNUSUAL = unusual_requests()
 ENTRY_TYPES = {
     each.name: each.message_type
@@ -62,7 +64,6 @@ def test_request_at_a_limit_has_the_same_effect_when_the_log_is_replayed(name):
     assert code == 0 or not name.endswith("levels")
 
 
-@pytest.mark.all
 def test_large_request_has_the_same_effect_when_the_log_is_replayed():
     codes = [check_replay(path_of(method), body)[0] for method, body in large_requests().values()]
     assert codes == [0, 13, 0, 0, 3]

@@ -13,6 +13,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.all
+
 ROOT = Path(__file__).resolve().parents[2]
 # The programs in these directories run separately and are never imported together.
 STANDALONE_DIRECTORIES = ("clients", "applications", "kubernetes")

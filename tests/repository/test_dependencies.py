@@ -9,6 +9,8 @@ import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 from tests.repository.source_files import ROOT, modules
 
 DISTRIBUTIONS = {
@@ -35,6 +37,7 @@ def distribution_name(name: str) -> str:
     return next((DISTRIBUTIONS[known] for known in DISTRIBUTIONS if name.startswith(known)), name.split(".")[0])
 
 
+@pytest.mark.all
 def test_every_imported_package_is_a_declared_dependency() -> None:
     declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     names = {line.split(">")[0].split(";")[0].strip() for line in declared}

@@ -9,6 +9,8 @@ import pytest
 
 from tests.upstream_tools import ROOT
 
+pytestmark = pytest.mark.all
+
 PREAMBLE = """
 import os, pathlib, subprocess, threading, pytest
 

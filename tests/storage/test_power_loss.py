@@ -65,6 +65,7 @@ def variants(tmp_path: Path, data: bytes) -> Path:
     return tmp_path / "cut"
 
 
+@pytest.mark.all
 def test_wal_recovers_when_the_last_write_is_truncated_at_any_byte(tmp_path: Path) -> None:
     log, start, end = written(tmp_path / "wal")
     data = Path(log.contents.segments[0].path).read_bytes()
@@ -78,6 +79,7 @@ def test_wal_recovers_when_the_last_write_is_truncated_at_any_byte(tmp_path: Pat
     assert seen == {3, 4, 5}
 
 
+@pytest.mark.all
 def test_wal_recovers_if_any_suffix_of_the_last_write_is_replaced_with_zeros(tmp_path: Path) -> None:
     log, start, end = written(tmp_path / "wal")
     data = Path(log.contents.segments[0].path).read_bytes()

@@ -22,6 +22,8 @@ from tests.migrate.migration_process import Mirror, run_subcommand, upstream_ser
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 TERM, INT = signal.SIGTERM, signal.SIGINT
 PATIENCE = 120  # seconds; long enough to distinguish a hang from a slow machine
 Moment = Callable[[Server, ExitStack], None]

@@ -19,6 +19,8 @@ from pyetcd.server.ports.listeners import AutoTLSError, ListenError, Listeners, 
 from tests.servers import free_ports
 from tests.upstream_tools import require_tool
 
+pytestmark = pytest.mark.all
+
 HTTPS = "--listen-client-urls=https://127.0.0.1:{a}"
 HTTP = "--listen-client-urls=http://127.0.0.1:{a}"
 PEER = "--listen-peer-urls=https://127.0.0.1:{b}"
