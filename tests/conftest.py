@@ -6,7 +6,6 @@ import gc
 import os
 import signal
 from collections.abc import Generator
-from pathlib import Path
 from zlib import crc32
 
 import pytest
@@ -31,9 +30,12 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, lambda *_: None)
 
 
-IO_BOUND_DIRECTORIES = ("api", "backup", "client", "clusters", "docs", "e2e", "server", "testing", "transport")
-START_WITHIN = {"conformance": 0.3, "migrate": 0.5, **dict.fromkeys(IO_BOUND_DIRECTORIES, 0.7)}
-"""The fraction of the run within which the files of a directory start, so that only short tests remain at the end."""
+START_WITHIN = {
+    0.3: ("conformance/", "testing/control_plane/", "backup/partial_recovery/", "storage/test_traced_power_loss"),
+    0.5: ("migrate/", "clusters/", "compat/", "histories/", "simulation/", "upgrades/", "repository/test_installed"),
+    0.7: ("api/", "backup/", "client/", "docs/", "e2e/", "server/", "testing/", "transport/"),
+}
+"""The fraction of the run within which the files with these prefixes start, so that only short tests remain last."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -42,9 +44,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
-    """Use three workers per CPU, because server tests mostly wait for elections, leases and the disk."""
+    """Use three workers per CPU, because server tests mostly wait for elections, leases and the disk.
+
+    The long tests wait even more, so a run that includes them uses four.
+    """
     processors = yield
-    return processors if config.getoption("--offline") else processors * 3
+    if config.getoption("--offline"):
+        return processors
+    return processors * (3 if config.getoption("markexpr") == "not all" else 4)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -52,11 +59,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     from tests.plugins.file_groups import group_of  # pytest must be the first to import a plugin.
 
     if not config.getoption("--random-order"):
-        items.sort(key=lambda item: sort_key(Path(group_of(item.nodeid).removeprefix("tests/"))))
+        items.sort(key=lambda item: sort_key(group_of(item.nodeid).removeprefix("tests/")))
 
 
-def sort_key(file: Path) -> float:
-    return crc32(bytes(file)) * START_WITHIN.get(file.parts[0], 1)
+def sort_key(file: str) -> float:
+    fractions = (fraction for fraction, prefixes in START_WITHIN.items() if file.startswith(prefixes))
+    return crc32(file.encode()) * next(fractions, 1)
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
