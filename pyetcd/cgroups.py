@@ -15,8 +15,15 @@ def cgroup_memory_limit(process: Path = Path("/proc/self")) -> int | None:
     with suppress(OSError, ValueError):
         for file in _limit_files(process):
             with suppress(OSError, ValueError):  # cgroup v2 has "max" in the file, and no file at its root
-                limits.append(int(file.read_text()))
+                limits.append(_read_limit(file))
     return min((limit for limit in limits if limit < _UNLIMITED), default=None)
+
+
+def _read_limit(file: Path) -> int:
+    text = file.read_text()
+    if file.name == "memory.stat":  # In cgroup v1, this is how a container sees the limit of a hidden ancestor.
+        text = text.partition("hierarchical_memory_limit ")[2].partition("\n")[0]
+    return int(text)
 
 
 def _limit_files(process: Path) -> Iterator[Path]:
@@ -28,13 +35,13 @@ def _limit_files(process: Path) -> Iterator[Path]:
         mount, _, file_system = line.partition(" - ")
         kind, *_, options = file_system.split(" ")
         if kind == "cgroup2":
-            group, name = groups.get(""), "memory.max"
+            group, names = groups.get(""), ("memory.max", "memory.high")
         elif kind == "cgroup" and "memory" in options.split(","):
-            group, name = groups.get("memory"), "memory.limit_in_bytes"
+            group, names = groups.get("memory"), ("memory.limit_in_bytes", "memory.stat")
         else:
             continue
         # In a container, the mount often starts at the container's own cgroup.
         root, directory = (field.replace(r"\040", " ").replace(r"\134", "\\") for field in mount.split(" ")[3:5])
         if group is not None and group.is_relative_to(root):
             below = group.relative_to(root)
-            yield from (Path(directory, each, name) for each in (below, *below.parents))
+            yield from (Path(directory, each, name) for each in (below, *below.parents) for name in names)

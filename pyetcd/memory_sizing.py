@@ -9,6 +9,7 @@ from pyetcd.cgroups import cgroup_memory_limit
 
 BASE_BYTES = 130 << 20
 BYTES_PER_KEY = 300  # for a key of 30 bytes
+_MIN_RAFT_LOG = 64 << 20
 _ASSUMED_MEMORY = 4 << 30
 
 
@@ -23,6 +24,11 @@ def memory_limit() -> int | None:
 def value_cache_limit(configured: int, memory: int | None = None) -> int:
     """Return the value of --value-cache-bytes. The default is a quarter of ``memory``, or else of ``memory_limit``."""
     return (memory or memory_limit() or _ASSUMED_MEMORY) // 4 if configured < 0 else configured
+
+
+def raft_log_limit(cache_bytes: int) -> int:
+    """Return the size up to which a member of a multi-node cluster keeps its Raft log in memory by default."""
+    return max(cache_bytes, _MIN_RAFT_LOG)
 
 
 def estimate_memory(keys: int, cached_bytes: int) -> int:

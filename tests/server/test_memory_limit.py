@@ -16,6 +16,8 @@ LAYOUTS = {
     "v2 without a limit": ("0::/a", "/", V2, {"a/memory.max": "max"}, None),
     "v2 limit of the parent": ("0::/a/b", "/", V2, {"a/memory.max": GIB, "a/b/memory.max": "max"}, GIB),
     "v2 lowest limit": ("0::/a/b:c", "/", V2, {"a/memory.max": 2 * GIB, "a/b:c/memory.max": GIB}, GIB),
+    "v2 throttling limit": ("0::/a/b", "/", V2, {"a/memory.high": GIB, "a/b/memory.max": 2 * GIB}, GIB),
+    "v1 hidden parent": ("4:memory:/a", "/a", V1, {"memory.stat": f"rss 1\nhierarchical_memory_limit {GIB}"}, GIB),
     "v1 host": ("4:memory:/a\n0::/", "/", V1, {"a/memory.limit_in_bytes": GIB}, GIB),
     "v1 container": ("4:cpu,memory:/docker/a", "/docker/a", V1, {"memory.limit_in_bytes": GIB}, GIB),
     "v1 without a limit": ("4:memory:/", "/", V1, {"memory.limit_in_bytes": 9223372036854771712}, None),
@@ -56,6 +58,13 @@ def test_warning_appears_only_if_a_full_database_does_not_fit(quota, limit, cach
     log = Mock()
     warn_if_quota_exceeds_memory(log, quota, limit, cache)
     assert log.warn.called == warns
+
+
+@pytest.mark.parametrize("has_peers", [False, True])
+def test_warning_counts_the_raft_log_of_a_cluster_member(has_peers):
+    log = Mock()
+    warn_if_quota_exceeds_memory(log, 2 * GIB, GIB, -1, has_peers)
+    assert log.warn.called == has_peers
 
 
 def test_server_with_a_low_memory_limit_warns_and_starts(tmp_path):

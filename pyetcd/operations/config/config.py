@@ -127,6 +127,12 @@ class Config(NamedTuple):
     feature_gates: Mapping[str, bool]  # only the gates that were set
 
     @property
+    def names_peers(self) -> bool:
+        """Whether the flags describe a multi-node cluster."""
+        names = {entry.partition("=")[0] for entry in self.initial_cluster.split(",")}
+        return len(names) > 1 or not self.initial_cluster  # Discovery leaves --initial-cluster empty.
+
+    @property
     def quota_bytes(self) -> int:
         """The database size that raises the NOSPACE alarm, or 0 if there is no quota."""
         return DEFAULT_QUOTA if self.quota_backend_bytes == 0 else max(self.quota_backend_bytes, 0)

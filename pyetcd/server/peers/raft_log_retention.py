@@ -6,7 +6,6 @@ from collections import deque
 from collections.abc import Callable, Mapping
 
 TRUNCATE_INTERVAL = 100
-MIN_KEPT_BYTES = 64 << 20  # the size limit of the log if the value cache is smaller
 _SENDING_SECONDS = 3600.0  # the maximum time that the log is kept while a snapshot is being sent
 _LOADING_SECONDS = 300.0  # the same, after the snapshot has arrived; the peer then needs a new snapshot
 _DISCONNECTED_SECONDS = 30.0  # the same, if the peer is not connected; etcd waits this long for every peer

@@ -175,7 +175,9 @@ def serve(
     exit_on_stop_signals()
     if not raise_file_limit(log):
         return 1
-    warn_if_quota_exceeds_memory(log, config.quota_bytes, cgroup_memory_limit(), config.value_cache_bytes)
+    warn_if_quota_exceeds_memory(
+        log, config.quota_bytes, cgroup_memory_limit(), config.value_cache_bytes, config.names_peers
+    )
     sys.setswitchinterval(SWITCH_INTERVAL)
     reactor: Reactor = LoopReactor()
     log_uncaught_exceptions(reactor, log)
