@@ -43,6 +43,7 @@ This number does not limit the throughput, because a quorum's confirmation also 
 """
 MAX_QUEUED_RENEWALS: Final = (32 << 20) // 200
 """The number of renewals that may be queued on all streams together, which is 32 MiB at about 200 bytes each."""
+_FRESH_SECONDS: Final = 0.25
 _SHORT_QUEUE: Final = 16
 """A stream may always queue this many renewals, so that another client's backlog does not make the stream fail."""
 _RENEWALS_PER_ITERATION: Final = 512
@@ -207,12 +208,13 @@ class LeaseService:
 class _StartedRenewal:
     """A renewal whose response has not been sent. ``result`` is the TTL or an error, or None until it is known."""
 
-    __slots__ = ("cancel", "id", "response_prefix", "result")
+    __slots__ = ("answered", "cancel", "id", "response_prefix", "result")
 
     def __init__(self, id: int, response_prefix: bytes) -> None:
         self.id = id
         self.response_prefix = response_prefix
         self.result: int | EtcdError | None = None
+        self.answered = 0.0  # when the result arrived, unless it was immediate
         self.cancel: Callable[[], None] | None = None
 
 
@@ -366,7 +368,7 @@ class KeepAliveSession:
     def _renewed(self, renewal: _StartedRenewal, ttl: int | EtcdError) -> None:
         renewal.cancel = None  # breaks a reference cycle
         if self._started:
-            renewal.result = ttl
+            renewal.result, renewal.answered = ttl, self._member.now()
             self._send_results()
             if not self._is_resuming:
                 self._resume()
@@ -377,11 +379,26 @@ class KeepAliveSession:
             result = self._started[0].result
             if result is None:
                 return
+            if self._is_follower() and self._is_stale(self._started[0]):
+                self._forward_again([each for each in self._started if self._is_stale(each)])
+                return
             self._service.started_renewals -= 1
             renewal = self._started.popleft()
             if isinstance(result, int) and result:  # The client may count the TTL from this delayed response.
                 self._member.lessor.postpone_expiry(renewal.id, self._member.now())
             self._respond(renewal.response_prefix, result)
+
+    def _is_stale(self, renewal: _StartedRenewal) -> bool:
+        """Return whether a TTL has waited behind another renewal for so long that it would promise too much."""
+        result = renewal.result
+        return isinstance(result, int) and result > 0 and self._member.now() - renewal.answered > _FRESH_SECONDS
+
+    def _forward_again(self, renewals: list[_StartedRenewal]) -> None:
+        for renewal in renewals:
+            renewal.result = None
+        for renewal in renewals:
+            if self._started:  # A rejection ends the stream.
+                self._forward(renewal)
 
     def _respond(self, response_prefix: bytes, ttl: int | EtcdError) -> None:
         if isinstance(ttl, EtcdError):

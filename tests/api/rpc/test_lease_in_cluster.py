@@ -286,3 +286,34 @@ def test_queued_renewals_of_missing_leases_share_one_wait_for_a_quorum(monkeypat
     call = cluster.first.renew(*range(100, 120), LEASE)
     cluster.run(2)
     assert ttls(call) == [0] * 20 + [60]
+
+
+def test_follower_renews_again_if_a_result_has_waited_behind_another_renewal():
+    node, held = follower_with_held_requests()
+    renewed = Reply(200, rpc.LeaseKeepAliveResponse(TTL=60).SerializeToString())
+    call = node.renew(1, 2, 3)
+    held.pop()(renewed)
+    held.pop()(renewed)
+    node.cluster.run(5)
+    held.pop()(Reply(404, b""))
+    assert ttls(call) == [0] and len(held) == 2
+    while held:
+        held.pop()(renewed)
+    assert ttls(call) == [0, 60, 60]
+
+
+def test_batch_that_waited_for_a_quorum_skips_a_lease_that_was_revoked_meanwhile():
+    cluster, confirmations = SteppedCluster(), []
+    cluster.grant(1, 60)
+    cluster.grant(2, 60)
+    leadership = cluster.first.member.leadership
+    leadership.confirmed_until = 0.0
+    leadership.when_confirmed = lambda done, call: confirmations.append(done)
+    responses = post_batch(cluster.first, 1, 2)
+    del leadership.when_confirmed
+    SlowApplier(cluster.first)
+    cluster.second.propose("lease_revoke", rpc.LeaseRevokeRequest(ID=2))
+    cluster.first.renew(1)
+    cluster.run(TICK)
+    confirmations[0](None)
+    assert outcome(responses) == (200, lease_batch.encode([60, 0]))
