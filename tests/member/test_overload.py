@@ -163,3 +163,18 @@ def test_lease_queries_beyond_the_byte_limit_are_rejected_until_a_client_gives_u
     calls.append(cluster.first.time_to_live(1))
     cluster.settle()
     assert [call.open for call in calls] == [True, False, False, True]
+
+
+def test_snapshot_empties_a_full_apply_backlog(stalled, monkeypatch):
+    monkeypatch.setattr(applier, "MAX_BACKLOG_BYTES", 25_000)
+    cluster = SteppedCluster()
+    member = cluster.nodes[3].member
+    stalled.append(member.backend)
+    for _ in range(4):
+        put(cluster.second, 10_000)
+        cluster.run(0.2)
+    assert member.applier.is_full
+    last = member.engine.last_index
+    member.applier.reset_after_snapshot()
+    cluster.run(1)
+    assert not member.applier.is_full and member.engine.last_index > last

@@ -82,3 +82,24 @@ def test_leftovers_of_an_interrupted_transfer_are_removed_at_startup(tmp_path: P
         (tmp_path / name / "000008.sst").write_bytes(b"table")
     recover_replacement(str(tmp_path), FileOps())
     assert os.listdir(tmp_path) == ["rocks"]
+
+
+def test_every_received_table_is_synced_in_full_before_the_snapshot_gets_its_name(tmp_path):
+    synced = set()
+
+    class Files(FileOps):
+        def sync(self, fd):
+            synced.add((os.fstat(fd).st_ino, os.fstat(fd).st_size))
+
+        def sync_directory(self, path):
+            synced.add(path)
+
+        def rename(self, source, target):
+            assert synced == {source, *((each.stat().st_ino, each.stat().st_size) for each in Path(source).iterdir())}
+            super().rename(source, target)
+
+    folder = TableReceiver(str(tmp_path), 7, Files())
+    folder.open()
+    folder.write(sent(tmp_path / "sent"))
+    folder.commit()
+    assert str(tmp_path) in synced and set(os.listdir(folder.path)) == FILES.keys()
