@@ -358,6 +358,10 @@ class DamagedState(DiskFailure):
     """
 
 
+class ReadFailure(DamagedState):
+    """A read of the database failed for lack of a resource, such as file descriptors. The data may be intact."""
+
+
 class SingleVoterOnly(Unavailable):
     """The change would add a second voting member, which requires the Raft extension (``raftcore/``)."""
 

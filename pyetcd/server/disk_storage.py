@@ -46,6 +46,9 @@ class StateBackend(Backend, Protocol):
 
     def snapshot(self) -> Snapshot: ...
 
+    def damage(self) -> str:
+        """Return the corruption that a read has found, or ""."""
+
     def compact_files(self) -> None:
         """Reclaim free space. Runs on the storage's background worker."""
 

@@ -74,6 +74,9 @@ class MemoryState(MemoryBackend):
         """Estimate how many bytes of its database file etcd would use for the same data."""
         return self._account.in_use
 
+    def damage(self) -> str:
+        return ""
+
     def compact_files(self) -> None:
         """Simulate a defragmentation by removing the free pages from the reported database size."""
         self._account.shrink()

@@ -42,7 +42,7 @@ from pyetcd.storage.large_batch_writer import RocksStagedBatch
 from pyetcd.storage.rocksdb_file_links import LinkedDirectory, link_tables
 from pyetcd.storage.rocksdb_options import options
 from pyetcd.storage.rocksdb_reader import RocksReader, Row
-from pyetcd.storage.rocksdb_stalls import CommitTimer, writes_must_wait
+from pyetcd.storage.rocksdb_stalls import CommitTimer, background_errors, writes_must_wait
 
 if HAS_ROCKSDB:
     from rocksdict import AccessType, BottommostLevelCompaction, CompactOptions, Rdict, WriteBatch, WriteOptions
@@ -54,6 +54,11 @@ _UNFINISHED: Final = b"\xfe"  # stores the key of the first uncommitted revision
 _FEW_ROWS: Final = 64
 _FEW_BYTES: Final = 256 << 10
 _KEY: Final = Bucket.KEY
+_REWRITTEN_AT_ONCE: Final = 2 << 30  # RocksDB rewrites a larger database in parts
+
+
+class DefragmentationFailed(Exception):
+    """The table files were not rewritten. As in etcd, the client gets this text with the code Unknown."""
 
 
 class RocksBackend:
@@ -89,6 +94,7 @@ class RocksBackend:
         self._timer = CommitTimer()
         self.commit_timings = self._timer.timings
         self._may_be_stalled = False
+        self._past_errors = 0
         self._is_frozen = False
         self._pending: dict[bytes, bytes | None] = {}
         self._committed_bytes = 0  # the size estimate at the last commit
@@ -235,7 +241,7 @@ class RocksBackend:
 
     def is_stalled(self) -> bool:
         if self._may_be_stalled:
-            self._may_be_stalled = writes_must_wait(self._db)
+            self._may_be_stalled = writes_must_wait(self._db, self._past_errors)
             if self._may_be_stalled:
                 self._timer.still_stalled()
         return self._may_be_stalled
@@ -281,7 +287,7 @@ class RocksBackend:
 
     def swap_database(self, other: RocksBackend) -> RocksBackend:
         """Swap databases with ``other``. Return ``other``, which now has the old database and must be closed."""
-        names = ("path", "_db", "_tables", "_account", "_pending", "_unfinished", "_in_use")
+        names = ("path", "_db", "_tables", "_account", "_pending", "_unfinished", "_in_use", "_past_errors")
         for name in names:
             own, new = getattr(self, name), getattr(other, name)
             setattr(self, name, new)
@@ -301,7 +307,7 @@ class RocksBackend:
         Return False without writing if RocksDB has too many pending flushes. The caller must then try again later.
         """
         self._may_be_stalled = True
-        if writes_must_wait(self._db):
+        if writes_must_wait(self._db, self._past_errors):
             return False
         batch = WriteBatch(raw_mode=True)
         batch.put(_UNFINISHED, self._unfinished)
@@ -350,7 +356,9 @@ class RocksBackend:
         started = self._timer.begin_flush()
         try:
             self._check_in_place()
+            errors = background_errors(self._db)
             self._db.flush(True)
+            self._past_errors = errors
         except Exception as error:
             raise DiskFailure(resolve_fd_paths(f"cannot flush the database: {error}")) from error
         finally:
@@ -361,17 +369,40 @@ class RocksBackend:
 
         This method blocks until it is done, and may run on any thread.
 
-        Raises DiskFailure if the database cannot be flushed first. Raises DamagedState if RocksDB reports a failed
-        background flush or compaction, for example because of a corrupt block.
+        Raises DefragmentationFailed if the disk lacks space, DiskFailure if the database cannot be flushed first, and
+        DamagedState if a read confirms that the data is corrupt.
         """
         compact_options = CompactOptions()
         compact_options.set_exclusive_manual_compaction(False)
         # The last level also has deleted rows if a reader still needed them when they were compacted.
         compact_options.set_bottommost_level_compaction(BottommostLevelCompaction.force_optimized())
+        # After a failed flush, RocksDB rejects writes, so do not start one that cannot fit.
+        self._require_space(self._db.property_int_value("rocksdb.cur-size-all-mem-tables") or 0)
         self.flush()
+        # A rewrite that fills the disk can make a WAL write fail, and RocksDB then refuses even a rewrite that fits.
+        if not self._has_space(min(self.size_on_disk(), _REWRITTEN_AT_ONCE)):
+            self._require_space(self._tables.measure())
+        errors = background_errors(self._db)
         self._db.compact_range(None, None, compact_options)
-        self._tables.check_background()
+        if background_errors(self._db) > errors:  # RocksDB does not report the cause.
+            self._tables.measure()  # raises DamagedState for a corrupt block
+            self._require_space(self.size_on_disk())
+            raise DefragmentationFailed(
+                resolve_fd_paths(f"the defragmentation failed, but the data is intact. See {self.path}/LOG")
+            )
         self._account.shrink()
+
+    def _has_space(self, size: int) -> bool:
+        disk = os.statvfs(self.path)
+        return not disk.f_blocks or (disk.f_bavail if os.geteuid() else disk.f_bfree) * disk.f_frsize >= size
+
+    def _require_space(self, size: int) -> None:
+        if not self._has_space(size):
+            raise DefragmentationFailed(resolve_fd_paths(f"write {self.path}: no space left on device"))
+
+    def damage(self) -> str:
+        """Return the corruption that a read has found, or ""."""
+        return self._tables.damage
 
     def size(self) -> int:
         """Return the estimated size in bytes that etcd's bbolt file would have with the same data."""

@@ -18,14 +18,16 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
-from pyetcd.errors import DamagedState
+from pyetcd.errors import DamagedState, ReadFailure
 from pyetcd.installation import HAS_ROCKSDB
 from pyetcd.state.mvcc.backend import Batch, Rows, in_batches, take_batch
 from pyetcd.storage.directory_handle import resolve_fd_paths
+from pyetcd.storage.environment_errors import is_environment_error
 
 if HAS_ROCKSDB:
     from rocksdict import Rdict, ReadOptions
 
+_ROW_OVERHEAD: Final = 12
 _READAHEAD: Final = 1 << 20
 
 Row = tuple[bytes, bytes]
@@ -43,6 +45,7 @@ class RocksReader:
     """
 
     def __init__(self, db: Rdict, path: str, on_corruption: Callable[[DamagedState], object], opened_path: str) -> None:
+        self.damage = ""
         self._db = db
         self._opened_path = opened_path
         self._path = path
@@ -125,23 +128,23 @@ class RocksReader:
             raise self.report_failure(error) from error
         return found
 
-    def check_background(self) -> None:
-        """Raise DamagedState if a background flush or compaction of RocksDB has failed, for example on a corrupt block.
-
-        RocksDB raises no error at the time of such a failure, but rejects all later writes.
-        """
-        if self._db.property_int_value("rocksdb.background-errors"):
-            raise self.report_failure(
-                "a RocksDB background flush or compaction failed. See the file LOG in the database directory"
-            )
+    def measure(self) -> int:
+        """Read every row, and return about how large the tables would be with only these rows."""
+        size = 0
+        for key, value in self._walk(self._db.iter(_bounded_options(b"\xff\xff")), b"", 0):
+            size += len(key) + len(value) + _ROW_OVERHEAD
+        return size + size // 50  # for the indexes
 
     def report_failure(self, reason: object) -> DamagedState:
         """Return a DamagedState error that describes a failed read.
 
-        The method also passes the error to the constructor's ``on_corruption`` callback, which logs it.
+        Unless the environment is the cause, the method also sets ``damage`` and calls ``on_corruption``.
         """
         text = f"cannot read the database in {self._path}: {reason}".replace(self._opened_path, self._path)
-        error = DamagedState(resolve_fd_paths(text))
+        if is_environment_error(reason):
+            return ReadFailure(resolve_fd_paths(text))
+        self.damage = resolve_fd_paths(text)
+        error = DamagedState(self.damage)
         self._on_corruption(error)
         return error
 

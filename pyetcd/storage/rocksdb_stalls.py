@@ -20,13 +20,21 @@ _SLOW_SECONDS: Final = 1.0  # a healthy disk finishes a flush sooner
 _SAMPLE_SECONDS: Final = 0.1  # etcd's commit interval
 
 
-def writes_must_wait(db: Rdict) -> bool:
-    """Return whether further large writes could block. After a background error, writes fail and do not block."""
+def writes_must_wait(db: Rdict, past_errors: int = 0) -> bool:
+    """Return whether further large writes could block. After a background error, writes fail and do not block.
+
+    ``past_errors`` is the number of background errors from which RocksDB has recovered.
+    """
     number = db.property_int_value
     is_behind = number("rocksdb.actual-delayed-write-rate") or number("rocksdb.is-write-stopped")
     if (number("rocksdb.num-immutable-mem-table") or 0) >= _MAX_PENDING_FLUSHES:
         is_behind = is_behind or (number("rocksdb.cur-size-active-mem-table") or 0) > _USABLE_BYTES
-    return bool(is_behind) and not number("rocksdb.background-errors")
+    return bool(is_behind) and background_errors(db) <= past_errors
+
+
+def background_errors(db: Rdict) -> int:
+    """Return how many flushes and compactions have failed since the database was opened."""
+    return db.property_int_value("rocksdb.background-errors") or 0
 
 
 class CommitTimer:

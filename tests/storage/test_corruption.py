@@ -155,7 +155,7 @@ def test_defragmentation_fails_on_a_corrupt_sst_file_and_later_writes_are_reject
     for n in (2, REVISIONS):  # forces RocksDB to merge both tables
         backend.delete(Bucket.KEY, main_key(n))
     backend.commit()
-    with pytest.raises(DamagedState, match="background flush or compaction failed"):
+    with pytest.raises(DamagedState, match="checksum mismatch"):
         backend.compact_files()
     backend.put(Bucket.META, b"n", b"1")
     with pytest.raises(DiskFailure, match="cannot write to the database"):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import os
 import tempfile
 import traceback
@@ -37,20 +36,11 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.state.mvcc.value_cache import ValueCache
 from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
+from pyetcd.storage.environment_errors import is_environment_error
 from pyetcd.storage.replace_database import current_database
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents, list_segments
 
-_ENVIRONMENT_ERRORS = (
-    errno.EACCES,
-    errno.EPERM,
-    errno.EMFILE,
-    errno.ENFILE,
-    errno.ENOMEM,
-    errno.ENOSPC,
-    errno.EDQUOT,
-    errno.EROFS,
-)
 _WAL_PART = "log"
 _WAL_ADVICE = "If the server ran with --wal-dir, pass the same directory, and make sure that its disk is mounted"
 
@@ -89,8 +79,7 @@ def check_directory(path: str, wal_dir: str = "", *, original: bool = False, pro
 
 def _add_corruption(part: Part, error: DiskFailure) -> None:
     """Add ``error`` to the report, or raise it if its cause is the environment instead of the data."""
-    # RocksDB reports the errors of system calls only as text.
-    if isinstance(error.__cause__, OSError) or any(os.strerror(each) in str(error) for each in _ENVIRONMENT_ERRORS):
+    if isinstance(error.__cause__, OSError) or is_environment_error(error):
         raise error
     part.add_problem(str(error))
 
