@@ -79,6 +79,7 @@ def run_in_slices(
     soon: Callable[[Callable[[], object]], object],
     on_done: Callable[[T | EtcdError], object],
     call: WaitingCall | None = None,
+    advance: Callable[[Iterator[Any]], Any] = next,
 ) -> None:
     """Advance the iterator ``steps`` once per event loop iteration, until it yields a value other than None.
 
@@ -88,15 +89,16 @@ def run_in_slices(
         on_done: A callback that receives the first value other than None, or the EtcdError that the iterator raised.
         call: The client request that the work belongs to. If the request ends before the work is finished, the
             remaining steps are skipped and ``on_done`` is not called.
+        advance: A function that runs one step.
     """
     if call is not None and not call.open:
         return
     try:
-        result: T | EtcdError | None = next(steps)
+        result: T | EtcdError | None = advance(steps)
     except EtcdError as error:
         result = error
         error.__traceback__ = error.__context__ = None  # A traceback would keep the request in a cycle with this frame.
     if result is None:
-        soon(abort_on_error(call, partial(run_in_slices, steps, soon, on_done, call)))
+        soon(abort_on_error(call, partial(run_in_slices, steps, soon, on_done, call, advance)))
     else:
         on_done(result)

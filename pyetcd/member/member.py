@@ -79,6 +79,7 @@ class Member:
         self.now = loop.now
         self.later = loop.later
         self.soon = loop.soon
+        self.store.values.budget.next_iteration = loop.soon
         self.next_request_id = request_ids.__next__
         self.rejections = RejectionCounters()
         self.durations = RequestTimings(limits.warning_apply_duration)

@@ -79,7 +79,9 @@ def build_parts(config: Config, log: Logger, loop: ServerLoop, state: LoadedStat
         compactor=compactor,
         compactions=compactions,
         member=member,
-        status=MemberStatus(member, unversioned_storage=config.release.unversioned_storage),
+        status=MemberStatus(
+            member, unversioned_storage=config.release.unversioned_storage, damage=state.storage.backend.damage
+        ),
         guard=guard,
         services=build_services(config, log, loop, member, compactor, space, guard),
         crash=crash,
@@ -122,7 +124,7 @@ def _member(
         fields = {"quota-size-bytes": size, "quota-size": human_bytes(size)}
         log.warn("message exceeded backend quota; raising alarm", fields, error="etcdserver: no space")
 
-    state.store.values.now = loop.now
+    state.store.values.budget.now = loop.now
     hub = WatchHub(state.store, fragment_limit=largest_message(config))
     return Member(
         State(_state_machine(config, loop, state), storage.backend, hub, compactions),

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.maintenance import alarm_name
-from pyetcd.errors import EtcdError
+from pyetcd.errors import DamagedState, EtcdError
 from pyetcd.member.member import Member
 from pyetcd.member.version_monitor import STORAGE_VERSION
 from pyetcd.pb import rpc_pb2 as rpc
@@ -21,10 +21,11 @@ class MemberStatus:
     Implements http.member_status.StatusSource, metrics.server_collectors.ServerSource and RareEventSource.
     """
 
-    def __init__(self, member: Member, *, unversioned_storage: bool = False) -> None:
+    def __init__(self, member: Member, *, unversioned_storage: bool = False, damage: Callable[[], str] = str) -> None:
         self.member = member
         self.unversioned_storage = unversioned_storage
         self.id = member.id
+        self._damage = damage
         self.suspended = ""  # Why this member rejects all requests. Only a mirror suspends its service.
 
     @property
@@ -153,6 +154,8 @@ class MemberStatus:
             read(self.member.availability.failure)
         elif linearizable and self.suspended:  # Liveness checks still pass, because a restart would not help.
             done(self.suspended)
+        elif linearizable and (self._damage() or self.member.store.values.damage):
+            read(DamagedState())
         elif linearizable:
             self.member.linearizable(read)
         else:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import grpc
@@ -158,5 +159,10 @@ def test_current_value_that_is_only_in_a_corrupt_sst_file_is_reported_as_data_lo
             call(channel, KV + "Put", rpc.PutRequest(key=b"k"))
         with urlopen(f"http://{server.endpoint}/metrics", timeout=60) as response:
             assert b"pyetcd_value_cache_misses_total 2\n" in response.read()
+        urlopen(f"http://{server.endpoint}/livez", timeout=60).close()
+        for path in ("readyz", "health"):
+            with pytest.raises(HTTPError, match="503") as failure:
+                urlopen(f"http://{server.endpoint}/{path}", timeout=60)
+            failure.value.close()
     finally:
         server.stop()

@@ -18,7 +18,7 @@ from tests.repository.source_files import ROOT, TOOLS, modules
 
 LAYERS = {
     "errors": 0, "version": 0, "emulated_versions": 0, "go_compat": 0, "launch": 0, "log_interface": 0, "cgroups": 0,
-    "memory_sizing": 1,
+    "response_pause": 0, "memory_sizing": 1,
     "lease_expiry_hooks": 0, "latency_histogram": 0, "command_line": 0, "encryption_keys": 0, "installation": 0,
     "pb": 1, "event_loop_interface": 1, "cluster_version": 1, "durable_files": 1,
     "transport.tls": 2, "transport.http2": 3, "transport.net": 4,

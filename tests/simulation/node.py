@@ -53,6 +53,7 @@ from tests.simulation.process import Process
 from tests.simulation.recovery_probe import schedule_probe
 from tests.simulation.slow_applies import SlowApplies
 from tests.simulation.thresholds import Tuning
+from tests.state.mvcc.tight_cache import MARGINS, tight_limit
 
 PROGRESS_SECONDS = 0.7
 RETRY_SECONDS = 0.05
@@ -153,7 +154,12 @@ class Node(Process):
         )
         self.history.recovered(self, applied, contents)
         tokens = SimpleTokens(0.0, loop.now, self._random_bytes)
-        machine = load_machine(backend, self.checkpoint_interval, tokens, self.tuning.cache_bytes(self.id))
+        limit = self.tuning.cache_bytes(self.id)
+        if self.tuning.cache_rotation and applied % 2:
+            with backend.without_read_errors():
+                limit = tight_limit(backend, MARGINS[applied % len(MARGINS)])
+        machine = load_machine(backend, self.checkpoint_interval, tokens, limit)
+        machine.store.values.budget.max_reads = 1 + applied % 4
         machine.membership.single_voter_only = engine.is_single_node
         self.store = store = machine.store
         # Compactions are slow, so that faults can interrupt them.

@@ -97,7 +97,7 @@ def test_simulation_fails_if_the_wal_is_truncated_before_the_database_is_flushed
 def test_simulation_detects_a_bug_that_skips_syncing_the_wal_at_startup(monkeypatch: pytest.MonkeyPatch) -> None:
     """After kill -9, the last record can still be read, but a later power loss can remove it."""
     monkeypatch.setattr(SegmentWriter, "continue_at", lambda tail, offset: None)
-    assert first_violation(script, SEEDS)
+    assert first_violation(script, range(100, 600))  # About one seed in a hundred finds this bug.
 
 
 def test_simulation_detects_lost_watch_event(monkeypatch: pytest.MonkeyPatch) -> None:

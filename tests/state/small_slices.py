@@ -40,7 +40,7 @@ STORE_SIZES: Sizes = {
     range: {"BATCH_KEYS": 3, "SLICE": 2, "BATCH_OVERHEAD": 1},
     range_sorting: {"RUN": 2, "MAX_GO_SORT_ENTRIES": 0},  # the model keeps ties in key order
     watch_history: {"BATCH": 3, "MAX_SKIPPED": 2},
-    value_loader: {"READ_ROWS": 2, "STEP_READS": 2, "READ_AHEAD_BYTES": 50},
+    value_loader: {"READ_ROWS": 2, "STEP_READS": 2, "READ_AHEAD_BYTES": 50, "GUARANTEED_BYTES": 20},
     hashes: {"BATCH": 3},
     rebuild_index: {"BATCH": 5},
     compaction: {"INDEX_SLICE": 2, "TRIM_SLICE": 2},

@@ -173,8 +173,9 @@ def test_snapshot_that_is_loaded_next_to_a_store_shares_its_limit(store):
 
 
 @pytest.mark.parametrize("begin", [lambda store: store.range_steps(ALL), lambda store: store.stream(ALL).next_steps(0)])
-def test_list_reads_few_values_per_step_if_the_disk_is_slow(store, begin):
-    store.values.now = lambda: store.values.misses * 0.005
+def test_list_reads_few_values_per_step_if_the_disk_is_slow(store, begin, monkeypatch):
+    monkeypatch.setattr(value_loader, "RESPONSE_BYTES", value_loader.READ_AHEAD_BYTES)
+    store.values.budget.now = lambda: store.values.misses * 0.005
     counts = [0, *(store.values.misses for _ in begin(store))]
     assert counts[-1] > 1000 and max(b - a for a, b in itertools.pairwise(counts)) <= 4
 
@@ -187,7 +188,7 @@ def test_transaction_with_many_large_ranges_reads_no_value_in_its_first_step(mac
     assert store.values.misses == 0
 
 
-def test_missing_row_is_reported_as_corruption_before_a_response_begins(machine, store, without_read_ahead):
+def test_missing_row_is_reported_as_corruption_before_a_response_begins(machine, store):
     lose(store, KEYS[700])
     for read in (
         lambda: store.get(KEYS[700]),
@@ -344,3 +345,30 @@ def test_small_write_in_steps_frees_only_the_leaves_that_it_replaced(backend, mo
     last(work.steps)
     assert len(list(itertools.chain(*work.cleanup))) <= 3
     machine.store.check()
+
+
+def test_repeated_list_at_an_old_revision_evicts_nothing_from_a_nearly_full_cache(backend, without_read_ahead):
+    store = load_machine(backend, cache_bytes=(sum(load_machine(backend).store.live.sizes) + 1000) * 8 // 7).store
+    old = store.revision
+    for key, value in zip(KEYS[:100], VALUES, strict=False):
+        store.put(key, value)
+    cached = store.values.tree_bytes
+    for _ in range(2):
+        b"".join(last(store.range_steps(Query(b"k", KEYS[100], revision=old))).kvs.pieces())
+    assert store.values.tree_bytes == cached and [value_of(store.get(key)) for key in KEYS] == VALUES
+
+
+def test_results_do_not_depend_on_the_overflow_hint(store):
+    store.values.has_overflowed = False
+    assert value_of(store.get(KEYS[-1])) == VALUES[-1]
+    for query in (ALL, Query(b"k", b"l", order=1, target=4)):
+        assert list(map(value_of, last(store.range_steps(query)).kvs.entries())) == VALUES
+    assert list(map(value_of, store.stream(ALL).next(0)[0])) == VALUES
+
+
+def test_list_reads_each_value_once_while_other_responses_are_stalled(store):
+    stalled = [last(store.range_steps(ALL)) for _ in range(5)]
+    misses = store.values.misses
+    kvs = last(store.range_steps(Query(KEYS[200], b"l"))).kvs
+    assert sum(map(len, kvs.pieces())) == kvs.size and stalled
+    assert store.values.misses - misses <= 1000

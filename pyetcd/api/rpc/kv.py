@@ -67,6 +67,7 @@ class KVService:
         self.auth = member.auth
         self.quota = member.machine.quota
         self.compactor = compactor
+        self._budget = member.store.values.budget
         self.max_txn_ops = max_txn_ops
         self.observer: CallObserver | None = None
         self._times_every_read = times_every_read
@@ -118,6 +119,10 @@ class KVService:
     def _one_key(self, call: Call, key: bytes) -> None:
         member = self.member
         store = member.store
+        if self._budget.is_spent and store.uncached_size(key):
+            self.quick_reads.count -= 1  # The general handler counts the request.
+            self._run_range(call, rpc.RangeRequest(key=key), member.now(), None)
+            return
         try:
             kv = store.get(key)
         except DamagedState as error:
@@ -173,7 +178,7 @@ class KVService:
     def _run_read(self, call: Call, caller: Caller, steps: Iterator[Any], respond: Callable[[Any], None]) -> None:
         if caller.revision:
             respond = partial(self._respond_if_still_authorized, caller, respond)
-        run_in_slices(steps, self.member.soon, respond, call)
+        run_in_slices(steps, self._budget.resume_later, respond, call, self._budget.advance)
 
     def _respond_if_still_authorized(self, caller: Caller, respond: Callable[[Any], None], result: Any) -> None:
         if not isinstance(result, EtcdError):

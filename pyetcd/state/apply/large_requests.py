@@ -19,7 +19,7 @@ from pyetcd.state.mvcc import bulk_delete, key_value_codec
 from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.incremental_write import RevisionDraft, free_tree
 from pyetcd.state.mvcc.range import keys_cost, range_cost
-from pyetcd.state.mvcc.response_chunks import Rope
+from pyetcd.state.mvcc.response_chunks import Rope, is_pause
 from pyetcd.state.mvcc.value_loader import ValueLoader
 
 if TYPE_CHECKING:
@@ -81,8 +81,8 @@ def encode_prev_kvs(reader: ValueLoader, prevs: list[bytes]) -> Iterator[bytes]:
     for at in range(0, len(prevs), PREV_KVS_PER_CHUNK):
         part = prevs[at : at + PREV_KVS_PER_CHUNK]
         prevs[at : at + PREV_KVS_PER_CHUNK] = [b""] * len(part)
-        for loaded in reader.load(part):
-            yield b"".join([b"\x1a" + prev[1:] for prev in loaded])
+        for loaded in reader.load(part, True):
+            yield loaded[0] if is_pause(loaded) else b"".join([b"\x1a" + prev[1:] for prev in loaded])
 
 
 def revoke(applier: KVApplier, lease_id: int) -> SlicedWork | None:

@@ -106,7 +106,7 @@ def _choose_path(store: Store, r: Txn) -> Generator[None, None, tuple[Path, int]
     while remaining:
         current = remaining.pop()
         found = [txn.compared_entries(store, c) for c in current.compare]
-        succeeded, evaluated = yield from txn.compare_steps(current.compare, found)
+        succeeded, evaluated = yield from txn.compare_steps(store, current.compare, found)
         compares += evaluated
         path.append(succeeded)
         remaining.extend(reversed(txn.nested_txns(current, succeeded)))

@@ -30,7 +30,7 @@ from pyetcd.state.apply.result import ApplyResult, LargeApplyResult
 from pyetcd.state.mvcc import key_value_codec
 from pyetcd.state.mvcc.range import range_cost, value_cost
 from pyetcd.state.mvcc.range_types import Change, Query, RangeResult
-from pyetcd.state.mvcc.response_chunks import Rope
+from pyetcd.state.mvcc.response_chunks import Rope, is_pause
 from pyetcd.state.mvcc.store import Store, WriteTxn
 
 VERSION: Final = 0
@@ -168,7 +168,9 @@ def compared_entries(store: Store, c: rpc.Compare) -> Rope:
     return Rope(found.size, [chunk for chunk in found.chunks if chunk], found.load if c.target == VALUE else None)
 
 
-def compare_steps(compares: Sequence[rpc.Compare], found: Sequence[Rope]) -> Generator[None, None, tuple[bool, int]]:
+def compare_steps(
+    store: Store, compares: Sequence[rpc.Compare], found: Sequence[Rope]
+) -> Generator[None, None, tuple[bool, int]]:
     """Evaluate the comparisons, yielding periodically. Return whether all of them hold, and how many were evaluated.
 
     ``found[i]`` contains the encoded KeyValues that ``compares[i]`` applies to.
@@ -177,7 +179,11 @@ def compare_steps(compares: Sequence[rpc.Compare], found: Sequence[Rope]) -> Gen
     for evaluated, (c, entries) in enumerate(zip(compares, found, strict=True), 1):
         if not entries.size and not compare_missing_key(c):
             return False, evaluated
-        for chunk in entries.complete_chunks():
+        for chunk in entries.complete_chunks(True):
+            if is_pause(chunk):
+                while store.values.budget.must_wait():
+                    yield
+                continue
             if not compare_all(c, chunk):
                 return False, evaluated
             compared += len(chunk)
@@ -262,6 +268,8 @@ def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
     store = applier.store
     revision = store.revision
     try:
+        if any([c.target == VALUE and compared_entries(store, c).load is not None for c in r.compare]):
+            raise NeedsSlices
         budget = TxnBudget()
         succeeded, evaluated = compares_hold(store, r, budget), budget.reads
         begun = _start_ranges(applier, r, succeeded)
@@ -269,7 +277,7 @@ def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
         # Capture the compared entries and start both branches now, before another request can write.
         compared = [compared_entries(store, c) for c in r.compare]
         branches = [_start_ranges(applier, r, either) for either in (False, True)]
-        succeeded, evaluated = yield from compare_steps(r.compare, compared)
+        succeeded, evaluated = yield from compare_steps(store, r.compare, compared)
         begun = branches[succeeded]
     if isinstance(begun, EtcdError):
         raise begun
@@ -343,7 +351,7 @@ def write(applier: KVApplier, r: Txn) -> ApplyResult:
     branch = r.success if succeeded else r.failure
     txn = store.begin()
     if len(branch) <= budget.left and (rows := plain_puts(branch)):
-        if store.values.has_references:  # Watchers may need the previous values.
+        if store.values.has_overflowed:  # Watchers may need the previous values.
             budget.add(sum([value_cost(store, row[0]) for row in rows]))
         put_all(applier, txn, rows)
         response = tagged(b"\x1a", tagged(b"\x12", encode_header(txn.revision)))

@@ -14,7 +14,7 @@ from pyetcd.state.mvcc.backend import Backend
 from pyetcd.state.mvcc.compaction_key_set import RevisionKeySet
 from pyetcd.state.mvcc.history import History
 from pyetcd.state.mvcc.key_tree import KeyTree
-from pyetcd.state.mvcc.key_value_codec import REFERENCE, referenced_revision
+from pyetcd.state.mvcc.key_value_codec import REFERENCE, full_size, referenced_revision
 from pyetcd.state.mvcc.value_cache import ValueCache
 
 T = TypeVar("T")
@@ -84,15 +84,20 @@ class Index:
         entry = self.live.get(key)
         if entry is None:
             return None
+        if entry[0] == REFERENCE:
+            framed = self.with_value(entry)
+            self.offer(entry, framed, True)
+            return framed
         values = self.values
-        if values.has_references:
-            if entry[0] == REFERENCE:
-                framed = self.with_value(entry)
-                self.offer(entry, framed, True)
-                return framed
+        if values.has_overflowed:
             values.mark_read(self.live, key)
         values.hits += 1
         return entry
+
+    def uncached_size(self, key: bytes) -> int:
+        """Return how many bytes ``get`` would read from the backend."""
+        entry = self.live.get(key)
+        return full_size(entry) if entry is not None and entry[0] == REFERENCE else 0
 
     def with_value(self, entry: bytes) -> bytes:
         """Return the complete KeyValue for an entry that is current, or that the newest revision has replaced."""
@@ -146,5 +151,5 @@ class Index:
             part = self.values.read(self.backend, revs[at : at + count])
             at += len(part)
             size = sum(map(len, part))
+            count = min(4 * count, FETCH_ROWS) if size < FETCH_BYTES and not self.values.budget.is_slow else 1
             yield from part
-            count = min(4 * count, FETCH_ROWS) if size < FETCH_BYTES else 1

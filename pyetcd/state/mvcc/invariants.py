@@ -31,7 +31,7 @@ def _check_live(index: Index) -> None:
     for key, framed, rev in index.live.items():
         assert key_of(framed) == key and mod_of(framed) == rev >> MAIN_SHIFT and not rev & TOMBSTONE
         body = index.backend.get(Bucket.KEY, to_key(rev))
-        assert body and (framed == frame(body) or (values.has_references and framed == to_reference(frame(body), rev)))
+        assert body and framed in (frame(body), to_reference(frame(body), rev))
         assert rev >> MAIN_SHIFT <= index.revision
 
 

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from itertools import compress
 from typing import Final
 
-from pyetcd.state.mvcc.key_value_codec import full_size, total_size
+from pyetcd.state.mvcc.key_value_codec import any_reference, full_size, total_size
 from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
 
 MAX_LEAF_KEYS: Final = 800  # a leaf with more keys is split
@@ -130,24 +130,25 @@ class KeyTree:
             leaf += 1
         return leaf, n
 
-    def rope(self, start: Position, stop: Position, has_references: bool) -> Rope:
+    def rope(self, start: Position, stop: Position) -> tuple[Rope, bool]:
         """Return the encoded KeyValues from the tree position ``start`` up to ``stop``, as a Rope (a list of chunks).
 
         If a leaf lies entirely between the positions, the result shares the leaf's list of entries instead of copying
-        it.
+        it. The second result is True if every entry was examined, and none is a reference.
         """
         leaves, (first, begin), (last, end) = self.leaves, start, stop
-        if first == last:
-            head = leaves[first].framed[begin:end]
-            return Rope(total_size(head) if has_references else sum(map(len, head)), (head,)) if head else EMPTY
-        head, tail = leaves[first].framed[begin:], leaves[last].framed[:end]
-        chunks: list[Chunk] = [head]
+        chunks: list[Chunk] = [leaves[first].framed[begin : end if first == last else None]]
         for leaf in leaves[first + 1 : last]:
             leaf.shared |= BY_ROPE
             chunks.append(leaf.framed)
-        chunks.append(tail)
-        ends = total_size(head + tail) if has_references else sum(map(len, head)) + sum(map(len, tail))
-        return Rope(ends + sum(self.sizes[first + 1 : last]), chunks)
+        size, is_complete = sum(self.sizes[first + 1 : last]), last - first <= 1
+        if first != last:
+            chunks.append(leaves[last].framed[:end])
+        for chunk in chunks if is_complete else [chunks[0], chunks[-1]]:
+            has_reference = any_reference(chunk)
+            size += sum(map(full_size, chunk)) if has_reference else sum(map(len, chunk))
+            is_complete = is_complete and not has_reference
+        return Rope(size, chunks) if size else EMPTY, is_complete
 
     def items(self) -> Iterator[tuple[bytes, bytes, int]]:
         """Yield each key with its encoded KeyValue and the revision of its last change, in key order.

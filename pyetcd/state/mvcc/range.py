@@ -24,13 +24,15 @@ from pyetcd.state.mvcc.key_tree import KeyTree
 from pyetcd.state.mvcc.key_value_codec import REFERENCE, any_reference, full_size, key_of, total_size, without_values
 from pyetcd.state.mvcc.range_sorting import filter_by_revision, sort_steps
 from pyetcd.state.mvcc.range_types import TARGET_KEY, TARGET_VALUE, Query, RangeResult
+from pyetcd.state.mvcc.read_budget import STEP_SECONDS
 from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
 from pyetcd.state.mvcc.revision import TOMBSTONE, packed_after
-from pyetcd.state.mvcc.value_loader import STEP_SECONDS, ValueLoader
+from pyetcd.state.mvcc.value_loader import ValueLoader
 from pyetcd.state.mvcc.value_sorting import value_sort_keys
 
 BATCH_KEYS: Final = 256  # the number of keys read per slice
 SLICE: Final = 400  # the number of entries processed per slice
+SCANNED_ENTRIES: Final = 10_000  # the number of entries searched for a reference per slice
 BATCH_OVERHEAD: Final = 50  # the work of reading an empty part, in entries
 ENTRY_BYTES: Final = 4096  # reading or copying this many bytes is as much work as one entry
 REFERENCE_COST: Final = 8  # reading a value from the backend is as much work as this many entries
@@ -75,8 +77,8 @@ def _plain_range(index: Index, q: Query, current: int) -> RangeResult:
     returned = count
     if 0 < q.limit < count:
         returned, stop = q.limit, live.advance(start, q.limit)
-    kvs = live.rope(start, stop, index.values.has_references)
-    if index.values.has_references:
+    kvs, is_complete = live.rope(start, stop)
+    if not is_complete:
         kvs = ValueLoader(index).attach(kvs)
     return RangeResult(kvs, returned, returned < count, count, current)
 
@@ -106,9 +108,9 @@ def _entries_cost(entries: Chunk) -> int:
     return sum([REFERENCE_COST if each[0] == REFERENCE else 1 for each in entries]) + total_size(entries) // ENTRY_BYTES
 
 
-def _needs_large_read(index: Index, key: bytes) -> bool:
-    entry = index.live.get(key) if index.values.has_references else None
-    return entry is not None and entry[0] == REFERENCE and full_size(entry) // ENTRY_BYTES > MAX_DIRECT_COST
+def _needs_steps(index: Index, key: bytes) -> bool:
+    size = index.uncached_size(key)
+    return size > 0 and (size // ENTRY_BYTES > MAX_DIRECT_COST or index.values.budget.is_spent)
 
 
 def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | None]:
@@ -121,10 +123,10 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
     revision = index.resolve(q.revision, current)
     values = index.values
     if q.plain and revision == current:
-        is_direct = not q.end and not _needs_large_read(index, q.key)
+        is_direct = not q.end and not _needs_steps(index, q.key)
         result = range_at(index, q, current) if is_direct else _plain_range(index, q, current)
         if result.kvs.load is not None:
-            result.kvs = yield from _read_ahead(index, ValueLoader(index), q, result.kvs)
+            result.kvs = yield from ValueLoader(index).read_ahead(result.kvs, q)
         elif q.end:
             values.hits += result.returned
     elif q.count_only:
@@ -133,22 +135,12 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
     else:
         reader = ValueLoader(index)
         with index.readers.register():
-            if revision != current:  # As in _read_ahead, the first step must not read from the backend.
+            if revision != current:  # As in read_ahead, the first step must not read from the backend.
                 yield None
             result = yield from _collect(index, reader, q, revision, current)
-        if reader.has_references and not q.keys_only:
-            result.kvs = yield from _read_ahead(index, reader, q, result.kvs)
-        elif revision == current and not q.keys_only:
-            values.hits += result.returned
-        elif not q.keys_only:
-            result.kvs = reader.attach(result.kvs)  # The old values count as held until the response is sent.
+        if not q.keys_only:
+            result.kvs = yield from reader.read_ahead(result.kvs, q)
     yield result
-
-
-def _read_ahead(index: Index, reader: ValueLoader, q: Query, kvs: Rope) -> Generator[None, None, Rope]:
-    if kvs.size > ENTRY_BYTES:  # A transaction runs the first steps of all its ranges in one event loop iteration.
-        yield
-    return (yield from reader.read_ahead(kvs, not q.end or index.values.record_list(q.key, q.end, kvs.size)))
 
 
 def _count(index: Index, q: Query, revision: int, current: int) -> Generator[None, None, int]:
@@ -185,7 +177,7 @@ def _collect(
         count = seen
         if max_entries and seen >= max_entries:
             count = yield from count_steps(index, key, end, revision, max(current, index.revision))
-    if q.target == TARGET_VALUE and reader.has_references:
+    if q.target == TARGET_VALUE and (yield from _has_reference(entries)):
         by_key = yield from value_sort_keys(reader, entries)
         entries = yield from sort_steps(q, entries, by_key)
     elif q.explicit_order or q.target != TARGET_KEY:
@@ -195,10 +187,19 @@ def _collect(
     return RangeResult(kvs, returned, returned < len(entries), count, current)
 
 
+def _has_reference(entries: list[bytes]) -> Generator[None, None, bool]:
+    for at in range(0, len(entries), SCANNED_ENTRIES):
+        if at:
+            yield
+        if any_reference(entries[at : at + SCANNED_ENTRIES]):
+            return True
+    return False
+
+
 def _current_chunks(live: KeyTree, key: bytes, end: bytes | None, n: int) -> Iterable[Chunk]:
     """Return the first ``n`` entries of the key range [key, end), in chunks. Later writes do not affect the result."""
     start = live.position(key)
-    return live.rope(start, live.advance(start, n), False).chunks  # The size is not needed.
+    return live.rope(start, live.advance(start, n))[0].chunks
 
 
 def _gather(
@@ -225,7 +226,7 @@ def _gather(
     """
     entries: list[bytes] = []
     seen = work = 0
-    deadline = index.values.now() + STEP_SECONDS
+    deadline = index.values.budget.now() + STEP_SECONDS
     for part in source:
         seen += len(part)
         kept = filter_by_revision(q, list(part)) if q.filtered else part
@@ -233,9 +234,9 @@ def _gather(
         if max_entries and seen >= max_entries:
             return entries[:max_entries], seen
         work += len(part) + BATCH_OVERHEAD + (total_size(part) // ENTRY_BYTES if is_fetched else 0)
-        if work > SLICE or (is_fetched and index.values.now() > deadline):
+        if work > SLICE or (is_fetched and index.values.budget.now() > deadline):
             yield
-            work, deadline = 0, index.values.now() + STEP_SECONDS
+            work, deadline = 0, index.values.budget.now() + STEP_SECONDS
     return entries, seen
 
 
@@ -328,16 +329,19 @@ def _fetch_entries(
     count = 0
     for entries in batches:
         part: list[bytes] = []
-        size, deadline = 0, index.values.now() + STEP_SECONDS
+        size, deadline = 0, index.values.budget.now() + STEP_SECONDS
         needed = entries[: max_entries - count] if max_entries else entries
         fetched = index.fetch_each([entry for entry in needed if isinstance(entry, int)])
         for entry in needed:
             if isinstance(entry, bytes):
                 part.append(entry)
                 continue
-            if size >= BATCH_BYTES or index.values.now() > deadline:
+            if size >= BATCH_BYTES or index.values.budget.now() > deadline:
                 yield part
-                part, size, deadline = [], 0, index.values.now() + STEP_SECONDS
+                part, size, deadline = [], 0, index.values.budget.now() + STEP_SECONDS
+            while index.values.budget.must_wait():  # The caller yields after a few empty parts.
+                yield part
+                part = []
             framed = next(fetched)
             part.append(framed if reader is None else reader.hold(framed, entry))
             size += len(framed)
@@ -446,7 +450,7 @@ class RangeStreamCursor:
                 yield from reader.pause_if_due()
         returned = min(limit, len(entries)) if limit > 0 else len(entries)
         kvs = yield from _rope(entries, returned, drops_values=False, keep_lease=False)
-        if reader.has_references and not keys_only:
+        if not keys_only:
             kvs = yield from reader.read_ahead(kvs)
         if returned:
             self._next = key_of(entries[returned - 1]) + b"\0"

@@ -165,7 +165,7 @@ class _Loader:
         framed = list(map(self.framed.__getitem__, order))
         self.framed.clear()
         index.live.fill(list(map(self.keys.__getitem__, order)), framed, list(map(self.revs.__getitem__, order)))
-        if self._values.has_references:
+        if self._values.has_overflowed:
             for leaf in index.live.leaves:
                 leaf.may_have_values = self._values.counted_bytes(leaf.framed) > 0
         logged = bisect_left(self.revs, max(index.compact_revision, 0) << MAIN_SHIFT)

@@ -6,8 +6,9 @@ A response that is built as a Rope is not copied until it is sent.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from itertools import chain
 from typing import Final
+
+from pyetcd.response_pause import Pause
 
 PIECE: Final = 64 * 1024
 """The maximum size of each byte string that a Rope yields.
@@ -30,20 +31,30 @@ class Rope:
     __slots__ = ("chunks", "load", "size")
 
     def __init__(
-        self, size: int, chunks: Sequence[Chunk], load: Callable[[Chunk], Iterator[Chunk]] | None = None
+        self, size: int, chunks: Sequence[Chunk], load: Callable[[Chunk, bool], Iterator[Chunk]] | None = None
     ) -> None:
         self.size = size
         self.chunks = chunks
         self.load = load
 
-    def complete_chunks(self) -> Iterator[Chunk]:
-        """Return the entries in chunks without references. Missing values are read as the iteration proceeds."""
-        return iter(self.chunks) if self.load is None else chain.from_iterable(map(self.load, self.chunks))
+    def complete_chunks(self, pauses: bool = False) -> Iterator[Chunk]:
+        """Yield the entries in chunks without references. Missing values are read as the iteration proceeds.
+
+        With ``pauses``, a read that should wait is preceded by a chunk for which ``is_pause`` is true.
+        """
+        for chunk in self.chunks:
+            if self.load is None:
+                yield chunk
+            else:
+                yield from self.load(chunk, pauses)
 
     def pieces(self) -> Iterator[bytes]:
-        """Yield the contents as byte strings of at most 64 KiB. A larger entry is split."""
-        for chunk in self.complete_chunks():
-            yield from _chunk_pieces(chunk)
+        """Yield the contents as byte strings of at most 64 KiB, which can include a Pause. A larger entry is split."""
+        for chunk in self.complete_chunks(True):
+            if is_pause(chunk):
+                yield chunk[0]
+            else:
+                yield from _chunk_pieces(chunk)
 
     def join(self) -> bytes:
         """Concatenate all chunks into a single bytes object."""
@@ -55,6 +66,10 @@ class Rope:
 
 
 EMPTY: Final = Rope(0, ())
+
+
+def is_pause(chunk: Chunk) -> bool:
+    return len(chunk) == 1 and isinstance(chunk[0], Pause)
 
 
 def _chunk_pieces(chunk: Chunk) -> Iterator[bytes]:

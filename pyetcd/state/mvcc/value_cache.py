@@ -12,13 +12,14 @@ For any other key, the tree holds a reference (key_value_codec.py). These rules 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from pyetcd.errors import DamagedState
 from pyetcd.state.mvcc.backend import Backend, Bucket, RowSource
 from pyetcd.state.mvcc.key_tree import MAX_LEAF_KEYS, KeyTree
 from pyetcd.state.mvcc.key_value_codec import REFERENCE, frame, key_of, to_reference
+from pyetcd.state.mvcc.read_budget import ReadBudget
 from pyetcd.state.mvcc.revision import TOMBSTONE, format_revision, to_key
 
 UNLIMITED: Final = 1 << 60
@@ -40,18 +41,15 @@ class PinnedRows:
         self.view: RowSource | None = None
 
 
-def _stopped_clock() -> float:
-    return 0.0
-
-
 class ValueCache:
     """Keeps the values of one store within ``limit`` bytes.
 
     Attributes:
         tree_bytes: The size of the cached entries in the key tree.
         response_bytes: The size of the values that unsent responses have read ahead (value_loader.py).
-        has_references: False as long as every current value has been in memory.
-        now: The clock that ends the steps of a large read.
+        has_overflowed: Whether a value has ever lacked room. This is a hint for saving work, and decides no result.
+        budget: The time limit for reads from the backend.
+        damage: The reason why a value could not be read, or "".
     """
 
     def __init__(self, limit: int = UNLIMITED) -> None:
@@ -60,9 +58,10 @@ class ValueCache:
         self.response_bytes = 0
         self.hits = 0
         self.misses = 0
-        self.has_references = False
+        self.has_overflowed = False
         self.pinned = PinnedRows()
-        self.now: Callable[[], float] = _stopped_clock
+        self.budget = ReadBudget()
+        self.damage = ""
         self._small = min(SMALL_ENTRY, limit >> 10)  # A limit of zero leaves no value in memory.
         self._recent: OrderedDict[int, bytes] = OrderedDict()
         self._recent_bytes = 0
@@ -89,7 +88,7 @@ class ValueCache:
         size = len(framed)
         if size > self._small:
             if self.tree_bytes + size > self._tree_limit:
-                self.has_references = True
+                self.has_overflowed = True
                 self._remember(framed, rev)
                 return to_reference(framed, rev)
             self.tree_bytes += size
@@ -130,16 +129,25 @@ class ValueCache:
         recent = self._recent
         missing = [rev for rev in revs if rev not in recent] if recent else revs
         self.hits += len(revs) - len(missing)
-        self.misses += len(missing)
-        bodies = source.get_all(Bucket.KEY, [to_key(rev) for rev in missing]) if missing else []
-        found = [frame(body) for body in bodies if body]
-        if len(found) < len(missing):
-            name = format_revision(missing[list(map(bool, bodies)).index(False)])
-            raise DamagedState(f"revision {name} is in the key index, but is missing from the database")
+        found = self._read_rows(source, missing) if missing else []
         if len(found) == len(revs):
             return found
         found.reverse()
         return [recent.get(rev) or found.pop() for rev in revs]
+
+    def _read_rows(self, source: RowSource, revs: Sequence[int]) -> list[bytes]:
+        began = self.budget.now()
+        self.misses += len(revs)
+        try:
+            bodies = source.get_all(Bucket.KEY, [to_key(rev) for rev in revs])
+        finally:
+            self.budget.charge(began)
+        found = [frame(body) for body in bodies if body]
+        if len(found) < len(revs):
+            name = format_revision(revs[list(map(bool, bodies)).index(False)])
+            self.damage = f"revision {name} is in the key index, but is missing from the database"
+            raise DamagedState(self.damage)
+        return found
 
     def find(self, live: KeyTree, key: bytes, rev: int) -> bytes | None:
         """Return the KeyValue that ``key`` got in the packed revision ``rev``, or None if it is not in memory."""
@@ -179,14 +187,15 @@ class ValueCache:
 
     def admit(self, live: KeyTree, reference: bytes, framed: bytes, may_evict: bool) -> None:
         """Replace ``reference`` with the KeyValue that was read for it, if it is still current and there is room."""
+        i, j = live.position(key_of(reference))
+        if live.leaves[i].framed[j : j + 1] != [reference]:
+            return
         size = len(framed)
         if may_evict and size <= self._tree_limit and not self.has_room(size):
             self._evict(live, size + min(self._tree_limit // 64, 16 * size))
         if self.has_room(size):
-            i, j = live.position(key_of(reference))
-            if live.leaves[i].framed[j : j + 1] == [reference]:
-                live.exchange(i, j, framed)
-                self.tree_bytes += size
+            live.exchange(i, j, framed)
+            self.tree_bytes += size
 
     def _evict(self, live: KeyTree, wanted: int) -> None:
         """Move the hand until ``wanted`` bytes are free, or until it has searched SWEPT_LEAVES leaves."""
@@ -237,6 +246,7 @@ class ValueCache:
 
     def replace_contents(self, other: ValueCache) -> None:
         """Take over the accounting for the key tree that was loaded with ``other``."""
-        self.tree_bytes, self.has_references, self._small = other.tree_bytes, other.has_references, other._small
+        self.tree_bytes, self.has_overflowed, self._small = other.tree_bytes, other.has_overflowed, other._small
+        self.damage = ""
         self._recent.clear()
         self._recent_bytes = 0

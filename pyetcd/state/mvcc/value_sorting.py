@@ -23,11 +23,13 @@ def value_sort_keys(reader: ValueLoader, entries: list[bytes]) -> Generator[None
     groups = [(b"", entries)] if entries else []
     while groups:
         prefix, group = groups.pop()
-        pivot = value_of(next(reader.load([group[len(group) // 2]]))[0])
+        middle = yield from reader.load_first([group[len(group) // 2]])
+        pivot = value_of(middle[0])
         alike: dict[bytes, list[bytes]] = {}
         at = 0
         while at < len(group):
-            for framed in next(reader.load(group[at : at + READ_ROWS])):
+            loaded = yield from reader.load_first(group[at : at + READ_ROWS])
+            for framed in loaded:
                 description = _describe(value_of(framed), pivot)
                 sort_key = prefix + description
                 sort_keys[key_of(framed)] = sort_key

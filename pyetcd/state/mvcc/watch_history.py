@@ -26,6 +26,7 @@ read.
 BATCH: Final = 250
 MAX_SKIPPED: Final = 5000
 """The number of changes that a KeyFilter may reject before Store.changes_in_parts stops reading."""
+SLOW_CHANGES: Final = 16  # While the disk is slow, a read ends even inside a revision after this many changes.
 PART_BYTES: Final = 8 << 20
 """The total size of changes in bytes after which Store.changes_in_parts stops reading."""
 
@@ -59,6 +60,7 @@ def changes(
     at, stop = bisect_left(revs, pack(max(start, 0), sub)), bisect_left(revs, end << MAIN_SHIFT)
     is_partial, size, skipped = max_changes > 0, 0, 0
     current, window = -1, min(limit + 1, BATCH)  # The first window is often enough to reach the limit.
+    misses = cache.misses
     while at < stop:
         # A long search ends at a skipped change, so that ending it does not split a watcher's response.
         is_ending = is_partial and skipped >= max(MAX_SKIPPED, max_changes)
@@ -78,8 +80,9 @@ def changes(
         for i, previous_rev, in_memory, recent_prev in zip(chosen, previous, cached, recent, strict=True):
             key, rev = keys[i], revs[i]
             main = rev >> MAIN_SHIFT
+            is_slow = is_partial and cache.budget.is_slow and cache.misses > misses
             if main != current:
-                if 0 < limit_bytes <= size or not _begin_revision(found, main, limit):
+                if is_slow or 0 < limit_bytes <= size or not _begin_revision(found, main, limit):
                     return found, 0, False
                 current = main
             prev = recent_prev or (next(previous_values) if previous_rev else None)
@@ -93,7 +96,7 @@ def changes(
             found[-1][1].append(change)
             max_changes -= 1
             size += len(change.kv) + len(prev or b"")
-            if is_partial and (not max_changes or size >= PART_BYTES):
+            if is_partial and (not max_changes or size >= PART_BYTES or (is_slow and len(found[-1][1]) > SLOW_CHANGES)):
                 return found, sub_revision(rev) + 1, False
         at, window = following, BATCH
     return found, 0, True
@@ -112,11 +115,13 @@ def _scan_values(index: Index, puts: list[int], limit: int) -> Iterator[bytes]:
 
     Only tombstones may lie between the ``puts``. Each scan covers at most ``limit`` revisions.
     """
-    at = 0
+    at, budget = 0, index.values.budget
     while at < len(puts):
         last = bisect_left(puts, (puts[at] >> MAIN_SHIFT) + limit << MAIN_SHIFT) - 1
         first_key = to_key(puts[at])
-        rows = index.backend.batch(Bucket.KEY, first_key, to_key(puts[last]) + b"\0", BATCH)[0]
+        began, count = budget.now(), SLOW_CHANGES if budget.is_slow else BATCH
+        rows = index.backend.batch(Bucket.KEY, first_key, to_key(puts[last]) + b"\0", count)[0]
+        budget.charge(began)
         size = len(first_key)  # The key of a tombstone is longer.
         rows = [row for row in rows if len(row[0]) == size and row[1]]
         if not rows or rows[-1][0] != to_key(puts[at + len(rows) - 1]):

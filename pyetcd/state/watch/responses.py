@@ -14,6 +14,7 @@ from typing import Final
 
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.range_types import Change
+from pyetcd.state.mvcc.response_chunks import is_pause
 from pyetcd.state.mvcc.value_loader import READ_ROWS, ValueLoader
 
 STREAM_WIDE: Final = -1
@@ -133,7 +134,12 @@ def with_previous_values(reader: ValueLoader, pieces: list[bytes]) -> Iterator[b
     """Yield and free the ``pieces`` of a response. Each reference is replaced with its ``prev_kv`` field."""
     at = 0
     while at < len(pieces):
-        for loaded in next(reader.load(pieces[at : at + 2 * READ_ROWS])):
+        parts = reader.load(pieces[at : at + 2 * READ_ROWS], True)
+        part = next(parts)
+        if is_pause(part):
+            yield part[0]
+            part = next(parts)
+        for loaded in part:
             yield loaded if loaded is pieces[at] else _PREV_KV + loaded[1:]
             pieces[at] = b""
             at += 1

@@ -7,6 +7,7 @@ they share each burst in round-robin order.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Final
 
 from pyetcd.transport.http2.frames import FRAME, MIN_MAX_FRAME, PREFIX, ErrorCode, header_frames
@@ -193,6 +194,9 @@ def _pump(output: Output) -> None:
                 continue
             send_buffer = call.send_buffer
             assert send_buffer is not None
+            if send_buffer.pause is not None:
+                del waiting[call]
+                continue
             if send_buffer.compressor is None or send_buffer.chunks:
                 _push(output, call, send_buffer)
             elif compressed:
@@ -200,7 +204,20 @@ def _pump(output: Output) -> None:
             else:
                 compressed = True
                 _compress(output, call, send_buffer)
+            _park_if_paused(output, call, send_buffer)
             moved = True
+
+
+def _park_if_paused(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
+    if send_buffer.pause is not None:
+        output.waiting.pop(call, None)
+        send_buffer.pause.when_ready(partial(_resume, output, call))
+
+
+def _resume(output: Output, call: Stream) -> None:
+    if call.send_buffer is not None:  # Otherwise, the stream was reset.
+        call.send_buffer.pause = None
+        _enqueue(output, call)
 
 
 def _push(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
@@ -235,7 +252,7 @@ def _push_frames(output: Output, call: Stream, send_buffer: SendBuffer, limit: i
         parts = send_buffer.take(min(limit, largest))
         size = sum(map(len, parts))
         if not size:
-            return
+            break
         output.frames += (FRAME.pack(size << 8, 0, call.stream), *parts)
         output.data_frames += 1
         limit -= size

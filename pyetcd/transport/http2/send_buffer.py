@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
+from pyetcd.response_pause import Pause
 from pyetcd.transport.http2.frames import PREFIX
 
 Piece = bytes | memoryview
@@ -61,8 +62,8 @@ class Compressor:
         """Queue one message for compression. The iterator ``pieces`` yields the parts of the message on demand."""
         self._messages.append((pieces, False))
 
-    def step(self) -> None:
-        """Compress up to COMPRESSION_SLICE more bytes of the first queued message."""
+    def step(self) -> Pause | None:
+        """Compress up to COMPRESSION_SLICE more bytes of the first queued message, or until it pauses."""
         pieces, counted = self._messages[0]
         left = COMPRESSION_SLICE
         while left > 0:
@@ -70,7 +71,9 @@ class Compressor:
                 piece = next(pieces, None)
                 if piece is None:
                     self._finish()
-                    return
+                    return None
+                if isinstance(piece, Pause):
+                    return piece
                 self._piece = memoryview(piece)
                 continue
             part, self._piece = self._piece[:left], self._piece[left:]
@@ -79,6 +82,7 @@ class Compressor:
             self._pack(self._engine.compress(part))
             if counted:
                 self.buffered -= len(part)
+        return None
 
     def _pack(self, packed: bytes) -> None:
         if packed:
@@ -124,7 +128,7 @@ class SendBuffer:
     The trailers are sent last.
     """
 
-    __slots__ = ("buffered", "chunks", "compressor", "offset", "trailers")
+    __slots__ = ("buffered", "chunks", "compressor", "offset", "pause", "trailers")
 
     def __init__(self) -> None:
         self.chunks: deque[bytes | LazyBody] = deque()
@@ -133,6 +137,8 @@ class SendBuffer:
         self.buffered = 0
         """The buffered bytes that count against the memory limit. The pieces of a large lazy source are not counted."""
         self.compressor: Compressor | None = None
+        self.pause: Pause | None = None
+        """Set while the source of the response waits for the disk."""
         self.trailers: bytes | None = None
 
     def __bool__(self) -> bool:
@@ -152,7 +158,7 @@ class SendBuffer:
         compressor = self.compressor
         assert compressor is not None
         before = compressor.buffered
-        compressor.step()
+        self.pause = compressor.step()
         more = compressor.buffered - before
         self.chunks += compressor.done
         compressor.buffered -= sum(map(len, compressor.done))
@@ -168,13 +174,15 @@ class SendBuffer:
         """
         parts: list[Piece] = []
         chunks = self.chunks
-        while limit and chunks:
+        while limit and chunks and self.pause is None:
             chunk = chunks[0]
             if isinstance(chunk, LazyBody):
                 piece = chunk.read()
                 if not chunk.left:
                     chunks.popleft()
-                if piece:
+                if isinstance(piece, Pause):
+                    self.pause = piece
+                elif piece:
                     chunks.appendleft(piece)
                 continue
             left = len(chunk) - self.offset

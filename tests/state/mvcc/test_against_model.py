@@ -17,6 +17,7 @@ from pyetcd.state.mvcc.value_cache import UNLIMITED, ValueCache
 from tests.examples import examples
 from tests.model import COMPACTED, DeleteRange, Model, Put, Range, RangeReply, Refused
 from tests.state.mvcc.helpers import SlowHash, answer, event, kv, query, written_event
+from tests.state.mvcc.tight_cache import MARGINS, tight_limit
 from tests.state.small_slices import STORE_SIZES, small_slices
 
 ERRORS = {Compacted: COMPACTED, FutureRevision: "etcdserver: mvcc: required revision is a future revision"}
@@ -267,6 +268,11 @@ class Twins(RuleBasedStateMachine):
         self.backend.flush()
         self.step(steps)
         self.backend.crash(max(0, self.backend.unflushed - lost))
+        self.reload()
+
+    @rule(margin=st.sampled_from(MARGINS))
+    def reload_with_a_cache_that_barely_fits(self, margin):
+        self.store.values = ValueCache(tight_limit(self.backend, margin))
         self.reload()
 
     @rule()

@@ -17,6 +17,7 @@ from typing import Any
 
 from pyetcd.api.http.json_gateway.message_schema import Field, MessageSchema
 from pyetcd.pb.varint import read_varint
+from pyetcd.response_pause import Pause
 
 PIECE_BYTES = 64 * 1024
 """The number of bytes of a large response that are converted at a time."""
@@ -135,7 +136,11 @@ class Encoder:
         out = [b"{"]
         gathered = 0
         last: Field | None = None  # the latest field of the innermost unfinished message
-        for field, value in _fields(body, schema):
+        for item in _fields(body, schema):
+            if isinstance(item, Pause):
+                yield item
+                continue
+            field, value = item
             if value is _Nested.END:
                 out.append(_closing(last))
             else:
@@ -179,7 +184,7 @@ def _closing(last: Field | None) -> bytes:
     return b"]}" if last is not None and last.repeated else b"}"
 
 
-def _fields(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[Field, Any]]:
+def _fields(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[Field, Any] | Pause]:
     """Yield each field of the encoded protobuf message in ``body``, together with the field's value.
 
     The value of a nested message is its encoded bytes. A large message that contains further messages, such as a
@@ -190,6 +195,8 @@ def _fields(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[Fiel
     offset = 0  # the position of the buffer in the message
     unfinished: list[tuple[MessageSchema, Field, int]] = []  # the parent, the field and the end position
     for piece in body:
+        if isinstance(piece, Pause):
+            yield piece
         buffer += piece
         at = 0
         while (found := _next_field(buffer, at, schema)) is not None:

@@ -10,6 +10,7 @@ from pyetcd.api.http.json_gateway.encode import STREAM, UNARY
 from pyetcd.api.http.json_gateway.message_schema import MessageSchema
 from pyetcd.api.http.json_gateway.statuses import HTTP_CODES
 from pyetcd.api.http.response_writer import Response, ResponseWriter
+from pyetcd.response_pause import Pause
 from pyetcd.transport.http2.grpc_method import Code
 
 JSON = {"Content-Type": "application/json"}
@@ -112,6 +113,9 @@ class ChunkSender:
                 raise
             if piece is None:
                 writer.end()
+                return
+            if isinstance(piece, Pause):
+                piece.when_ready(self.run)
                 return
             writer.write(piece)
             sent += len(piece)

@@ -186,7 +186,9 @@ class InternalClient:
                 self._fail(call, error, on_error)
             else:
                 done = partial(self._done, call, on_done, on_error)
-                run_in_slices(self.member.store.range_steps(to_query(r)), self.member.soon, done, call)
+                store = self.member.store
+                budget = store.values.budget
+                run_in_slices(store.range_steps(to_query(r)), budget.resume_later, done, call, budget.advance)
 
         self.member.linearizable(confirmed, call, len(r.key) + len(r.range_end))
 
