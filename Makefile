@@ -270,6 +270,7 @@ migrate-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built releases
 	$(BIN)/python -m tests.migrate.bench_load
 	$(BIN)/python -m tests.migrate.move.bench
 	$(BIN)/python -m tests.migrate.held_clients.bench
+	$(BIN)/python -m tests.migrate.move.bench_replication
 
 .PHONY: exploration
 exploration: $(VENV)/.installed-test backup-peers build/helm/bin/helm
