@@ -31,6 +31,7 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
 
 
 START_WITHIN = {
+    0.0: ("migrate/switch/test_steps", "migrate/test_lifecycle"),
     0.3: ("conformance/", "testing/control_plane/", "backup/partial_recovery/", "storage/test_traced_power_loss"),
     0.5: ("migrate/", "clusters/", "compat/", "histories/", "simulation/", "upgrades/", "repository/test_installed"),
     0.7: ("api/", "backup/", "client/", "docs/", "e2e/", "server/", "testing/", "transport/"),

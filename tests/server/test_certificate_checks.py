@@ -1,6 +1,5 @@
 """Certificates that Go and OpenSSL treat differently, and the checks before an import and in a plan."""
 
-from tests.plugins.cleanup import after_test
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
@@ -26,6 +25,7 @@ from pyetcd.transport.tls.client_certificate import read_certificate
 from pyetcd.transport.tls.client_contexts import ClientContexts, ServerRejected
 from pyetcd.transport.tls.contexts import ServerContexts
 from tests.clusters.cluster import Cluster
+from tests.plugins.cleanup import after_test
 from tests.servers import UPSTREAM_ETCD, NotReady, command_under_test
 
 LOCAL = {"ips": ["127.0.0.1"]}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from tests.plugins.cleanup import after_test
 import socket
 import threading
 from collections.abc import Callable, Iterator
@@ -16,6 +15,7 @@ from twisted.names import dns
 from pyetcd.launch.ports import free_port
 from pyetcd.server.joining import srv_records
 from pyetcd.server.joining.resolvers import ResolverConfig, read_resolv_conf
+from tests.plugins.cleanup import after_test
 
 FULL = "_etcd-server._tcp.etcd.default.svc.cluster.local"
 HOST = ("m0.example", 2380)
