@@ -30,6 +30,7 @@ from .remote_origin import RemoteOrigin
 REVIEW_SECONDS = 2.0
 FINISH_SECONDS = 10.0  # how long a stopping export waits for the target to make progress
 FINISH_RETRY_SECONDS = 3.0
+LOST_SOURCE_SECONDS = 0.5
 LONG_HISTORY = 10_000  # etcd reads all remaining history for each 1,000 revisions that it sends.
 STILL_RENEWING = (
     "the source is unreachable, and the export keeps renewing its leases in the target, so their keys and locks do not "
@@ -130,9 +131,12 @@ class Export:
     def _finish(self, engine: Engine) -> None:
         """Raise MigrateError if the source runs and the target has not received all of its changes."""
         self.source.retry_timeout = self.target.retry_timeout = FINISH_RETRY_SECONDS
+        if self._origin.is_unreachable:  # Several threads take turns waiting for the source.
+            self.source.retry_timeout = LOST_SOURCE_SECONDS
         last = 0
         try:
             last = self.source.revision()
+            self.source.retry_timeout = FINISH_RETRY_SECONDS
             self._hand_over(engine, last)
         except EXPECTED_ERRORS as error:
             self.log.warn(
