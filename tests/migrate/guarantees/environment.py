@@ -52,6 +52,7 @@ class Environment:
         self.reached: set[str] = set()
         self.primary, self.standby = "old", "new"
         self.unowned: dict[str, Callable[[], object]] = {}
+        self._stall = threading.Lock()
         self.may_have_diverged = plan.scenario.startswith("renumbered")
 
         kind = UpstreamCluster if plan.upstream else InProcessCluster
@@ -141,13 +142,24 @@ class Environment:
     def stalled_replication(self) -> Iterator[None]:
         """Delay the traffic to the destination, or from the source if the destination is a mirror."""
         proxies = self.clusters.get(self.standby, self.source).proxies
-        for proxy in proxies:
-            proxy.stall_after(0)
-        try:
-            yield
-        finally:
+        with self._stall:
             for proxy in proxies:
-                proxy.resume()
+                proxy.stall_after(0)
+            try:
+                yield
+            finally:
+                for proxy in proxies:
+                    proxy.resume()
+
+    def leave_backlog(self) -> None:
+        """Write, and keep those writes from the destination for a moment after this method has returned."""
+        with ExitStack() as stall:
+            stall.enter_context(self.stalled_replication())
+            self.app.put_marker()
+            time.sleep(0.1)  # Replication gets stuck in the first write, and so does not send the others with it.
+            self.app.small_writes()
+            self.app.read()
+            threading.Timer(0.4, stall.pop_all().close).start()
 
     @contextmanager
     def slow_replication(self) -> Iterator[None]:

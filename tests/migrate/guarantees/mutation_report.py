@@ -10,9 +10,8 @@ import argparse
 import multiprocessing
 import sys
 import tempfile
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, as_completed
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from tests import fast_start
@@ -50,8 +49,10 @@ def main() -> int:
     names, found = options.only or list(MUTATIONS), 0
     print(f"{'mutation':33} runs  seed  violation", flush=True)
     with ProcessPoolExecutor(options.jobs, multiprocessing.get_context("spawn"), fast_start.install) as pool:
-        for name, (is_found, row) in zip(names, pool.map(partial(search, max_runs=options.runs), names), strict=True):
-            print(f"{name:33} {row}", flush=True)
+        searches = {pool.submit(search, name, options.runs): name for name in names}
+        for finished in as_completed(searches):
+            is_found, row = finished.result()
+            print(f"{searches[finished]:33} {row}", flush=True)
             found += is_found
     print(f"Found {found} of {len(names)} mutations.")
     return int(found < len(names))

@@ -71,7 +71,7 @@ MUTATIONS = {
         "pyetcd.migrate.switch.procedure:Switch",
         "drain",
         _drain_only_cutovers,
-        lambda plan: "rollback" in plan.steps and plan.lags and plan.method == "mirror" and not plan.holds,
+        lambda plan: "rollback" in plan.steps and plan.holds,
     ),
     "stale-reads-after-rollback": Mutation(
         "pyetcd.server.mirror.migration_interface:MirrorControl",

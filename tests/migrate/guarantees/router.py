@@ -17,6 +17,7 @@ class Router:
 
     def __init__(self, sides: Mapping[str, str]) -> None:
         self.side: str | None = "old"
+        self.before_hold: Callable[[], object] | None = None  # runs within the hold command
         self._sides = sides
         self._changed = threading.Condition()
         self._running = 0
@@ -37,6 +38,8 @@ class Router:
         with connection.makefile() as file:
             verb, _, urls = file.readline().strip().partition(" ")
         if verb == "hold":
+            if self.before_hold:
+                self.before_hold()
             self.hold()
         elif verb == "route":
             (side,) = {self._sides[url.removeprefix("http://")] for url in urls.split(",")}

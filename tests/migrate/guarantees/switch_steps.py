@@ -145,8 +145,10 @@ class SwitchSteps:
         has_waiters = True
         while True:
             self._live.take_errors()
+            self.router.before_hold = self.env.leave_backlog
             with self._paused_unless_protected():
                 result = self.migration.subcommand(name, *self._flags(name), *accepted)
+            self.router.before_hold = None
             if not result["exit_status"]:
                 break
             self._resume_clients()
