@@ -140,6 +140,14 @@ class Unowned:
 
 
 @dataclass(frozen=True)
+class MirrorRead:
+    """A mirror served a local read after a rollback out of lockstep, which had ended at ``rolled_back_at``."""
+
+    revision: int
+    rolled_back_at: int
+
+
+@dataclass(frozen=True)
 class Route:
     """The side to which the migration's commands have sent the clients, or None if the clients are still held."""
 
@@ -172,5 +180,5 @@ class ClientHistory:
 
 Record = (
     Write | Read | Comparison | Conflict | Watch | Compaction | Renewal | RemainingTtl | LeaseEnd | Acquisition | Switch
-    | ClientRestart | WriteProbe | Unowned | Route | HeldRequests | UnfencedClient | ClientHistory
+    | ClientRestart | WriteProbe | Unowned | MirrorRead | Route | HeldRequests | UnfencedClient | ClientHistory
 )  # fmt: skip

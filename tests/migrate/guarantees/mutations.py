@@ -77,7 +77,9 @@ MUTATIONS = {
         "pyetcd.server.mirror.migration_interface:MirrorControl",
         "stop_reads",
         _skip,
-        lambda plan: plan.forwards and "rollback" in plan.steps and any("foreign" in step for step in plan.steps),
+        lambda plan: (
+            plan.method == "mirror" and "rollback" in plan.steps and any("foreign" in step for step in plan.steps)
+        ),
     ),
     "no-periodic-renewal": Mutation(LEASES, "_renew", _skip, _replicates_exactly("outlast_short_lease")),
     "no-compaction": Mutation(DESTINATION, "sync_compaction", _skip, _replicates_exactly("compact")),

@@ -15,6 +15,7 @@ from typing import Any
 
 import grpc
 
+from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.guarantees import history as h
 from tests.migrate.guarantees.application import LIVE_PREFIX, LOCK_PREFIX
 from tests.migrate.guarantees.environment import Environment
@@ -148,6 +149,8 @@ class SwitchSteps:
             self.router.before_hold = self.env.leave_backlog
             with self._paused_unless_protected():
                 result = self.migration.subcommand(name, *self._flags(name), *accepted)
+                if (name, self.plan.method, result.get("lockstep")) == ("rollback", "mirror", False):
+                    self._read_outdated_mirror(result["revision"])
             self.router.before_hold = None
             if not result["exit_status"]:
                 break
@@ -174,6 +177,12 @@ class SwitchSteps:
             self._live.await_progress()
             self.app.history.append(h.HeldRequests(self._live.take_errors()))
         self._move_application(name, self._lockstep(name, result), warned=bool(accepted))
+
+    def _read_outdated_mirror(self, rolled_back_at: int) -> None:
+        request = rpc.RangeRequest(key=LIVE_PREFIX.encode(), serializable=True)
+        with suppress(grpc.RpcError):
+            response = self.env.sessions["new"].call("KV/Range", request, rpc.RangeResponse)
+            self.app.history.append(h.MirrorRead(response.header.revision, rolled_back_at))
 
     def _lockstep(self, name: str, result: dict[str, Any]) -> bool | None:
         if (name, self.plan.method) == ("cutover", "mirror"):

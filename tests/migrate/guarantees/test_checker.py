@@ -42,6 +42,7 @@ MISTAKES = {
     },
     Rule.REVISION: {
         "lower revision": (RENUMBERED, [h.ClientRestart(), read(2, k="b")], [read(2, k="b")]),
+        "outdated mirror": ([], [h.MirrorRead(7, rolled_back_at=5)], [h.MirrorRead(5, rolled_back_at=5)]),
         "reused revision": (RENUMBERED, [h.Write({"k": "c"}, 4)], [h.Write({"k": "c"}, 3)]),
     },
     Rule.WATCH: {
