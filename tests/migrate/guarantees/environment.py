@@ -97,7 +97,6 @@ class Environment:
         if self.plan.authentication:
             self.source.enable_authentication()
         self.app.put(CONSTANT_KEYS)
-        self.app.hold_medium_lease()
 
     def cluster(self, side: str) -> Cluster:
         """Return the cluster of a side, with a ``root`` connection that passes the fence."""

@@ -86,7 +86,7 @@ def generate(seed: int, scenario: str, *, upstream: bool = False) -> Plan:
         steps = ["stagger_expiries"] if random.random() < 0.2 else []
         return steps + random.choices((f"killed_{command}", f"disconnected_{command}", command), (25, 15, 60))
 
-    steps = ["small_writes", "hold_lease", *random.sample(WORKLOAD, 2)]
+    steps = ["hold_medium_lease", "small_writes", "hold_lease", *random.sample(WORKLOAD, 2)]
     steps += [step for step in ("contend_for_lock", "compact") if random.random() < 0.6]
     steps += ["start_migration", *phase(remote_destination=not is_mirror)]
     if is_export:
