@@ -8,6 +8,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Hashable
 from contextvars import ContextVar
 from functools import partial
+from math import inf
 from random import random
 from typing import Any, Protocol, TypeVar
 
@@ -18,6 +19,8 @@ from pyetcd.client.channels import Places, client_closed_error, metadata, to_cal
 from pyetcd.client.core.failures import ClientClosed
 from pyetcd.client.core.transport import CANCELLED, UNAVAILABLE, CallFailed, Target, timeout_or_none
 from pyetcd.client.core.watch_multiplexer import Subscription, WatchMultiplexer
+
+from .watch_pacing import WatchPacer
 
 A = TypeVar("A")
 STARTS_PER_ITERATION = 1  # at a higher rate, requests start faster than they complete, and renewals queue behind them
@@ -61,11 +64,26 @@ class AsyncQueue:
             yield message
 
 
+class PacedQueue(AsyncQueue):
+    """The responses for one watch."""
+
+    def __init__(self, pacer: WatchPacer) -> None:
+        super().__init__()
+        self._pacer = pacer
+        self._returned_at = inf
+
+    async def get(self, seconds: float) -> bytes | None:
+        await self._pacer.pause_if_due(self._pacer.now() - self._returned_at)
+        message = await super().get(seconds)
+        self._returned_at = self._pacer.now()
+        return message
+
+
 class AsyncStream:
     """A bidirectional stream. If a ``read`` is cancelled, grpcio cancels the entire stream."""
 
-    def __init__(self, method: Callable[..., _ResponseStream], target: Target) -> None:
-        self._target, self._requests = target, AsyncQueue()
+    def __init__(self, method: Callable[..., _ResponseStream], target: Target, pacer: WatchPacer) -> None:
+        self._target, self._requests, self._pacer = target, AsyncQueue(), pacer
         self._responses = method(self._requests, timeout=timeout_or_none(target.timeout), metadata=metadata(target))
 
     def send(self, request: bytes) -> None:
@@ -85,6 +103,7 @@ class AsyncStream:
             raise to_call_failed(error, self._target) from None
         if not isinstance(response, bytes):
             raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream")
+        self._pacer.received += 1
         return response
 
     def cancel(self) -> None:
@@ -113,6 +132,7 @@ class AsyncTransport:
         self._shared: dict[Hashable, asyncio.Task[Any]] = {}
         self._closed = False
         self._watches = WatchMultiplexer(self, contextlib.nullcontext())
+        self._pacer = WatchPacer(time.monotonic)
         self._starts = asyncio.Semaphore(STARTS_PER_ITERATION)
 
     def _channel(self, endpoint: str) -> grpc.aio.Channel:
@@ -145,10 +165,10 @@ class AsyncTransport:
         return self._watches.subscribe(target, path, request)
 
     def open_duplex(self, target: Target, path: str) -> AsyncStream:
-        return AsyncStream(self._channel(target.endpoint).stream_stream(path), target)
+        return AsyncStream(self._channel(target.endpoint).stream_stream(path), target, self._pacer)
 
     def new_queue(self) -> AsyncQueue:
-        return AsyncQueue()
+        return PacedQueue(self._pacer)
 
     def scheduler(self) -> Callable[[Callable[[], object]], object]:
         return asyncio.get_running_loop().call_soon_threadsafe
