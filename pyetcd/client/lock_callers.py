@@ -41,6 +41,20 @@ def current_caller() -> Caller:
     return running_task() or ThreadCaller(threading.current_thread())
 
 
+def current_callers() -> list[Caller]:
+    caller = requester()
+    return [caller, *_waiting_tasks(caller)]
+
+
+def has_returned(task: Caller, lock: object) -> bool:
+    """Return whether the result of a finished task is ``lock``, or has it as an item or an attribute."""
+    result = getattr(task, "_result", None)  # ``result()`` would keep asyncio from logging the task's exception.
+    if isinstance(result, tuple | list | set):
+        return any(each is lock for each in result)
+    fields = result if isinstance(result, dict) else getattr(result, "__dict__", {})
+    return any(each is lock for each in (result, *fields.values()))
+
+
 class TracksCallers:
     """The base class of both lock classes, which records the callers of each acquisition."""
 
@@ -68,6 +82,9 @@ class TracksCallers:
                 elif name == "release" and blocks:
                     blocks += [each for each in _RELEASED_BLOCKS.get() if each.state in BLOCK_IS_OPEN]
                     _RELEASED_BLOCKS.set(tuple(set(blocks)))
+                if name == "release" and self._locking.ownership.lost and self._locking.ownership.current:
+                    self = copy.copy(self)
+                    self._looked_up_by = (caller,)
             return object.__getattribute__(self, name)
 
     @property
@@ -88,7 +105,9 @@ class TracksCallers:
             acquisition.callers = [caller, *_waiting_tasks(caller), *self._looked_up_by]
             # A thread inherits no context variables, so any open block may have started it.
             acquisition.follows = _RELEASED_BLOCKS.get() if running_task() else ownership.blocks
+        acquisition.looked_up_by = self._looked_up_by
         ownership.apply(acquisition, action)
+        self._locking.claimed(acquisition)
         return acquisition
 
 

@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from pyetcd.client import LeaseLost
 from pyetcd.testing import Etcd
 from tests.client.test_lock_ownership import TIMEOUT, WAYS
 from tests.clusters.cluster import eventually
@@ -14,9 +15,21 @@ from tests.clusters.cluster import eventually
 TTL = 3600  # a leaked lock must not expire during the test
 
 
+class Holders(list):
+    """The tokens of the current holders. ``highest`` is the highest token that any holder has had."""
+
+    highest = 0
+
+
+def key_of(lock):
+    return lock._locking.holder.key
+
+
 @contextmanager
 def exclusive(lock, holders):
     token = lock.token
+    assert token > holders.highest
+    holders.highest = token
     holders.append(token)
     try:
         assert lock.locked() and holders == [token]
@@ -70,7 +83,24 @@ async def run_task(random, client, lock, holders):
         with suppress(asyncio.CancelledError):
             await task
 
-    for step in random.choices([acquire_and_release, block, lock_from_helper, canceled_block], [2, 3, 1, 2], k=6):
+    async def loss():
+        await wrap(lock.acquire())
+        await work()
+        token, lost = lock.token, lock.lost
+        await client.delete(key_of(lock))
+        await lost.wait()
+        for _ in range(random.randrange(8)):  # lets another task acquire the lock
+            await client.get("a")
+        assert (lock.token, lock.locked()) == (token, False)
+        if random.random() < 0.5:
+            await acquire_and_release()
+        else:
+            with pytest.RaisesGroup(LeaseLost, allow_unwrapped=True, flatten_subgroups=True):
+                await wrap(lock.release())
+
+    for step in random.choices(
+        [acquire_and_release, block, lock_from_helper, canceled_block, loss], [2, 3, 1, 2, 2], k=6
+    ):
         await step()
 
 
@@ -92,14 +122,19 @@ def run_thread(random, client, lock, holders, pool):
                 work()
         assert call(lock.acquire)
         work()
+        if random.random() < 0.5:
+            lost = lock.lost
+            client.delete(key_of(lock))
+            assert lost.wait(TIMEOUT) and call(lock.acquire)
+            work()
         call(lock.release)
 
 
 @pytest.mark.asyncio
-@pytest.mark.usefixtures("long_timeouts")
+@pytest.mark.usefixtures("long_timeouts", "frequent_renewals")
 @pytest.mark.parametrize("seed", range(8))
 async def test_generated_threads_and_tasks_hold_the_lock_one_at_a_time_and_release_it(seed):
-    holders = []
+    holders = Holders()
     with Etcd() as server, ThreadPoolExecutor(2) as pool:
         blocking = server.client(timeout=TIMEOUT)
         async with server.async_client(timeout=TIMEOUT) as client, asyncio.timeout(2 * TIMEOUT):

@@ -265,3 +265,46 @@ async def test_block_exited_by_another_task_releases_the_lock_although_an_older_
         await asyncio.create_task(stack.enter_async_context(lock))
         await asyncio.create_task(stack.aclose())
         assert not lock.locked()
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("take", [directly, enter])
+async def test_lock_of_an_ended_creator_is_not_given_to_an_unrelated_task(new_lock, take):
+    shared = asyncio.Queue()
+
+    async def request():
+        shared.put_nowait(await new_lock())
+
+    task = asyncio.create_task(request())
+    lock = await shared.get()
+    await task
+    with pytest.raises(NotAcquired):
+        await take(lock)
+
+
+@pytest.mark.asyncio
+async def test_result_of_a_helper_that_nobody_waited_for_can_be_entered(new_lock):
+    async def helper():
+        return "name", await new_lock()
+
+    task = asyncio.create_task(helper())
+    while not task.done():
+        await asyncio.sleep(0.01)
+    _, lock = task.result()
+    assert lock.token == await enter(lock)
+
+
+@pytest.mark.asyncio
+@pytest.mark.usefixtures("frequent_renewals")
+@pytest.mark.parametrize("take", [directly, with_wait_for, with_task_group])
+async def test_awaiting_a_lost_lock_campaigns_again(client, new_lock, take):
+    lock = new_lock()
+    token = (await take(lock)).token
+    await client.delete_prefix("job/")
+    await lock.lost.wait()
+    async with new_lock():
+        with pytest.raises((NotAcquired, ExceptionGroup)):
+            await take(lock)
+    await take(lock)
+    assert lock.token > token and lock.locked() and not lock.lost.is_set()
+    await lock.release()

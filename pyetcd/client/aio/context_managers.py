@@ -17,7 +17,7 @@ from typing import Protocol, Self, TypeVar
 from pyetcd.client.core.argument_validation import validate_seconds
 from pyetcd.client.core.callback_validation import require_sync_function
 from pyetcd.client.core.election_observer import LeaderWatch
-from pyetcd.client.core.failures import ClientClosed, NotAcquired
+from pyetcd.client.core.failures import ClientClosed, LeaseLost, NotAcquired
 from pyetcd.client.core.finalizers import close_when_dropped, has_user_callbacks
 from pyetcd.client.core.key_codec import Text
 from pyetcd.client.core.key_value_types import Change, Item
@@ -30,7 +30,7 @@ from pyetcd.client.core.session import GRACE_SECONDS, Namespace
 from pyetcd.client.core.transactions import Comparison
 from pyetcd.client.core.transport import Transport, timeout_or_none
 from pyetcd.client.core.watching import ResumingWatch
-from pyetcd.client.lock_callers import TracksCallers, current_caller, requester
+from pyetcd.client.lock_callers import TracksCallers, current_caller, current_callers, has_returned, requester
 
 from .cancel_on_lock_loss import Body
 from .local_mutex import TaskMutex
@@ -179,6 +179,7 @@ class AsyncWatch(AsyncResource):
         if not self._is_opened:
             async with asyncio.timeout(timeout_or_none(max(seconds, GRACE_SECONDS))):
                 await self
+        await asyncio.sleep(0)
         change = await self._watching.next(None if timeout is None else deadline - now())
         if change is None:
             raise ClientClosed("the watch is closed")
@@ -194,6 +195,7 @@ class AsyncWatch(AsyncResource):
         before they were delivered.
         """
         await self
+        await asyncio.sleep(0)  # One response can have a thousand changes, and other tasks must run between them.
         change = await self._watching.next()
         if change is None:
             raise StopAsyncIteration
@@ -321,12 +323,13 @@ class AsyncLock(TracksCallers):
     helper task that it started afterward. A thread that calls ``acquire`` must call ``release``. Another task can exit
     the block, as in a pytest-asyncio fixture.
 
-    If the lock is lost, the ``async with`` block is cancelled and raises ``LeaseLost``.
+    If the lock is lost, the ``async with`` block is cancelled and raises ``LeaseLost``. Outside a block, a loss ends
+    the acquisition, so the lock can be acquired again at once.
     """
 
     def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
         self._locking: ReusableLock[asyncio.Event] = ReusableLock(
-            space, name, value, ttl, TaskMutex(), asyncio.Event, self._cancel
+            space, name, value, ttl, TaskMutex(), asyncio.Event, self._cancel, current_callers
         )
         self._wait = wait
         self._bodies: dict[Acquisition, Body] = {}
@@ -372,7 +375,7 @@ class AsyncLock(TracksCallers):
             NotHeld: If the lock is not held.
             LeaseLost: If the lock was lost before this call.
         """
-        await self._locking.release()
+        await self._locking.release(self._looked_up_by)
 
     def locked(self) -> bool:
         """Return whether this object currently holds the lock."""
@@ -413,7 +416,7 @@ class AsyncLock(TracksCallers):
 
     async def _acquire_once(self) -> Self:
         acquisition = self._claim(
-            self._awaited_by(requester()) or await self._locking.acquire(self._wait), Action.AWAIT
+            self._awaited_by(requester(), Action.AWAIT) or await self._locking.acquire(self._wait), Action.AWAIT
         )
         if acquisition.callers[0] is self._creator:
             return self
@@ -421,16 +424,19 @@ class AsyncLock(TracksCallers):
         handle._handle_for = acquisition
         return handle
 
-    def _awaited_by(self, task: object) -> Acquisition | None:
+    def _awaited_by(self, task: object, action: Action) -> Acquisition | None:
         """Return the acquisition that ``await lock`` has made, if ``task`` may continue it."""
         current = self._locking.ownership.current
         if current is None or current.state is not State.AWAITED:
+            return None
+        if action is Action.AWAIT and not current.candidate.holds_lock:
             return None
         first, owner = current.callers[0], current.owner
         if first is task or (first.done() and current is self._handle_for):
             return current
         if first is self._creator:  # the result of ``await lock`` was the lock object itself
-            return current if owner in (None, task) else None
+            is_handed_over = owner is None and action is Action.ENTER and has_returned(first, self)
+            return current if owner is task or is_handed_over else None
         if task is not (owner or self._creator):
             return None
         warnings.warn(
@@ -443,7 +449,11 @@ class AsyncLock(TracksCallers):
         return current
 
     async def __aenter__(self) -> Self:
-        acquisition = self._awaited_by(current_caller()) or await self._locking.acquire(self._wait)
+        for lost in (self._handle_for, self._locking.lost_acquisition(if_unknown=False)):
+            if lost is not None and lost.state is State.LOST_UNENTERED:
+                await self._locking.forget(lost)
+                raise LeaseLost("the lock was lost between `await lock` and its `async with` block")
+        acquisition = self._awaited_by(current_caller(), Action.ENTER) or await self._locking.acquire(self._wait)
         self._bodies[self._claim(acquisition, Action.ENTER)] = body = Body()
         await body.enter()
         if self.lost.is_set():  # the lock was lost before the block could be cancelled

@@ -6,23 +6,31 @@ from collections.abc import Collection, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from enum import Enum
-from typing import Protocol
+from typing import Any, Protocol
 
 from .lock_queue import Candidate
 
-State = Enum("State", "NEW HELD AWAITED IN_BLOCK RELEASED_EARLY ENDED")
-Action = Enum("Action", "ACQUIRE AWAIT ENTER RELEASE CLOSE EXIT")
+State = Enum("State", "NEW HELD AWAITED IN_BLOCK RELEASED_EARLY LOST LOST_UNENTERED ENDED")
+Action = Enum("Action", "ACQUIRE AWAIT ENTER RELEASE CLOSE EXIT LOSE")
 
 # An action that is not listed leaves the state unchanged.
 TRANSITIONS: dict[State, dict[Action, State]] = {
     State.NEW: {Action.ACQUIRE: State.HELD, Action.AWAIT: State.AWAITED, Action.ENTER: State.IN_BLOCK},
-    State.HELD: {Action.RELEASE: State.ENDED, Action.CLOSE: State.ENDED},
-    State.AWAITED: {Action.RELEASE: State.ENDED, Action.CLOSE: State.ENDED, Action.ENTER: State.IN_BLOCK},
+    State.HELD: {Action.RELEASE: State.ENDED, Action.CLOSE: State.ENDED, Action.LOSE: State.LOST},
+    State.AWAITED: {
+        Action.RELEASE: State.ENDED,
+        Action.CLOSE: State.ENDED,
+        Action.ENTER: State.IN_BLOCK,
+        Action.LOSE: State.LOST_UNENTERED,
+    },
     State.IN_BLOCK: {Action.RELEASE: State.RELEASED_EARLY, Action.EXIT: State.ENDED},
     State.RELEASED_EARLY: {Action.EXIT: State.ENDED},
+    State.LOST: {Action.CLOSE: State.ENDED},
+    State.LOST_UNENTERED: {Action.CLOSE: State.ENDED},
     State.ENDED: {},
 }
 HOLDING = {State.HELD, State.AWAITED, State.IN_BLOCK}
+LOST = {State.LOST, State.LOST_UNENTERED}
 BLOCK_IS_OPEN = {State.IN_BLOCK, State.RELEASED_EARLY}
 
 
@@ -38,19 +46,28 @@ class Acquisition:
 
     Attributes:
         candidate: The entry in the lock's queue on the server.
+        lost: The event that is set when this acquisition is lost.
         callers: The caller that requested the acquisition or entered its block, and then those that waited for it.
         follows: The blocks that started the first caller after they had released the lock.
+        looked_up_by: The caller that looked up ``acquire``, which it may have passed to a helper.
     """
 
     candidate: Candidate
+    lost: Any
     callers: Sequence[Caller] = ()
     follows: Collection[Acquisition] = ()
+    looked_up_by: Sequence[Caller] = ()
     state: State = State.NEW
 
     @property
     def owner(self) -> Caller | None:
         """The first caller that is still running."""
         return next((each for each in self.callers if not each.done()), None)
+
+    @property
+    def user(self) -> Caller | None:
+        """The running caller that relies on this acquisition."""
+        return next((each for each in self.looked_up_by if not each.done()), self.owner)
 
     def belongs_to(self, block: Acquisition) -> bool:
         """Return whether this is the acquisition of ``block``, or its replacement after an early release."""
@@ -66,6 +83,7 @@ class Ownership:
     def __init__(self, guard: AbstractContextManager[object]) -> None:
         self.current: Acquisition | None = None
         self.blocks: tuple[Acquisition, ...] = ()
+        self.lost: tuple[Acquisition, ...] = ()  # until their users release them or acquire the lock again
         self._guard = guard
 
     def apply(self, acquisition: Acquisition, action: Action) -> bool:
@@ -77,9 +95,23 @@ class Ownership:
                 self.blocks = tuple(each for each in self.blocks if each is not acquisition)
             elif before not in BLOCK_IS_OPEN:
                 self.blocks += (acquisition,)
+            if (before in LOST) != (after in LOST):
+                self.lost = tuple(each for each in (*self.lost, acquisition) if each.state in LOST)
             if before in HOLDING or after in HOLDING:
                 self.current = acquisition if after in HOLDING else None
             return before in HOLDING and after not in HOLDING
+
+    def lost_by(self, callers: Sequence[Caller], *, if_unknown: bool) -> Acquisition | None:
+        """Return the lost acquisition that ``callers`` mean, so that they cannot use or release its successor.
+
+        With ``if_unknown``, a stranger also means a lost acquisition, because that one may have been handed to it.
+        """
+        current, lost = self.current, self.lost
+        for caller in callers:
+            for each in (current, *lost):
+                if each is not None and each.user == caller:
+                    return None if each is current else each
+        return lost[0] if lost and if_unknown else None
 
     def blocks_of(self, caller: Caller) -> list[Acquisition]:
         return [each for each in self.blocks if each.callers[0] == caller]

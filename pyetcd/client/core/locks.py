@@ -6,14 +6,14 @@ other, through an in-process mutex.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from typing import Generic, Protocol, TypeVar
+from typing import Generic, Protocol, TypeVar, cast
 
 from .argument_validation import validate_int, validate_seconds
 from .failures import LeaseLost, NotAcquired, NotHeld
 from .key_codec import Text
-from .lock_ownership import Acquisition, Action, Ownership
+from .lock_ownership import Acquisition, Action, Caller, Ownership
 from .lock_queue import Candidate
 from .session import Namespace
 
@@ -22,6 +22,7 @@ class Event(Protocol):
     """The interface that ``threading.Event`` and ``asyncio.Event`` have in common."""
 
     def set(self) -> object: ...
+    def is_set(self) -> bool: ...
 
 
 class LocalMutex(Protocol):
@@ -42,6 +43,7 @@ class LocalMutex(Protocol):
 
 
 E = TypeVar("E", bound=Event)
+LOST_BEFORE_RELEASE = "the lock was lost before it was released"
 NEVER_TAKEN = (
     "the lock was never taken through this object. Call `acquire` first, or use a `with` or `async with` statement"
 )
@@ -66,7 +68,8 @@ class ReusableLock(Generic[E]):
     """A lock that can be acquired repeatedly.
 
     If the lock is lost while it is held, the ``lost`` event is set and then ``on_lost`` is called. When the lock is
-    acquired again, ``lost`` becomes a new event that is not set.
+    acquired again, ``lost`` becomes a new event that is not set. ``callers`` returns the current thread or task, and
+    then those that wait for it.
     """
 
     def __init__(
@@ -78,7 +81,9 @@ class ReusableLock(Generic[E]):
         mutex: LocalMutex,
         new_event: Callable[[], E],
         on_lost: Callable[[], None] = lambda: None,
+        callers: Callable[[], Sequence[Caller]] = tuple,
     ) -> None:
+        self._callers = callers
         self._lost = new_event()
         self._space, self._name, self._value, self._ttl = space, name, value, validate_int(ttl, "ttl")
         self._mutex, self._new_event, self._on_lost = mutex, new_event, on_lost
@@ -97,7 +102,7 @@ class ReusableLock(Generic[E]):
         self._space.session.check_not_forked()
         if self._latest is None:
             raise NotHeld(NEVER_TAKEN)
-        return self._latest
+        return lost.candidate if (lost := self.lost_acquisition()) else self._latest
 
     @property
     def lost(self) -> E:
@@ -108,14 +113,43 @@ class ReusableLock(Generic[E]):
         """
         self._space.session.check_not_forked()
         self._unused.warn()
-        return self._lost
+        return cast(E, lost.lost) if (lost := self.lost_acquisition()) else self._lost
 
     @property
     def is_held(self) -> bool:
         """Whether this object acquired the lock and has neither released nor lost it."""
         self._space.session.check_not_forked()
         current = self.ownership.current
-        return current is not None and current.candidate.holds_lock
+        return current is not None and current.candidate.holds_lock and not self.lost_acquisition()
+
+    def lost_acquisition(self, callers: Sequence[Caller] = (), *, if_unknown: bool = True) -> Acquisition | None:
+        """Return the lost acquisition that the caller has not released yet. See ``Ownership.lost_by``."""
+        if not self.ownership.lost:
+            return None
+        return self.ownership.lost_by([*callers, *self._callers()], if_unknown=if_unknown)
+
+    def claimed(self, acquisition: Acquisition) -> None:
+        """Let a new acquisition replace the ones that its user has lost."""
+        for each in self.ownership.lost:
+            if each is not acquisition and (
+                each.user == acquisition.user or (each.callers[0].done() and each.user in acquisition.callers)
+            ):
+                self.ownership.apply(each, Action.CLOSE)
+        if acquisition.lost.is_set():
+            self._end_if_lost()
+
+    def _end_if_lost(self) -> None:
+        """End the current acquisition after its loss. A ``with`` block instead excludes others until it exits."""
+        current = self.ownership.current
+        if current is None or not current.lost.is_set() or any(map(current.belongs_to, self.ownership.blocks)):
+            return
+        with self._mutex.guard:
+            if self.ownership.apply(current, Action.LOSE):
+                self._mutex.release()
+
+    async def forget(self, lost: Acquisition) -> None:
+        self.ownership.apply(lost, Action.CLOSE)
+        await lost.candidate.close()
 
     async def acquire(self, wait: float | None) -> Acquisition:
         """Acquire the lock within ``wait`` seconds. The caller must apply the first action to the result at once.
@@ -126,10 +160,15 @@ class ReusableLock(Generic[E]):
         self._space.session.check_not_forked()
         now, close_count = self._space.session.transport.now, self._close_count
         deadline = now() + validate_seconds(wait, "wait")
+        with self._mutex.guard:
+            self._end_if_lost()  # The thread that has set ``lost`` may not have done this yet.
         if not await self._mutex.acquire(wait):
             raise NotAcquired("timed out waiting for the lock: another thread or task is using this lock object")
         try:
-            return Acquisition(await self._wait_in_queue(close_count, None if wait is None else deadline - now()))
+            if self._latest is not None and self._lost.is_set():  # Its key may still be ahead in the queue.
+                self._space.session.transport.start(self._latest.close())
+            candidate = await self._wait_in_queue(close_count, None if wait is None else deadline - now())
+            return Acquisition(candidate, self._lost)
         except BaseException:
             self._mutex.release()
             raise
@@ -140,6 +179,7 @@ class ReusableLock(Generic[E]):
         def lose() -> None:
             lost.set()
             self._on_lost()
+            self._end_if_lost()
 
         self._waiting_candidate = candidate = Candidate(self._space, self._name, self._value, lose)
         try:
@@ -169,13 +209,20 @@ class ReusableLock(Generic[E]):
         if current is not None and (block is None or current.belongs_to(block)):
             await self._end(current, Action.CLOSE)
 
-    async def release(self) -> None:
+    async def release(self, callers: Sequence[Caller] = ()) -> None:
         """Release the lock. Raises NotHeld if it is not held, or LeaseLost if it was already lost."""
-        current, was_lost = self.ownership.current, not self.holder.holds_lock
-        if current is None or not await self._end(current, Action.RELEASE):
-            raise NotHeld("cannot release a lock that is not held")
-        if was_lost:
-            raise LeaseLost("the lock was lost before it was released")
+        self._space.session.check_not_forked()
+        current = self.ownership.current
+        if current is not None and not self.lost_acquisition(callers):
+            was_held = current.candidate.holds_lock
+            if await self._end(current, Action.RELEASE):
+                if was_held:
+                    return
+                raise LeaseLost(LOST_BEFORE_RELEASE)
+        if lost := self.lost_acquisition(callers):
+            await self.forget(lost)
+            raise LeaseLost(LOST_BEFORE_RELEASE)
+        raise NotHeld("cannot release a lock that is not held" if self._latest else NEVER_TAKEN)
 
     async def close(self) -> None:
         """Release the lock, and interrupt any pending attempts to acquire the lock with this object."""
@@ -183,6 +230,12 @@ class ReusableLock(Generic[E]):
         self._close_count += 1
         if self._waiting_candidate is not None:
             await self._waiting_candidate.close()
+        if own := self.lost_acquisition(if_unknown=False):
+            await self.forget(own)
+            return
         current = self.ownership.current
-        if current is not None and not await self._end(current, Action.CLOSE):
+        if current is None:
+            for each in self.ownership.lost:
+                await self.forget(each)
+        elif not await self._end(current, Action.CLOSE):
             await current.candidate.close()  # other users of this object wait until the ``with`` block exits

@@ -21,7 +21,7 @@ from pyetcd.client.core.service_registration import Instance, RegisteredKey
 from pyetcd.client.core.session import Namespace
 from pyetcd.client.core.transactions import Comparison
 from pyetcd.client.core.watching import ResumingWatch
-from pyetcd.client.lock_callers import TracksCallers, current_caller
+from pyetcd.client.lock_callers import TracksCallers, current_caller, current_callers
 
 from .coroutine_runner import run
 from .local_mutex import ThreadMutex
@@ -262,7 +262,7 @@ class Lock(Resource, TracksCallers):
 
     def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
         self._locking: ReusableLock[threading.Event] = ReusableLock(
-            space, name, value, ttl, ThreadMutex(), threading.Event
+            space, name, value, ttl, ThreadMutex(), threading.Event, callers=current_callers
         )
         self._wait = wait
 
@@ -305,7 +305,7 @@ class Lock(Resource, TracksCallers):
             NotHeld: If the lock is not held.
             LeaseLost: If the lock was lost before this call.
         """
-        run(self._locking.release())
+        run(self._locking.release(self._looked_up_by))
 
     def locked(self) -> bool:
         """Return whether this object currently holds the lock."""
