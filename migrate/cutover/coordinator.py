@@ -64,6 +64,9 @@ class Target(Protocol):
     def replicated_leases(self) -> list[int]:
         """Return the leases that replication keeps alive in the old cluster, shortest TTL first."""
 
+    def forwarded_renewals(self) -> int:
+        """Return the number of renewal streams that the target keeps open at the source for its own clients."""
+
     def end_replication(self) -> None:
         """Make the target an ordinary cluster. Repeated calls are harmless."""
 
@@ -143,7 +146,8 @@ class CutoverCoordinator:
         self.target.poll_health()
         began, seconds = time.monotonic(), SETTLE_SECONDS
         while all_blockers_transient(found := self.conditions(switch, options)) and time.monotonic() < began + seconds:
-            if blocking_stalls(self._errors) and self._are_both_available():
+            can_save = not self._errors.stall_reason(SAVE_STATE)  # Waiting does not free a disk.
+            if blocking_stalls(self._errors) and can_save and self._are_both_available():
                 seconds = RECOVERY_SECONDS
             raise_if_canceled(self._lock)
             time.sleep(POLL_SECONDS)
@@ -183,7 +187,9 @@ class CutoverCoordinator:
         if request.get("unfence") and (readings := self.target.readings()) and is_unavailable(readings.target_problems):
             return ["The target is unavailable. If it is lost, point the clients at the old cluster"]
         prefix = bytes.fromhex(self._state_file.get("prefix_hex", ""))
-        found = review_completion(self._fence.source, prefix, self.target.replicated_leases())
+        found = review_completion(
+            self._fence.source, prefix, self.target.replicated_leases(), self.target.forwarded_renewals
+        )
         if problem := self.router.try_route():
             found.blockers.append(problem)
         if found.blockers and not request.get("accept_unfenced_clients"):

@@ -130,6 +130,9 @@ class MirrorTarget:
         ttls = {} if self.replication is None else self.replication.member.leases()
         return sorted(ttls, key=ttls.__getitem__)
 
+    def forwarded_renewals(self) -> int:
+        return 0 if self.replication is None else self.replication.forwarder.count_streams()
+
     def end_replication(self) -> None:
         if self.replication is not None:
             self.replication.member.allow_member_add()

@@ -113,6 +113,9 @@ class RemoteTarget:
     def replicated_leases(self) -> list[int]:
         return [] if self._link.engine is None else self._link.engine.destination.leases.shortest_first()
 
+    def forwarded_renewals(self) -> int:
+        return 0
+
     def end_replication(self) -> None:
         link = self._link
         link.target.poll_health()

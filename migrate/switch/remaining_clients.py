@@ -49,6 +49,7 @@ POLL_SECONDS = 0.02
 READER_SECONDS = 0.3  # How long the pause waits for clients that the fence makes harmless.
 LEAK_SECONDS, HOLD_LEAK_SECONDS, ROOT_LEAK_SECONDS = 0.1, 0.4, 1.0
 """How long the pause looks for writes that pass an unproven fence, bypass the hold, or come from root."""
+BUSY_SECONDS = 30.0
 MAX_TRANSACTIONS = 1000
 
 
@@ -247,7 +248,9 @@ class RemainingClients:
                 raise MigrateError(f"{problem}. Stop the clients that bypass the hold. {ACCEPT}")
 
 
-def review_completion(old_cluster: ClusterClient, prefix: bytes, leases: list[int]) -> Inspection:
+def review_completion(
+    old_cluster: ClusterClient, prefix: bytes, leases: list[int], forwarded_renewals: Callable[[], int] = lambda: 0
+) -> Inspection:
     """Look for clients of the old cluster. They appear to have moved, because replication keeps their data current."""
     name = "the old cluster"
     if prefix:
@@ -256,16 +259,22 @@ def review_completion(old_cluster: ClusterClient, prefix: bytes, leases: list[in
         old_cluster.for_endpoint(old_cluster.endpoint).status()  # This fails soon if it has been shut down already.
         intervals = [each.grantedTTL / RENEWALS_PER_TTL for each in describe_leases(old_cluster, leases[:MAX_LEASES])]
         seconds = max([MIN_SECONDS * bool(leases), *(each + 1 for each in intervals if each < MAX_SECONDS)])
+        # While the migration renews many leases, its own streams follow each other without a visible gap.
+        limit = BUSY_SECONDS if len(leases) > MAX_LEASES else seconds
         with closing(MemberMetrics(old_cluster)) as metrics:
-            readings, end = [metrics.read()], time.monotonic() + seconds
-            while readings[-1] and time.monotonic() < end:
-                time.sleep(0.13)  # The interval differs from that of the migration's own renewals.
+            readings, began, has_stream = [], time.monotonic(), True
+            while True:
+                own = forwarded_renewals()
                 readings.append(metrics.read())
+                has_stream &= _open_calls(readings[-1], RENEWAL) > own
+                if not readings[-1] or time.monotonic() >= began + (limit if has_stream else seconds):
+                    break
+                time.sleep(0.13)  # The interval differs from that of the migration's own renewals.
     except EXPECTED_ERRORS as error:
         return Inspection([], [not_checked(name, describe_error(error))])
-    usage = SourceUsage(seconds=seconds, members=metrics.member_count, **count_requests(readings, 0))
+    usage = SourceUsage(seconds=seconds, members=metrics.member_count, **count_requests(readings, 0, own))
     found = Inspection([], [not_checked(name, reason)] if (reason := usage.blind_spot(name)) else [])
-    if leases and usage.observed_members and (RENEWAL in usage.direct_streams or _single_renewals(readings)):
+    if leases and usage.observed_members and (has_stream or _single_renewals(readings)):
         found.blockers.append(
             f"clients still renew leases in {name}, so they would keep locks that others can take in the new primary"
         )

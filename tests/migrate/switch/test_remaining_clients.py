@@ -73,6 +73,14 @@ def test_single_renewals_block_the_completion_and_watchers_cause_a_warning(tmp_p
             assert "still watch" in str(send_command(scene.data_dir, "stop", complete=True)["warnings"])
 
 
+def test_renewals_through_the_mirror_block_neither_the_cutover_nor_the_completion(tmp_path):
+    with Scene(tmp_path, "mirror") as scene:
+        scene.process.flags += ("--forward-writes",)
+        with connected(scene.start().target, "lock", "--ttl=600", "/job"):
+            scene.switch("cutover", fence="none")
+            assert "warnings" not in send_command(scene.data_dir, "stop", complete=True)
+
+
 def secured_mirror(scene, *steps):
     def enable_auth():
         for step in ("put /key 1", "user add root:secret", "user grant-role root root", *steps, "auth enable"):
