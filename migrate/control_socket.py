@@ -16,6 +16,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from pyetcd.launch.polling import poll
+from pyetcd.launch.short_paths import short_alias
+from pyetcd.launch.watchdog import running
 from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
@@ -57,7 +60,7 @@ class ControlSocket:
                     response = handle_line(handlers, line) if accepting else CLOSED
                     self.wfile.write(json.dumps(response).encode() + b"\n")
 
-        with _ShortPath(directory) as short_path:
+        with short_alias(directory) as short_path:
             self._server = _Server(f"{short_path}/{SOCKET_NAME}", Handler)
         self._server.errors = errors
         os.chmod(self._path, 0o600)
@@ -124,20 +127,6 @@ class _Server(socketserver.ThreadingUnixStreamServer):
             self.errors.record("failed to handle a command", problem)
 
 
-class _ShortPath:
-    """Provides a short alias for a directory's path, because the path of a Unix socket has a length limit."""
-
-    def __init__(self, folder: Path) -> None:
-        self._directory = folder
-
-    def __enter__(self) -> str:
-        self._descriptor = os.open(self._directory, os.O_RDONLY)
-        return f"/proc/self/fd/{self._descriptor}"
-
-    def __exit__(self, *_: object) -> None:
-        os.close(self._descriptor)
-
-
 def handle_line(handlers: dict[str, CommandHandler], line: bytes) -> dict[str, Any]:
     """Handle one request line. Errors are returned in the response instead of being raised."""
     try:
@@ -148,7 +137,8 @@ def handle_line(handlers: dict[str, CommandHandler], line: bytes) -> dict[str, A
                 f"the running migration does not support the command {request.get('verb')!r}; its commands are "
                 f"{', '.join(handlers)}"
             )
-        return {"ok": True, **verb(request)}
+        process = {"pid": os.getpid()} if request.pop("with_pid", False) else {}
+        return {"ok": True, **process, **verb(request)}
     except Exception as error:  # a failed request must not stop the process
         return {"ok": False, "error": describe_error(error)}
 
@@ -184,8 +174,13 @@ def stop_process(data_dir: Path, **arguments: Any) -> dict[str, Any]:
     Raises MigrateError if no such process is running, if the request fails, or if the process does not exit in time.
     """
     with _connect(data_dir, RESPONSE_TIMEOUT_SECONDS) as connection, _peer_pidfd(connection) as process:
-        reply = _send_request(connection, {"verb": "stop", **arguments})
-        if process and not _has_exited(process, EXIT_TIMEOUT_SECONDS):
+        asks = {} if hasattr(socket, "SO_PEERCRED") else {"with_pid": True}  # as on macOS
+        reply = _send_request(connection, {"verb": "stop", **asks, **arguments})
+        if pid := reply.pop("pid", 0) if asks else 0:
+            has_exited = poll(lambda: not running(pid), EXIT_TIMEOUT_SECONDS)
+        else:
+            has_exited = not process or _has_exited(process, EXIT_TIMEOUT_SECONDS)
+        if not has_exited:
             raise MigrateError(
                 f"the migration process for {data_dir} did not exit within {EXIT_TIMEOUT_SECONDS} seconds of the stop "
                 "request; check the log of that process"
@@ -210,7 +205,7 @@ def _connect(data_dir: Path, timeout: float | None) -> Iterator[socket.socket]:
     Raises NotRunning if connecting fails, or if the connection fails inside the ``with`` block.
     """
     try:
-        with _ShortPath(data_dir / STATE_DIR) as short_path, socket.socket(socket.AF_UNIX) as connection:
+        with short_alias(data_dir / STATE_DIR) as short_path, socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(timeout)
             connection.connect(f"{short_path}/{SOCKET_NAME}")
             yield connection

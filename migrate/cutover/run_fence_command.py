@@ -13,6 +13,7 @@ from tempfile import TemporaryFile
 from typing import BinaryIO
 
 from pyetcd.command_line.redact_args import program_only
+from pyetcd.launch.watchdog import running_according_to_ps
 
 from ..errors import MigrateError
 
@@ -89,6 +90,8 @@ def _end_orphan(pid_file: Path, grace: float) -> None:
 
 def _identity(pid: int) -> str:
     """Return a text that no other process has, even after a reboot, or "" for a zombie. Raises OSError."""
+    if not Path("/proc/self").exists():
+        return "".join(f"{pid} {started}" for _, started in running_according_to_ps(pid))
     state, *fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
     started, boot = int(fields[18]), Path("/proc/sys/kernel/random/boot_id").read_text()
     return "" if state == b"Z" else f"{pid} {started} {boot}"

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import secrets
 import socket
-from contextlib import suppress
+import sys
+from contextlib import ExitStack, suppress
 from threading import Thread
 from urllib.parse import urlsplit
 
 import grpc
+
+from pyetcd.launch.short_paths import short_temporary_directory
 
 from .channel import KEEPALIVE, open_channel
 from .endpoints import Endpoint
@@ -20,16 +23,20 @@ BUFFER_BYTES = 1 << 16
 
 def open_single_connection(endpoint: Endpoint, credentials: grpc.ChannelCredentials | None) -> grpc.Channel:
     """Connect to ``endpoint``. The connection closes when the channel is no longer referenced. Raises OSError."""
-    remote = open_socket(endpoint, None, CONNECT_SECONDS)
-    name = f"pyetcd-{secrets.token_hex(16)}"
-    listener = socket.socket(socket.AF_UNIX)
-    listener.bind(f"\0{name}")  # An abstract socket needs no writable directory.
-    listener.listen(1)
-    Thread(target=_relay, args=(listener, remote), name="relay", daemon=True).start()
+    with ExitStack() as opened:
+        listener = opened.enter_context(socket.socket(socket.AF_UNIX))
+        if sys.platform == "linux":
+            name = f"pyetcd-{secrets.token_hex(16)}"
+            address, target = f"\0{name}", f"unix-abstract:{name}"  # An abstract socket needs no writable directory.
+        else:
+            address = f"{opened.enter_context(short_temporary_directory())}/relay"
+            target = f"unix:{address}"
+        listener.bind(address)
+        listener.listen(1)
+        remote = open_socket(endpoint, None, CONNECT_SECONDS)
+        Thread(target=_relay, args=(listener, opened.pop_all(), remote), name="relay", daemon=True).start()
     host = authority(endpoint)
-    local = Endpoint(
-        f"unix-abstract:{name}", endpoint.secure, endpoint.server_name or urlsplit(f"//{host}").hostname or ""
-    )
+    local = Endpoint(target, endpoint.secure, endpoint.server_name or urlsplit(f"//{host}").hostname or "")
     options = KEEPALIVE if endpoint.secure else {**KEEPALIVE, "grpc.default_authority": host}
     channel: grpc.Channel = open_channel(local, credentials, options)
     return channel
@@ -41,11 +48,11 @@ def was_never_sent(error: grpc.RpcError) -> bool:
     return error.code() is grpc.StatusCode.UNAVAILABLE and text.startswith("failed to connect") and "pyetcd-" in text
 
 
-def _relay(listener: socket.socket, remote: socket.socket) -> None:
-    with listener, remote, suppress(OSError):
+def _relay(listener: socket.socket, listening: ExitStack, remote: socket.socket) -> None:
+    with listening, remote, suppress(OSError):
         listener.settimeout(CONNECT_SECONDS)
         local, _ = listener.accept()
-        listener.close()
+        listening.close()
         with local:
             remote.settimeout(None)
             if remote.family != socket.AF_UNIX:

@@ -8,12 +8,14 @@ from __future__ import annotations
 import builtins
 import errno
 import fcntl
+import io
 import os
 import resource
 import select
 import socket
 import sys
 from collections.abc import Callable
+from importlib import import_module
 from typing import Any
 
 LINUX_ONLY = {
@@ -26,6 +28,7 @@ LINUX_ONLY = {
     select: ("epoll",),
     resource: ("prlimit",),
 }
+MAX_SOCKET_PATH = 103
 MAX_FILES = 10_240
 
 
@@ -33,19 +36,33 @@ def hide_proc() -> None:
     """Hide all files under /proc from Python code. C libraries can still read the files."""
 
     def hidden(real: Callable[..., Any]) -> Callable[..., Any]:
-        def call(path: Any, *arguments: Any, **named: Any) -> Any:
+        def call(path: Any = ".", *arguments: Any, **named: Any) -> Any:
             if str(path).startswith("/proc"):
                 raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
             return real(path, *arguments, **named)
 
         return call
 
-    builtins.open = hidden(builtins.open)
+    builtins.open = io.open = hidden(builtins.open)
     for name in ("open", "stat", "listdir", "scandir", "readlink"):
         setattr(os, name, hidden(getattr(os, name)))
 
 
+def check_socket_address(event, arguments):
+    if event in ("socket.bind", "socket.connect") and isinstance(arguments[1], str | bytes):
+        path = os.fsencode(arguments[1])
+        if path.startswith((b"/proc", b"\0")):
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
+        if len(path) > MAX_SOCKET_PATH:
+            raise OSError("AF_UNIX path too long")
+
+
 def like_macos() -> None:
+    for name in ("ctypes", "urllib.request", "uuid", "zoneinfo"):  # These modules load parts of the real platform.
+        import_module(name)
+    import_module("tempfile")._O_TMPFILE_WORKS = False
+    sys.platform = "darwin"
+    sys.addaudithook(check_socket_address)
     for module, names in LINUX_ONLY.items():
         for name in names:
             if hasattr(module, name):
