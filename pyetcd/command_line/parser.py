@@ -16,6 +16,11 @@ from typing import Any, NoReturn
 
 USAGE_ERROR = 2
 TEXT_WIDTH = 79
+NEVER_EMPTY = {
+    "--from", "--to", "--seed", "--data-dir", "--output", "--spool", "--endpoint", "--reference", "--server",
+    "--kubeconfig", "--encryption-key-file", "--cert-file", "--trusted-ca-file", "--client-crl-file",
+}  # fmt: skip
+"""Options whose absence selects another cluster, directory or mode, so that an unset shell variable must not pass."""
 _INVALID_CHOICE = re.compile(
     r"argument (?P<name>\S+): invalid choice: '(?P<value>.*)' \(choose from (?P<choices>.*)\)$"
 )
@@ -104,6 +109,11 @@ class CommandParser(argparse.ArgumentParser):
             command = self.selected_by(arguments)
             command.error(command.describe_unknown(unknown[0]))
         return parsed
+
+    def _get_values(self, action: argparse.Action, arg_strings: list[str]) -> Any:
+        if not all(map(str.strip, arg_strings)) and NEVER_EMPTY.intersection(action.option_strings):
+            raise argparse.ArgumentError(action, "the value is empty. Pass a value, or omit the option")
+        return super()._get_values(action, arg_strings)
 
     def describe_unknown(self, argument: str) -> str:
         """Return the message for an unknown argument. A value after ``=`` is omitted, because it can be a secret."""
