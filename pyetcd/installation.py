@@ -29,7 +29,7 @@ def require_rocksdb() -> None:
     newest = ".".join(map(str, NEWEST_ROCKSDB_PYTHON))
     advice = f"Install the command with Python {newest}: `uv tool install --python {newest} {_requirement()}`"
     if sys.version_info[:2] <= NEWEST_ROCKSDB_PYTHON:
-        advice += f". To keep this environment, run `{_install_command()} rocksdict` instead"
+        advice += f". To keep this environment, run `{install_command()} rocksdict` instead"
     elif _is_clone():
         advice += f". In the clone, you can also run `make serve PYTHON=python{newest}`"
     raise RocksDBMissing(
@@ -53,7 +53,7 @@ def raft_extension_advice() -> str:
     variables = "PYETCD_ENGINE=required" + (" PYETCD_COMPILED=1" if is_compiled() else "")
     # Without these options, pip and uv keep the installed package or reuse the wheel that they built without Rust.
     options = "--force-reinstall --no-deps --no-cache-dir"
-    command = f"{variables} {_install_command()} {options} {_requirement(from_source=True)}"
+    command = f"{variables} {install_command()} {options} {_requirement(from_source=True)}"
     return f"Install Rust 1.85 or later, and then run `{command}`"
 
 
@@ -61,7 +61,7 @@ def _is_clone() -> bool:
     return (ROOT / "raftcore" / "Cargo.toml").exists()
 
 
-def _install_command() -> str:
+def install_command() -> str:
     python = shlex.quote(sys.executable)
     return f"uv pip install --python {python}" if _metadata("INSTALLER") == "uv" else f"{python} -m pip install"
 

@@ -10,9 +10,11 @@ import shutil
 import sys
 from collections.abc import Sequence
 from functools import partial
+from importlib.util import find_spec
 
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.command_line.terminal import can_redraw
+from pyetcd.installation import install_command
 from pyetcd.launch.tools import PACKAGES, tools_directory
 
 
@@ -31,12 +33,19 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _install(args: argparse.Namespace) -> int:
-    from pyetcd.launch.install_tools import InstallError, install_tools
+    from pyetcd.launch.install_tools import ALTERNATIVES, InstallError, install_tools
 
     directory, report = tools_directory(), partial(print, file=sys.stderr, flush=True)
+    if not find_spec("rattler"):
+        report(
+            "pyetcd tools install: this command needs py-rattler, from pyetcd's 'tools' extra. Run "
+            f"`{install_command()} py-rattler`. If py-rattler does not support this platform, {ALTERNATIVES}"
+        )
+        return 1
+    names = args.programs or list(PACKAGES)
     try:
         installed = install_tools(
-            args.programs or list(PACKAGES),
+            names,
             args.kubernetes_version or "",
             args.channel,
             report,
@@ -52,9 +61,10 @@ def _install(args: argparse.Namespace) -> int:
         other = shutil.which(name)
         is_hidden = other and not os.path.samefile(other, directory / name)
         print(f"Installed {name} {version}" + (f", but {other} in your PATH takes precedence" if is_hidden else ""))
-    print("pyetcd's fixtures and commands find these programs. To run them yourself, add them to your PATH:")
-    print(f'  export PATH={shlex.quote(str(directory))}:"$PATH"')
-    return 0
+    if installed:
+        print("pyetcd's fixtures and commands find these programs. To run them yourself, add them to your PATH:")
+        print(f'  export PATH={shlex.quote(str(directory))}:"$PATH"')
+    return 0 if installed.keys() >= set(names) else 1
 
 
 def build_parser() -> CommandParser:

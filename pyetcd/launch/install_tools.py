@@ -10,14 +10,13 @@ import asyncio
 import fcntl
 import os
 import shutil
-import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 from pyetcd.launch.tools import PACKAGES, tools_directory
 
-_ALTERNATIVES = (
+ALTERNATIVES = (
     "download the programs from https://kubernetes.io/releases/download/ and "
     "https://github.com/etcd-io/etcd/releases into your PATH, or use a Linux container"
 )
@@ -27,17 +26,17 @@ class InstallError(Exception):
     """The programs cannot be installed. The message says what to do."""
 
 
+class MissingPackage(InstallError):
+    """The channel has no such package for this platform."""
+
+
 def install_tools(
     names: Sequence[str], kubernetes: str, channel: str, report: Callable[[str], None], can_redraw: Callable[[], bool]
 ) -> dict[str, str]:
-    """Install programs, and return the version of each. If ``kubernetes`` is empty, the newest version is used."""
-    try:
-        import rattler  # noqa: F401
-    except ImportError:
-        raise InstallError(
-            f"this command needs py-rattler, from pyetcd's 'tools' extra. Run '{sys.executable} -m pip install "
-            f"py-rattler'. If py-rattler does not support this platform, {_ALTERNATIVES}"
-        ) from None
+    """Install programs, and return the version of each. If ``kubernetes`` is empty, the newest version is used.
+
+    Programs that the channel lacks for this platform are reported and omitted.
+    """
     links = tools_directory()
     try:
         links.mkdir(parents=True, exist_ok=True)
@@ -72,7 +71,11 @@ async def _install(
     solved = {}
     # The server comes first, so that kubectl gets the server's minor version.
     for package in sorted({PACKAGES[name] for name in names}, reverse=True):
-        records = await _solve(package, "" if package == "etcd" else kubernetes, channel, gateway)
+        try:
+            records = await _solve(package, "" if package == "etcd" else kubernetes, channel, gateway)
+        except MissingPackage as error:
+            report(f"Cannot install {', '.join(name for name in names if PACKAGES[name] == package)}: {error}")
+            continue
         solved[package] = version, _ = next(str(r.version) for r in records if r.name.normalized == package), records
         kubernetes = kubernetes or ".".join(version.split(".")[:2])
     installed = {}
@@ -91,7 +94,8 @@ async def _install(
             marker.write_text(_sizes(prefix))
         for name in programs:
             if not (prefix / "bin" / name).exists():
-                raise InstallError(f"{package} {version} has no {name} for this platform. Instead, {_ALTERNATIVES}")
+                report(f"Cannot install {name}: {package} {version} lacks it on this platform. Instead, {ALTERNATIVES}")
+                continue
             _link(links / name, Path("..", prefix.name, "bin", name))
             installed[name] = version
     return installed
@@ -107,7 +111,7 @@ async def _solve(package: str, version: str, channel: str, gateway: Any) -> list
     except SolverError:
         advice = "Choose another version, omit --kubernetes-version, or" if version else "Instead,"
         platform = f"{os.uname().sysname} on {os.uname().machine}"
-        raise InstallError(f"{channel} has no package '{spec}' for {platform}. {advice} {_ALTERNATIVES}") from None
+        raise MissingPackage(f"{channel} has no package '{spec}' for {platform}. {advice} {ALTERNATIVES}") from None
     for each in records:
         if not each.sha256:
             raise InstallError(f"{channel} lists no SHA-256 checksum for {each.file_name}. Use another --channel")

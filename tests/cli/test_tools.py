@@ -96,9 +96,18 @@ def test_missing_package_names_the_alternatives(install):
     assert "https://kubernetes.io/releases/download/" in install("--kubernetes-version=1.2").stderr
 
 
-def test_missing_extra_prints_the_pip_command(monkeypatch, capsys):
+def test_available_programs_are_installed_and_the_others_are_named(install):
+    done = install("--kubernetes-version=1.2")
+    assert done.returncode == 1 and "Cannot install kubectl" in done.stderr and version_of("etcdctl") == "1.32.0"
+
+
+@pytest.mark.parametrize(
+    ("installer", "command"), [("pip", "-m pip install py-rattler"), ("uv", "`uv pip install --python")]
+)
+def test_missing_extra_prints_the_command_of_the_installer(installer, command, monkeypatch, capsys):
+    monkeypatch.setattr("pyetcd.installation._metadata", lambda name: installer)
     monkeypatch.setitem(sys.modules, "rattler", None)
-    assert main(["tools", "install"]) == 1 and "pip install py-rattler" in capsys.readouterr().err
+    assert main(["tools", "install"]) == 1 and command in capsys.readouterr().err
 
 
 def test_path_takes_precedence_over_the_cache(tmp_path):
