@@ -46,7 +46,9 @@ def _once(by_side: dict[str, Any]) -> dict[str, list[Any]]:
 
 def sections(results: dict[str, Any]) -> dict[str, str]:
     """Return the Markdown of each section that has results."""
-    stalls = [Line(title, results["latency"], name, is_noisy=True) for name, title, _ in million_keys.STALLS]
+    # The noise exceeds the difference between the two builds.
+    latency = {side: runs for side, runs in results["latency"].items() if side != "compiled"}
+    stalls = [Line(title, latency, name, is_noisy=True) for name, title, _ in million_keys.STALLS]
     tables = {
         "requests": [comparison("CPU time per request (µs)", _requests(results, "cpu_us"))],
         "operations": [comparison("CPU time of the workload (ms)", _operations(results))],

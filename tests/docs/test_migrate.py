@@ -83,16 +83,18 @@ def test_migration_guide_commands_can_complete_a_migration_even_after_a_rollback
 
 
 @pytest.mark.all
-def test_copy_grows_to_three_voting_members_that_have_the_data(tmp_path: Path) -> None:
+def test_copy_gets_another_voting_member_that_has_the_data(tmp_path: Path) -> None:
     require_tool("etcd")
     require_raft_extension()
     script = f"etcdctl put a copied\n({MIRROR_URLS}{commands(COPY_PAGE, 'Copy a cluster once')})\n"
-    script += commands(COPY_PAGE, "Grow the copy to three members")
-    script += "until etcdctl --endpoints=10.0.0.3:2379 get a; do sleep 0.1; done\n"
+    steps = commands(COPY_PAGE, "Grow the copy to three members") + commands("guides/clustering.md", "Add a member")
+    script += re.sub(r"export .*\n", "", steps).replace("etcdctl ", "etcdctl --endpoints=10.0.0.1:2379 ")
+    script += "new() { etcdctl --endpoints=10.0.0.4:2379 $@; }\n"
+    script += "until new get a >/dev/null; do sleep 0.1; done\nnew member list\nnew get a\n"
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
     assert "etcdctl member add" in output and output.endswith("a\ncopied\n")
-    assert sorted(re.findall(r", started, (\w+), .*, false", output)) == ["a", "b", "c"]
+    assert sorted(re.findall(r", started, (\w+), .*, false", output)) == ["d", "default"]
 
 
 @pytest.mark.all
