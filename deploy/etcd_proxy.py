@@ -47,6 +47,7 @@ ENDLESS_CALLS = (
 )
 ADDRESS = re.compile(r"(?:(https?)://)?([a-z0-9_.-]+|\[[0-9a-f:.]+\]):([0-9]{1,5})/?")
 HELD, OK = "held", "ok"
+MAX_SOCKETS = 65_535  # The limit on open files and net.core.somaxconn can lower this value.
 POLL_SECONDS = 0.005
 RESPONSE_SECONDS = 60.0
 
@@ -94,7 +95,7 @@ def configuration(options: argparse.Namespace, listener: int, members: list[Addr
         bind += " ca-file clients-ca.pem verify required"
     lines = [
         "global",
-        f"  maxconn {options.max_connections}",
+        f"  fd-hard-limit {MAX_SOCKETS}",
         f"  stats socket unix@{HAPROXY_SOCKET} level admin",
         "  tune.h2.max-concurrent-streams 10000",
         "defaults",
@@ -270,7 +271,7 @@ def run(options: argparse.Namespace) -> None:
     program, (_, host, port) = os.path.abspath(program), parse_address(options.listen)
     enter_directory(options.dir, tls_files(options))
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    listener = socket.create_server((host, port), family=family, backlog=options.max_connections)
+    listener = socket.create_server((host, port), family=family, backlog=MAX_SOCKETS)
     supervisor, saved = Supervisor(options, program, listener), Path(SAVED_ROUTE)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with suppress(KeyboardInterrupt), socket.socket(socket.AF_UNIX) as control:
@@ -346,9 +347,8 @@ def parse_arguments() -> argparse.Namespace:
     for name, default, text in (
         ("grace", 0.25, "End the streams when no call has run for this many seconds"),
         ("drain-timeout", 5.0, "Wait at most this many seconds for running calls"),
-        ("max-connections", 1000, "Serve this many connections, and let further connections wait"),
     ):
-        serve.add_argument(f"--{name}", type=type(default), default=default, help=f"{text} (default: {default}).")
+        serve.add_argument(f"--{name}", type=float, default=default, help=f"{text} (default: {default}).")
     for name, (_, text) in TLS_OPTIONS.items():
         serve.add_argument(f"--{name}", metavar="FILE", help=text)
     return parser.parse_args()
