@@ -25,7 +25,7 @@ from tests.migrate.small_disk import SmallDisk
 
 T = TypeVar("T")
 PASSWORD_FILES = {"old": "migrate/old-cluster-root-password", "new": "migrate/target/old-cluster-root-password"}
-LAG_SECONDS = 0.02
+LAG_SECONDS = 0.01
 DISK_MEGABYTES = 400  # two 61 MB WAL segments during a new copy, plus the databases
 
 
@@ -166,7 +166,7 @@ class Environment:
         done = threading.Event()
 
         def pulse() -> None:
-            while self.plan.lags and not done.wait(LAG_SECONDS / 20):
+            while self.plan.lags and not done.wait(LAG_SECONDS / 5):
                 with self.stalled_replication():
                     done.wait(LAG_SECONDS)
 

@@ -1,7 +1,7 @@
 """Plant each mutation in the migration process, and print how many runs the checker needs to find it.
 
-Each mutation gets those of the 200 quick seeds whose steps can reach it. A failure counts only if the same seed passes
-without the mutation. The exit status is 1 if a mutation was missed.
+Each mutation gets those of the 200 quick seeds whose steps can reach it, shortest first. A failure counts only if the
+same seed passes without the mutation. The exit status is 1 if a mutation was missed.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ QUICK_SEEDS = range(1, 201)
 
 def plans_for(name: str) -> list[Plan]:
     plans = (generate(seed, SCENARIOS[seed % len(SCENARIOS)]) for seed in QUICK_SEEDS)
-    return list(filter(MUTATIONS[name].applies, plans))
+    return sorted(filter(MUTATIONS[name].applies, plans), key=lambda plan: len(plan.steps))
 
 
 def search(name: str, max_runs: int) -> tuple[bool, str]:

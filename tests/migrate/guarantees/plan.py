@@ -68,7 +68,7 @@ def generate(seed: int, scenario: str, *, upstream: bool = False) -> Plan:
         fence = "none"
     settings = {
         "holds": holds,
-        "lags": random.random() < 0.35,
+        "lags": random.random() < 0.25,
         "overwrites": scenario.startswith("renumbered") and random.random() < 0.4,
         "old_release": upstream and random.random() < 0.5,
     }
