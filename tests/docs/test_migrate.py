@@ -127,7 +127,7 @@ def move_steps(start: str, restore: str, *rest: str) -> str:
 @pytest.mark.all
 def test_move_guide_ends_on_a_newer_etcd_with_the_same_revisions_and_no_pyetcd_process(tmp_path: Path) -> None:
     require_haproxy()
-    plan, start, restore, *rest = blocks("guides/migration/move.md", "sh", "Move exactly")
+    plan, start, restore, *rest = blocks("guides/migration/move.md", "sh", "Move in lockstep")
     script = f"PATH=$PATH:{SCRIPT.parent}\n" + commands("guides/migration/hold-clients.md", "Use one proxy")
     script += "etcdctl --endpoints=127.0.0.1:12379 put a 1\n" + plan + move_steps(start, restore, *rest)
     script += "wait $move\netcdctl --endpoints=127.0.0.1:12379 get '' --prefix -w json\n"

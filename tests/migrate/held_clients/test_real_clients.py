@@ -26,7 +26,7 @@ PASSWORD = "test-password"
 
 
 class HeldMove:
-    """An exact move whose target follows. With ``has_password``, all clients log in as root, which no fence stops."""
+    """A seeded move whose target follows. With ``has_password``, all clients log in as root, which no fence stops."""
 
     def __init__(self, folder, stack, *, has_password):
         source, target = (advertising_server(folder / name) for name in ("source", "target"))
