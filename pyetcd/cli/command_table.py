@@ -20,7 +20,7 @@ SUB_COMMANDS = {
 
 SUMMARIES = {
     "backup": "Back up a cluster continuously and restore it to a point in time",
-    "migrate": "Migrate a running cluster to or from pyetcd",
+    "migrate": "Migrate a running cluster to another etcd cluster or to pyetcd",
     "snapshot": "Save, inspect or restore a snapshot file",
     "check": "Check a data directory for corruption",
     "top": "Show write activity by key prefix",

@@ -154,7 +154,7 @@ def _add_status(group: CommandParser) -> None:
 def _add_verify(group: CommandParser) -> None:
     parser = group.add_command(
         "verify",
-        "Verify that the mirror (the new member) matches the source",
+        "Verify that the target or the mirror matches the source",
         """Compare the mirror (the new pyetcd member) with the source cluster while both serve traffic. The comparison
         covers the data hashes, keys, leases, users, roles and permissions. The exit status is 1 if the command finds a
         difference. 'pyetcd migrate cutover' runs only if a recent comparison found no differences.""",
@@ -171,10 +171,12 @@ def _add_verify(group: CommandParser) -> None:
 def _add_cutover(group: CommandParser) -> None:
     parser = group.add_command(
         "cutover",
-        "Switch writes from the source cluster to the new pyetcd member",
+        "Switch writes from the source to the target or the mirror",
         """Block writes to the source cluster (see --fence), wait for the mirror (the new pyetcd member) to catch up,
         and let the mirror accept writes as the new primary. The mirror then replicates its writes back to the source
-        cluster, so that you can roll back. If a step fails, the cutover is undone. Run 'pyetcd migrate verify' first,
+        cluster, so that you can roll back. A remote target takes the place of the mirror.
+
+        If a step fails, the cutover is undone. Run 'pyetcd migrate verify' first,
         and use --dry-run to find the clients that still connect to the source.""",
         """
         pyetcd migrate cutover --data-dir new.etcd --dry-run
