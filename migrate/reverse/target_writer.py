@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 import grpc
+from pyetcd.grpc_client.pipelined_calls import CallRefused
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, error_message, is_overloaded
 from pyetcd.remote_cluster.cluster_fingerprint import MAX_CHANGES
@@ -160,8 +161,8 @@ def raise_first_error(responses: Sequence[object]) -> None:
 
 
 def is_rejection(error: grpc.RpcError) -> bool:
-    """Return whether a request was not applied because of a limit."""
-    return is_overloaded(error) or isinstance(_translate(error), TooLarge)
+    """Return whether a request was certainly not applied, but may succeed on its own."""
+    return isinstance(error, CallRefused) or is_overloaded(error) or isinstance(_translate(error), TooLarge)
 
 
 def _translate(error: grpc.RpcError) -> Exception:

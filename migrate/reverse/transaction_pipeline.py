@@ -12,12 +12,13 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from heapq import heappop, heappush
 from itertools import takewhile
 from typing import NamedTuple
 
 import grpc
+from pyetcd.grpc_client.pipelined_calls import PipelinedCalls
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import TXN
 
@@ -32,6 +33,9 @@ SLICE_SECONDS = 1.0  # After this time, the window drains, so that the engine ca
 FIRST_GAP, MIN_GAP = 0.001, 0.00005
 ADAPTATION = 0.02
 LOSS_RATIO = 0.4
+LONG_BACKLOG = 32  # Fewer transactions are not worth the setup of a faster connection.
+REUSE_SECONDS = 3.0  # A firewall can drop an idle connection without closing it.
+Start = Callable[[rpc.TxnRequest], grpc.Future]
 
 
 class Gap:
@@ -54,6 +58,8 @@ class LockstepWriter:
         self._writer = writer
         self._gap = Gap()
         self._term = 0
+        self._calls: PipelinedCalls | None = None
+        self._last_use: tuple[object, float] = None, 0.0  # The endpoint and login of that connection, and the time.
 
     def write_some(self, history: History) -> Iterator[tuple[int, int]]:
         """Write the first transactions of ``history``, and yield their revisions in the origin and the destination.
@@ -74,7 +80,8 @@ class LockstepWriter:
     def _write_next(self, waiting: deque[PendingTxn], deadline: float) -> Iterator[int]:
         if small := list(takewhile(lambda txn: txn.is_small, waiting)):
             self._writer.announce([each for txn in small for each in txn.operations])  # This grants all their leases.
-            window = Window(self._writer, self._gap, small)
+            endpoint = self._writer.cluster.endpoint
+            window = Window(self._writer, self._gap, small, endpoint, self._starter(endpoint, len(small)))
             yield from window.run(deadline)
             if window.term > self._term > 0:  # A follower reorders more of the requests that it forwards.
                 self._writer.cluster.switch_to_leader()
@@ -87,6 +94,19 @@ class LockstepWriter:
             return
         yield write_in_one_revision(self._writer, txn.operations, [not_applied]) if txn.is_exact else 0
 
+    def _starter(self, endpoint: str, count: int) -> Start:
+        cluster, (last_route, used_at) = self._writer.cluster, self._last_use
+        shared = cluster.request_starter(endpoint, TXN, RESPONSE_TIMEOUT_SECONDS)  # This also verifies the endpoint.
+        if count < LONG_BACKLOG:
+            return shared
+        route, now = self._last_use = (endpoint, cluster.metadata(endpoint)), time.monotonic()
+        if self._calls is not None and (route != last_route or now > used_at + REUSE_SECONDS):
+            self._calls.close()
+        if self._calls is None or not self._calls.accepts_calls():
+            self._calls = cluster.pipelined_calls(endpoint, TXN)
+        start = self._calls.start
+        return lambda request: start(request.SerializeToString(), RESPONSE_TIMEOUT_SECONDS)
+
 
 class _Request(NamedTuple):
     number: int
@@ -98,15 +118,17 @@ class _Request(NamedTuple):
 class Window:
     """Sends consecutive small transactions. ``acknowledged`` counts those that are known to be applied."""
 
-    def __init__(self, writer: TargetWriter, gap: Gap, transactions: Sequence[PendingTxn]) -> None:
+    def __init__(
+        self, writer: TargetWriter, gap: Gap, transactions: Sequence[PendingTxn], endpoint: str, start: Start
+    ) -> None:
         self.acknowledged = self.term = 0
         self._writer = writer
         self._gap = gap
         self._position = transactions[0].revision - 1
         self._upcoming = add_guards(transactions, self._position, writer.identity_guards())
         self._guarded: list[GuardedTxn] = []
-        self._endpoint = writer.cluster.endpoint
-        self._start = writer.cluster.request_starter(self._endpoint, TXN, RESPONSE_TIMEOUT_SECONDS)
+        self._endpoint = endpoint
+        self._start = start
         self._unsent = list(range(len(transactions)))  # A heap.
         self._in_flight: deque[_Request] = deque()
         self._applied: dict[int, rpc.TxnResponse] = {}

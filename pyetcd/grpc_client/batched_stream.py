@@ -151,9 +151,8 @@ class BatchedStream:
             self._socket.sendall(data)
 
 
-def _encode_request(endpoint: Endpoint, path: str, request: bytes, metadata: Iterable[tuple[str, str]]) -> bytes:
-    """Return the HTTP/2 connection preface followed by the complete request."""
-    fields = [
+def request_fields(endpoint: Endpoint, path: str, metadata: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
+    return [
         (":method", "POST"),
         (":scheme", "https" if endpoint.secure else "http"),
         (":path", path),
@@ -162,6 +161,11 @@ def _encode_request(endpoint: Endpoint, path: str, request: bytes, metadata: Ite
         ("content-type", "application/grpc"),
         *metadata,
     ]
+
+
+def _encode_request(endpoint: Endpoint, path: str, request: bytes, metadata: Iterable[tuple[str, str]]) -> bytes:
+    """Return the HTTP/2 connection preface followed by the complete request."""
+    fields = request_fields(endpoint, path, metadata)
     return b"".join(
         (
             PREFACE,

@@ -141,9 +141,14 @@ class ResponseParser:
         self._headers += fragment
         if not flags & END_HEADERS:
             return
-        fields = dict(self._decoder.decode(self._headers, raw=True))
-        if b"grpc-status" in fields:
-            code = CODES.get(int(fields[b"grpc-status"]), grpc.StatusCode.UNKNOWN)
-            self.final_status = CallEnded(code, unquote(fields.get(b"grpc-message", b"").decode()))
-        elif (status := fields.get(b":status", b"200")) != b"200":
-            self._end(f"the server responded with HTTP status {status.decode()} instead of a gRPC response")
+        self.final_status = status_of(dict(self._decoder.decode(self._headers, raw=True))) or self.final_status
+
+
+def status_of(fields: dict[bytes, bytes]) -> CallEnded | None:
+    """Return the status with which a header block ends its RPC, or None if the RPC continues."""
+    if b"grpc-status" in fields:
+        code = CODES.get(int(fields[b"grpc-status"]), grpc.StatusCode.UNKNOWN)
+        return CallEnded(code, unquote(fields.get(b"grpc-message", b"").decode()))
+    if (status := fields.get(b":status", b"200").decode()) != "200":
+        return CallEnded(UNAVAILABLE, f"the server responded with HTTP status {status} instead of a gRPC response")
+    return None

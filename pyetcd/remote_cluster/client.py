@@ -15,6 +15,7 @@ import grpc
 from pyetcd.grpc_client.batched_stream import BatchedStream
 from pyetcd.grpc_client.credentials import BadCertificate
 from pyetcd.grpc_client.https import GetResponse
+from pyetcd.grpc_client.pipelined_calls import PipelinedCalls
 from pyetcd.grpc_client.response_parser import Messages
 from pyetcd.pb import rpc_pb2 as rpc
 
@@ -391,6 +392,14 @@ class ClusterClient:
         """Return a function that sends a request and returns a future. Report its errors to ``record_failure``."""
         method, metadata = self._channels[endpoint].unary_unary(path), self._checked_metadata(endpoint, path)
         return lambda request: method.future(request.SerializeToString(), metadata=metadata, timeout=timeout)
+
+    def pipelined_calls(self, endpoint: str, path: str) -> PipelinedCalls:
+        """Open a connection of its own for many calls. Each request must itself check the cluster's identity."""
+        address, metadata = self._addresses[endpoint], self._checked_metadata(endpoint, path)
+        try:
+            return PipelinedCalls(address, path, metadata, self.access.tls_context() if address.secure else None)
+        except OSError as error:
+            raise ClusterUnavailable(f"cannot connect to {endpoint}: {error}") from None
 
     def pause_for_retry(self, began: float) -> bool:
         """Wait briefly, and return whether a request that was first sent at ``began`` may still be retried."""

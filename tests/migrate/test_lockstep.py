@@ -53,7 +53,7 @@ class Cluster:
     """A fake cluster that reorders requests unless ``order`` is None. ``held`` maps keys to mod revisions."""
 
     identity, endpoint = NoIdentityCheck(), "fake"
-    record_failure = pause_for_retry = staticmethod(lambda *_: True)
+    metadata = record_failure = pause_for_retry = staticmethod(lambda *_: True)
 
     def __init__(self, order=None, errors=()):
         self.held, self.pending, self.order, self.errors = {}, [], order, dict(errors)
@@ -66,6 +66,9 @@ class Cluster:
             return self.pending[-1]
 
         return start
+
+    def pipelined_calls(self, *_):
+        return Mock(start=lambda body, _: self.request_starter()(rpc.TxnRequest.FromString(body)))
 
     def call_once(self, _: str, request: Any, decode: Callable[[bytes], Any], timeout: float) -> Any:
         return decode(self.txn(request))

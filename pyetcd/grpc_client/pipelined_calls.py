@@ -1,0 +1,205 @@
+"""Many concurrent calls of one unary RPC, on a connection that one thread reads and writes.
+
+grpcio passes each call through several threads, which costs CPU time and blurs the gaps between the requests.
+"""
+
+from __future__ import annotations
+
+import socket
+import ssl
+import struct
+import time
+import weakref
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+
+import grpc
+from hpack import Decoder, Encoder, HPACKError
+
+from pyetcd.transport.http2 import frames
+
+from .batched_stream import CONNECT_SECONDS, WINDOW, request_fields
+from .endpoints import Endpoint
+from .response_parser import UNAVAILABLE, CallEnded, status_of
+from .sockets import open_socket
+
+MAX_CALLS = 1_000_000  # A connection has a limited number of stream IDs.
+
+
+class CallRefused(CallEnded):
+    """The server has not processed the request, and never will."""
+
+
+class PendingCall:
+    """Has the methods of grpcio's futures. Responses are read only while a thread calls ``exception``."""
+
+    def __init__(self, connection: PipelinedCalls, deadline: float) -> None:
+        self.status: CallEnded | None = None
+        self.body = b""
+        self.window_used = 0
+        self.deadline = deadline
+        self._connection = connection
+
+    def exception(self, timeout: float | None = None) -> CallEnded | None:
+        if timeout is None:
+            self._connection.wait_until(lambda: self.status is not None, self.deadline)
+        elif self.status is None:
+            if timeout:
+                time.sleep(timeout)  # The timeout of a socket is rounded up to milliseconds.
+            self._connection.read(0.0)
+        if self.status is None:
+            raise grpc.FutureTimeoutError
+        return None if self.status.code() is grpc.StatusCode.OK else self.status
+
+    def result(self) -> bytes:
+        if (error := self.exception()) is not None:
+            raise error
+        return self.body[frames.PREFIX.size :]
+
+
+class PipelinedCalls:
+    """Never reconnects. Responses must be smaller than WINDOW. The constructor raises OSError."""
+
+    def __init__(
+        self, endpoint: Endpoint, path: str, metadata: Iterable[tuple[str, str]], context: ssl.SSLContext | None
+    ) -> None:
+        if context is not None:
+            context.set_alpn_protocols(["h2"])
+        self._socket = open_socket(endpoint, context, CONNECT_SECONDS)
+        self._close_socket = weakref.finalize(self, self._socket.close)
+        with suppress(OSError):  # A Unix socket lacks this option.
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        encoder = Encoder()
+        encoder.header_table_size = 0  # Without a table, every request can repeat the same bytes.
+        self._request_headers = encoder.encode(request_fields(endpoint, path, metadata), huffman=False)
+        self._decoder = Decoder()
+        self._calls: dict[int, PendingCall] = {}
+        self._settings = {frames.INITIAL_WINDOW_SIZE: frames.DEFAULT_WINDOW, frames.MAX_CONCURRENT_STREAMS: MAX_CALLS}
+        self._stream, self._window, self._received = -1, frames.DEFAULT_WINDOW, 0
+        self._input = self._headers = b""
+        self._has_settings = self._is_ending = False
+        self._output = bytearray(frames.PREFACE + frames.settings_frame({frames.INITIAL_WINDOW_SIZE: WINDOW}))
+        self._output += frames.window_frame(0, WINDOW)
+        self.wait_until(lambda: self._has_settings, time.monotonic() + CONNECT_SECONDS)
+
+    def accepts_calls(self) -> bool:
+        self.read(0.0)
+        return not self._is_ending and self._stream < 2 * MAX_CALLS
+
+    def close(self, reason: str = "the connection was closed") -> None:
+        self._is_ending = True
+        self._close_socket()
+        for stream in list(self._calls):
+            self._end(stream, CallEnded(UNAVAILABLE, reason))
+
+    def start(self, request: bytes, timeout: float) -> PendingCall:
+        """Send a request, after waiting for the server's limits. An error becomes the result of the call."""
+        call = PendingCall(self, time.monotonic() + timeout)
+        self.wait_until(lambda: len(self._calls) < self._settings[frames.MAX_CONCURRENT_STREAMS], call.deadline)
+        if self._is_ending:
+            call.status = CallRefused(UNAVAILABLE, "the connection accepts no further requests")
+            return call
+
+        def room() -> int:
+            return min(
+                self._window, self._settings[frames.INITIAL_WINDOW_SIZE] - call.window_used, frames.MIN_MAX_FRAME
+            )
+
+        stream = self._stream = self._stream + 2
+        self._calls[stream] = call
+        self._output += frames.header_frames(stream, self._request_headers, end_stream=False)
+        data = frames.PREFIX.pack(0, len(request)) + request
+        sent = 0
+        while sent < len(data):
+            self.wait_until(lambda: room() > 0 or call.status is not None, call.deadline)
+            if call.status is not None:
+                self._output += frames.reset_frame(stream, frames.ErrorCode.CANCEL)
+                break
+            part = data[sent : sent + room()]
+            sent += len(part)
+            self._window -= len(part)
+            call.window_used += len(part)
+            self._output += frames.frame(frames.DATA, frames.END_STREAM * (sent == len(data)), stream, part)
+        self._flush()
+        return call
+
+    def wait_until(self, condition: Callable[[], bool], deadline: float) -> None:
+        """Read until the condition holds or the connection is closed, which happens at the deadline."""
+        while not condition() and self._close_socket.alive:
+            self._flush()
+            self.read(max(deadline - time.monotonic(), 0.0))
+            if time.monotonic() > deadline and not condition():
+                self.close("the server did not respond in time")
+
+    def read(self, seconds: float) -> None:
+        try:
+            self._socket.settimeout(seconds)
+            while data := self._socket.recv(1 << 16):
+                self._parse(self._input + data)
+                self._socket.settimeout(0)
+            self.close()
+        except (BlockingIOError, TimeoutError, ssl.SSLWantReadError):
+            return
+        except (OSError, ValueError, struct.error, HPACKError, frames.HTTP2ConnectionError) as error:
+            self.close(str(error))
+
+    def _flush(self) -> None:
+        output, self._output = self._output, bytearray()
+        try:
+            if output:
+                self._socket.settimeout(CONNECT_SECONDS)
+                self._socket.sendall(output)
+        except OSError as error:
+            self.close(str(error))
+
+    def _parse(self, data: bytes) -> None:
+        offset = 0
+        while (begin := offset + frames.FRAME_HEADER_SIZE) <= len(data):
+            word, flags, stream = frames.read_frame_header(data, offset)
+            if begin + (word >> 8) > len(data):
+                break
+            offset = begin + (word >> 8)
+            if stream:
+                self._handle_stream_frame(word & 0xFF, flags, stream, data[begin:offset])
+            else:
+                self._handle_connection_frame(word & 0xFF, flags, data[begin:offset])
+        self._input = data[offset:]
+        if self._received > WINDOW // 2:
+            self._output += frames.window_frame(0, self._received)
+            self._received = 0
+
+    def _handle_stream_frame(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
+        call = self._calls.get(stream)
+        if kind == frames.DATA:
+            self._received += len(payload)
+            if call is not None:
+                call.body += frames.unpadded(flags, payload)
+        elif kind in (frames.HEADERS, frames.CONTINUATION):
+            self._headers += frames.header_fragment(stream, flags, payload)[0] if kind == frames.HEADERS else payload
+            if flags & frames.END_HEADERS:
+                block, self._headers = self._headers, b""
+                self._end(stream, status_of(dict(self._decoder.decode(block, raw=True))))
+        elif kind == frames.WINDOW_UPDATE and call is not None:
+            call.window_used -= frames.read_u32(payload, 0)[0]
+        elif kind == frames.RST_STREAM:
+            code = frames.read_u32(payload, 0)[0]
+            error = CallRefused if code == frames.ErrorCode.REFUSED_STREAM else CallEnded
+            self._end(stream, error(UNAVAILABLE, f"the server reset the stream with HTTP/2 error {code}"))
+
+    def _handle_connection_frame(self, kind: int, flags: int, payload: bytes) -> None:
+        if kind == frames.WINDOW_UPDATE:
+            self._window += frames.read_u32(payload, 0)[0]
+        elif kind == frames.SETTINGS and not flags & frames.ACK:
+            self._settings.update(frames.SETTING.iter_unpack(payload))
+            self._has_settings = True
+            self._output += frames.SETTINGS_ACK
+        elif kind == frames.PING and not flags & frames.ACK:
+            self._output += frames.ping_frame(payload, ack=True)
+        elif kind == frames.GOAWAY:
+            self._is_ending = True
+            for stream in [each for each in self._calls if each > frames.read_u32(payload, 0)[0]]:
+                self._end(stream, CallRefused(UNAVAILABLE, "the server is closing the connection"))
+
+    def _end(self, stream: int, status: CallEnded | None) -> None:
+        if status is not None and (call := self._calls.pop(stream, None)) is not None:
+            call.status = status
