@@ -12,9 +12,9 @@ from .target_checks import MoveContext
 
 SAMPLE_SECONDS = 1.0
 ROUND_TRIPS = 5
-# These two constants give somewhat lower rates than tests/migrate/move/bench_replication.py measures.
-SECONDS_PER_TRANSACTION = 0.0015
-TRANSACTIONS_PER_ROUND_TRIP = 15
+# These two constants approximate the results of tests/migrate/move/bench_replication.py on two cores.
+SECONDS_PER_TRANSACTION = 0.002
+TRANSACTIONS_PER_ROUND_TRIP = 12
 
 
 def check_rate(context: MoveContext) -> Iterator[Finding]:

@@ -157,7 +157,9 @@ def check_revision(context: MoveContext) -> Iterator[Finding]:
     source, target = context.source.client, context.running_target.client
     gap = source.revision() - target.revision()
     if gap > MAX_PADDING:
-        seed = "Pass --seed FILE for an exact move. Or start" if not (source.is_kine or context.prefix) else "Start"
+        seed = (
+            "Pass --seed FILE for a move in lockstep. Or start" if not (source.is_kine or context.prefix) else "Start"
+        )
         text = (
             f"the target is {gap:,} revisions behind the source, and the move can add only {MAX_PADDING:,}. {seed} the "
             f"target at a higher revision: run 'etcdctl --endpoints={target.url} snapshot save target.db', and restore "

@@ -1,4 +1,4 @@
-"""Measure exact replication to three etcd members across a delay, and the memory for catching up on a history."""
+"""Measure lockstep replication to three etcd members across a delay, and the memory for catching up on a history."""
 
 import argparse
 import re
@@ -89,7 +89,7 @@ def backlog_rate(process, origin, destination, load):
     return (reached - first) / (time.monotonic() - began)
 
 
-def exact_rate(folder, milliseconds, load):
+def lockstep_rate(folder, milliseconds, load):
     with clusters(folder, milliseconds) as (source, leader, front), Move(source, front, folder / "move") as move:
         rate = backlog_rate(move.process, source, leader, load)
         assert move.status()["lockstep"], move.log_text(0)
@@ -101,12 +101,12 @@ def compare(milliseconds, folder):
         command = require_tool("etcdctl"), f"--endpoints={source.endpoint}", "make-mirror", front.endpoint.split(",")[0]
         with running(*command) as process:
             slow = backlog_rate(process, source, leader, puts)
-    rate = exact_rate(folder, milliseconds, puts)
-    return f"{rate:.0f} exact transactions/s, {rate / slow:.2f} times make-mirror's {slow:.0f}"
+    rate = lockstep_rate(folder, milliseconds, puts)
+    return f"{rate:.0f} transactions/s, {rate / slow:.2f} times make-mirror's {slow:.0f}"
 
 
 def other_load(load, folder):
-    return f"{exact_rate(folder, 30, load):.0f} exact transactions/s at 30 ms"
+    return f"{lockstep_rate(folder, 30, load):.0f} transactions/s at 30 ms"
 
 
 def reverse(folder):
@@ -115,7 +115,7 @@ def reverse(folder):
         move.send("cutover", "--fence=none")
         rate = backlog_rate(move.process, target, leader, puts)
         assert move.status()["reverse"]["lockstep"], move.log_text(0)
-    return f"{rate:.0f} exact transactions/s to an old cluster at 30 ms"
+    return f"{rate:.0f} transactions/s to an old cluster at 30 ms"
 
 
 def memory(folder):
@@ -144,8 +144,8 @@ def sustained(folder, seconds=120):
             rollback = move.send("rollback")
         assert cutover["lockstep"] and rollback["lockstep"] and move.send("verify")["hash"]["equal"], move.log_text(0)
     return (
-        f"exact for {seconds} s with {rate:.0f} writes/s at 30 ms, at most {max(lags)} revisions behind; writes paused "
-        f"for {cutover['pause_ms']} ms at the cutover and {rollback['pause_ms']} ms at the rollback"
+        f"in lockstep for {seconds} s with {rate:.0f} writes/s at 30 ms, at most {max(lags)} revisions behind; "
+        f"writes paused for {cutover['pause_ms']} ms at the cutover and {rollback['pause_ms']} ms at the rollback"
     )
 
 
