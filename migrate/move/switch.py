@@ -33,6 +33,7 @@ class MoveStream(EngineStream):
         return self._link.replicate()
 
     def prepare(self, pause: Pause) -> None:
+        super().prepare(pause)
         # In lockstep, each later transaction is checked by its revision number.
         self._hashes = {**compare_history(self._link, self.engine, self.position()), "taken": "before the fence"}
         if self._hashes["equal"] is False:

@@ -82,6 +82,7 @@ class Switch:
             self.old.claim()
 
     def prepare(self) -> None:
+        self.old.survey_leases(self.pause)  # This can be slow, so the stream catches up afterward.
         self.stream.prepare(self.pause)
         self.old.prepare(self.pause)
 

@@ -26,6 +26,7 @@ from .remaining_clients import REMEDY, RemainingClients, written_keys
 EXPIRY_WAIT_SECONDS = 5.0  # longer than a lease in its last second takes to be revoked
 RENEW_BELOW_SECONDS = 30.0
 """Leases that expire sooner than this are renewed, so that they last until the opposite stream renews them."""
+SURVEY_BATCH = 1000
 QUIET_SECONDS = 12.0
 """How long kine must have had no write. A running kube-apiserver renews its identity lease every 10 seconds."""
 KINE_CONFIRM_SECONDS = 0.1
@@ -96,6 +97,9 @@ class Side:
     def prepare(self, pause: Pause) -> None:
         """Do the work for the fence that clients do not notice."""
 
+    def survey_leases(self, pause: Pause) -> None:
+        """Find the leases that need no protection."""
+
     def protect_leases(self, pause: Pause) -> None:
         """Keep leases from expiring during the switch."""
 
@@ -153,6 +157,7 @@ class EtcdSide(RemoteSide):
         super().__init__(clients.name, active, options, options.fence)
         self._clients = clients
         self._leases = leases
+        self._safe_until: dict[int, float] = {}
         self._examined = 0  # The revision after which a put is a leak.
 
     def review_clients(self) -> Inspection:
@@ -173,11 +178,26 @@ class EtcdSide(RemoteSide):
         self._clients.prepare_hold()
         self._fence.prepare()
 
+    def survey_leases(self, pause: Pause) -> None:
+        self._read_short_ttls(self._leases(), pause)
+
+    def _read_short_ttls(self, ids: list[int], pause: Pause) -> dict[int, int]:
+        """Return the remaining TTLs that need a renewal. A lease is not read again while it is known to last."""
+        now, ttls = time.monotonic(), {}
+        unknown = [each for each in ids if self._safe_until.get(each, now) <= now]
+        for start in range(0, len(unknown), SURVEY_BATCH):
+            pause.check()
+            for each in describe_leases(self._client, unknown[start : start + SURVEY_BATCH]):
+                self._safe_until[each.ID] = now + each.TTL - RENEW_BELOW_SECONDS
+                if each.TTL < RENEW_BELOW_SECONDS:
+                    ttls[each.ID] = each.TTL
+        return ttls
+
     def protect_leases(self, pause: Pause) -> None:
         """Renew the leases that expire soon. A lease in its last second may have expired, so wait until it is gone."""
         ids, deadline = self._leases(), 0.0
         while ids:
-            ttls = {each.ID: each.TTL for each in describe_leases(self._client, ids) if each.TTL < RENEW_BELOW_SECONDS}
+            ttls = self._read_short_ttls(ids, pause)
             ids, deadline = list(ttls), deadline or time.monotonic() + EXPIRY_WAIT_SECONDS
             if renew_expiring(self._client, ttls) or time.monotonic() > deadline:
                 return

@@ -7,6 +7,7 @@ from typing import Any, Protocol
 from ..cutover.options import CutoverOptions
 from ..reverse.engine import Engine
 from ..reverse.handover import hand_over, require_accepted, review_switch
+from ..reverse.leases import RENEWAL_BATCH
 from ..states import State
 from .pause import Pause
 
@@ -62,6 +63,13 @@ class EngineStream(Stream):
 
     def stall_reason(self) -> str:
         return self.engine.stall_reason
+
+    def prepare(self, pause: Pause) -> None:
+        """Let a new engine learn the TTLs, because the pause would renew each unknown lease as a short one."""
+        leases, before = self.engine.destination.leases, float("inf")
+        while RENEWAL_BATCH < (short := len(leases.short_leases())) < before - RENEWAL_BATCH / 2:
+            before = short
+            pause.sleep(1.0)
 
     def catch_up(self, revision: int, pause: Pause) -> None:
         self.engine.catch_up(revision, pause.check)

@@ -202,6 +202,7 @@ class FromMember(EngineStream):
 
     def prepare(self, pause: Pause) -> None:
         """Also throttle the clients to half of the replication rate until the old cluster has nearly caught up."""
+        super().prepare(pause)
         if self.engine.lockstep:
             self._hashes.before_pause(self.position())
         had = self.position()

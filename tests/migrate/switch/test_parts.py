@@ -16,7 +16,7 @@ from pyetcd.migrate.replication.auth_sync import users_and_roles
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.switch.pause import Pause
 from pyetcd.migrate.switch.remaining_clients import review_completion
-from pyetcd.migrate.switch.sides import KineSide
+from pyetcd.migrate.switch.sides import EtcdSide, KineSide
 from pyetcd.migrate.ui.actions import MIGRATION_ACTIONS, validate_action
 
 from pyetcd.remote_cluster.auth import auth_status
@@ -57,6 +57,17 @@ def test_completion_says_that_clients_were_not_checked_if_the_metrics_are_missin
     with closing(ClusterClient([source.endpoint])) as client:
         blockers, warnings = review_completion(client, b"", [7])
     assert not blockers and "not checked" in warnings[0]
+
+
+def test_long_leases_are_read_only_once_so_that_they_do_not_prolong_the_pause(monkeypatch):
+    describe, renew = Mock(side_effect=lambda _, ids: [Mock(ID=each, TTL=each) for each in ids]), Mock()
+    monkeypatch.setattr("pyetcd.migrate.switch.sides.describe_leases", describe)
+    monkeypatch.setattr("pyetcd.migrate.switch.sides.renew_leases", renew)
+    side = EtcdSide(Mock(**{"source.endpoints": []}), CutoverOptions(), Mock(), lambda: [5, 3600])
+    side.survey_leases(Mock())
+    side.protect_leases(Mock())
+    assert [call.args[1] for call in describe.call_args_list] == [[5, 3600], [5]]
+    assert renew.call_args.args[1] == [5]
 
 
 def test_client_write_to_kine_after_the_drain_undoes_the_cutover():
