@@ -117,6 +117,13 @@ class Disk(FileOps):
     def mount(self, loop: Loop) -> None:
         """Attach the disk to the event loop of a new process."""
         self.loop = loop
+        # A job runs ahead of the clock, so the new process can see a rename that the killed one had not reached yet.
+        # The syncs that preceded that rename must have finished as well.
+        renamed = max(names.made for names in self._names)
+        for file in self._files.values():
+            for change in file.changes:
+                if loop.clock.time < change.synced <= renamed:
+                    change.made = change.synced = loop.clock.time
 
     def _reset(self) -> None:
         """Treat all existing files as synced."""
