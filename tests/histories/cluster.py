@@ -208,6 +208,10 @@ class AgedCluster:
         url = self.peer_url(name)
         request = rpc.MemberPromoteRequest(ID=self.listed()[url].ID)
         self.change("Cluster/MemberPromote", request, lambda: not self.listed()[url].isLearner, self.leader)
+        if self.has_auth and self.release == "3.4.16":
+            # This release issues no valid tokens until a restart if it learns of authentication from a snapshot.
+            self.members[name].kill()
+            self.launch(name, "--initial-cluster-state=existing")
         self.settle()
 
     def leader(self, endpoint=None):
