@@ -115,7 +115,7 @@ def _open_directory(config: Config, log: Logger) -> DataDirectory:
             config.wal_dir,
             log,
             force_new_cluster=config.force_new_cluster,
-            drops_v2=config.v2_deprecation not in ("", "write-only"),
+            drops_v2=config.v2_deprecation in ("write-only-drop-data", "write-only-skip-check", "gone"),
             check=partial(check_can_start, config),
         )
     except CorruptBboltFile as error:

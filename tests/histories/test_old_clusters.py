@@ -1,5 +1,6 @@
 """Clusters of old etcd releases migrate completely, or are refused before anything changes."""
 
+import json
 import urllib.request
 from contextlib import closing
 
@@ -99,6 +100,13 @@ def test_v2_keys_are_refused_unless_the_operator_drops_them(later_writes, tmp_pa
         cluster.write(later_writes)
         contents = cluster.contents()
         assert "v2 keys ('/_hidden', '/leased', '/network/config')" in methods.import_members(cluster)
+        member, file = cluster.members["m0"], tmp_path / "etcd.json"
+        urls = {f"{kind}-client-urls": member.url for kind in ("listen", "advertise")}
+        urls["listen-peer-urls"] = cluster.peer_url("m0")
+        file.write_text(json.dumps({"data-dir": str(member.data_dir), "v2-deprecation": "not-yet", **urls}))
+        member.kill()
+        cluster.launch("m0", f"--config-file={file}", release="pyetcd")
+        assert not cluster.serves("m0") and "it has v2 keys" in member.log_text(member.log_start)
         cluster.flags = ("--v2-deprecation=write-only-drop-data",)
         assert not methods.import_members(cluster)
         assert cluster.contents() == contents
