@@ -13,6 +13,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from pyetcd.consensus.raft.conf_change import decode_conf_change
+from pyetcd.consensus.raft.wal_records import Entry, EntryType
 from pyetcd.durable_files import write_atomically
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.server.datadir.etcd_directory import EtcdDirectory, ImportedMemberInfo, UnusableDirectory, read_tail
@@ -20,7 +22,9 @@ from pyetcd.server.datadir.force_new_cluster import membership_after
 from pyetcd.server.datadir.hide_wal_from_etcd import find_segment_directory
 from pyetcd.server.datadir.import_etcd import MEMBERS, RECORD, UNCONFIRMED, VERIFIED
 from pyetcd.server.datadir.raft_members import (
+    added_member,
     detached,
+    is_recorded,
     is_same_membership,
     replay,
     saved_snapshots,
@@ -116,9 +120,33 @@ def _replay_since_import(original: ImportedMemberInfo, stored: Membership, wal: 
     if contents.base_index != original.applied:
         return None
     true = detached(original.membership.members, original.membership.removed)
-    replay(true, (entry for entry in contents.entries if entry.index <= applied), stored)
+    entries = [entry for entry in contents.entries if entry.index <= applied]
+    replay(true, _without_retried_additions(entries, stored), stored)
     true.removed |= stored.removed
+    for id in true.conf_state().learners:  # A retry as a voter can have the same ID as the rejected learner.
+        if id not in original.membership.members and id in stored.conf_state().voters:
+            true.promote(id)
     return true
+
+
+def _without_retried_additions(entries: list[Entry], stored: Membership) -> list[Entry]:
+    """Omit each addition that the wrong list rejected, if a later addition of the same URL succeeded.
+
+    Other rejected additions remain, because etcd members with the true list may have accepted them.
+    """
+    kept: list[Entry] = []
+    later_urls: set[str] = set()
+    changed_later: set[int] = set()
+    for entry in reversed(entries):
+        if new := added_member(entry):
+            if is_recorded(new, stored):
+                later_urls.update(new.peer_urls)
+            elif new.id not in changed_later and not later_urls.isdisjoint(new.peer_urls):
+                continue
+        elif entry.type == EntryType.CONF_CHANGE:
+            changed_later.add(decode_conf_change(entry.data).node_id)
+        kept.append(entry)
+    return kept[::-1]
 
 
 def _correct_records(original: ImportedMemberInfo, stored: Membership) -> Membership:

@@ -74,21 +74,40 @@ def read_membership(stored: Membership, snapshot: RaftSnapshot, entries: Iterabl
     """
     raft = snapshot.record.conf_state or ConfState()
     v2 = read_v2_members(snapshot.data)
-    records = stored.members | (v2.members if v2 else {})
+    has_only_ids = v2 is None and snapshot.record.index > 0
+    # The database has later URLs than the snapshot, and they must not conflict with an addition in between.
+    records = stored.members | v2.members if v2 else {}
     members = {
         id: replace(records.get(id) or MemberInfo(id, ()), is_learner=id in raft.learners)
         for id in (*raft.voters, *raft.learners)
     }
-    has_only_ids = v2 is None and snapshot.record.index > 0
     found = detached(members, v2.removed - members.keys() if v2 else (), v2.version if v2 else "")
     if has_only_ids:
         found.version = stored.version
+        # Without the earlier URLs, only the database shows which additions were rejected as duplicates.
+        entries = [each for each in entries if not (new := added_member(each)) or is_recorded(new, stored)]
     replay(found, entries, stored)
     if has_only_ids or not uses_v2_store(found.version):
         found.removed = (found.removed | stored.removed) - found.members.keys()
         for id in found.members.keys() & stored.members.keys():
             found.add(replace(stored.members[id], is_learner=found.members[id].is_learner))
     return found
+
+
+def added_member(entry: Entry) -> MemberInfo | None:
+    """Return the member that ``entry`` proposes to add, if any."""
+    if entry.type != EntryType.CONF_CHANGE:
+        return None
+    change = decode_conf_change(entry.data)
+    is_addition = change.type in membership_changes.ADDING and not membership_changes.is_promotion(change)
+    return MemberInfo.from_json(change.context) if is_addition else None
+
+
+def is_recorded(added: MemberInfo, stored: Membership) -> bool:
+    """Return whether the database shows that its member accepted the addition of ``added``."""
+    # Two requests for one URL get the same ID within a second, but a voter never becomes a learner.
+    now = stored.members.get(added.id)
+    return (added.is_learner or not now.is_learner) if now else added.id in stored.removed
 
 
 def replay(membership: Membership, entries: Iterable[Entry], stored: Membership) -> None:

@@ -1,4 +1,4 @@
-"""The reader of etcd's membership, and the repair of an earlier import whose log is gone."""
+"""The reader of etcd's membership, and the repair of an earlier import."""
 
 import json
 from dataclasses import replace
@@ -8,6 +8,7 @@ import pytest
 
 from pyetcd.consensus.raft.conf_change import encode_conf_change
 from pyetcd.consensus.raft.wal_records import ConfState, Entry, EntryType
+from pyetcd.server.datadir import membership_repair
 from pyetcd.server.datadir.membership_repair import _correct_records
 from pyetcd.server.datadir.raft_members import RaftSnapshot, detached, read_membership
 from pyetcd.state.cluster import membership_changes as changes
@@ -69,3 +70,33 @@ def test_repair_without_a_log_keeps_the_changes_since_the_import():
     )
     now = listing(voter(1, 11), learner(2), voter(4), learner(5), removed={3})
     assert _correct_records(original, now).sorted() == [voter(1, 11), voter(2), learner(5)]
+
+
+@pytest.mark.parametrize("added", [voter(4, 2), replace(voter(3, 2), is_learner=True)], ids=["new ID", "same ID"])
+def test_duplicate_url_of_a_removed_member_is_ignored_if_the_snapshot_has_only_ids(added):
+    entries = log(changes.addition(voter(3, 2)), changes.removal(2), changes.addition(added))
+    stored = listing(voter(1), added, removed={2})
+    found = read_membership(stored, RaftSnapshot(SnapshotRecord(9, 2, ConfState((1, 2)))), entries)
+    assert found.members == stored.members
+
+
+def test_voter_whose_first_url_was_reused_still_counts_if_the_snapshot_has_only_ids():
+    moves = changes.update(2, voter(12).peer_urls), changes.update(1, voter(2).peer_urls)
+    stored, entries = listing(voter(1, 2), voter(2, 12)), log(changes.addition(voter(2)), *moves)
+    found = read_membership(stored, RaftSnapshot(SnapshotRecord(9, 2, ConfState((1,)))), entries)
+    assert found.members == stored.members
+
+
+@pytest.mark.parametrize(
+    ("between", "retried", "expected"),
+    [((), 4, 4), ((), 3, 3), ((changes.promotion(3),), 4, 3)],
+    ids=["new ID", "same ID", "accepted by etcd"],
+)
+def test_repair_after_a_rejected_learner_keeps_the_voter_that_joined(between, retried, expected, monkeypatch):
+    entries = log(changes.addition(learner(3)), *between, changes.addition(voter(retried, 3)))
+    contents = SimpleNamespace(base_index=9, entries=entries)
+    monkeypatch.setattr(membership_repair, "read_tail", lambda *_: (contents, None))
+    original = SimpleNamespace(applied=9, membership=listing(voter(1), voter(2)))
+    stored = listing(voter(1), learner(2), voter(retried, 3))
+    repaired = membership_repair._replay_since_import(original, stored, "", entries[-1].index)
+    assert repaired.conf_state() == ConfState((1, 2, expected))
