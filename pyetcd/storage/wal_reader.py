@@ -155,7 +155,7 @@ def select_segments(directory: str, after: int) -> list[Segment]:
     return chosen
 
 
-def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
+def read_wal(directory: str, after: int = 0, applied: int = 0, omitted: tuple[bytes, ...] = ()) -> WalContents:
     """Read the WAL, and return the Raft log entries with an index above ``after``, including uncommitted entries.
 
     Args:
@@ -163,6 +163,7 @@ def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
         after: The log index just before the first entry to return.
         applied: The index of the last entry that was applied to the database. If the member has installed a leader's
             snapshot whose index is above ``after``, only entries above ``applied`` are returned.
+        omitted: Prefixes of payloads that the caller does not need. Such entries are returned empty, to save memory.
 
     Raises:
         CorruptWal: If a record is corrupt, or if a required segment or entry is missing.
@@ -170,7 +171,7 @@ def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
     """
     segments = select_segments(directory, after)
     contents = WalContents(segments, last_index=max(0, segments[0].index - 1), base_index=after)
-    replay = LogReplay(contents, max(after, applied))
+    replay = LogReplay(contents, max(after, applied), omitted)
     crc: int | None = None
     for segment in segments:
         decoder = RecordDecoder(read_segment(segment.path), crc)
@@ -202,8 +203,9 @@ class LogReplay:
     ``applied`` is the index of the last entry that was applied to the database.
     """
 
-    def __init__(self, contents: WalContents, applied: int) -> None:
+    def __init__(self, contents: WalContents, applied: int, omitted: tuple[bytes, ...] = ()) -> None:
         self.contents = contents
+        self._omitted = omitted
         self._applied = applied
         self._terms: list[tuple[int, int]] = []  # first index and term of each run of entries with the same term
         self._discarded_to = 0  # the highest index that a snapshot record has discarded
@@ -298,6 +300,8 @@ class LogReplay:
             self._terms.pop()
 
     def _append(self, entry: Entry) -> None:
+        if self._omitted and not entry.type and entry.data.startswith(self._omitted):
+            entry = Entry(entry.term, entry.index, entry.type, b"")
         contents = self.contents
         last = contents.base_index + len(contents.entries)
         if entry.index <= contents.base_index:

@@ -22,6 +22,7 @@ from pyetcd.consensus.raft.wal_records import Entry
 from pyetcd.member.applier import CONSISTENT_INDEX, TERM
 from pyetcd.server.datadir.raft_members import (
     EMPTY_LOG,
+    KEY_WRITES,
     RaftSnapshot,
     detached,
     read_membership,
@@ -228,17 +229,17 @@ def bbolt_membership(reader: BboltReader) -> Membership:
 
 
 def read_raft_log(snap: str, wal: str, applied: int) -> tuple[RaftSnapshot, list[Entry]]:
-    """Return a Raft snapshot and all entries from there to ``applied``, or raise CorruptWal."""
+    """Return a Raft snapshot and the entries from there to ``applied`` except KEY_WRITES, or raise CorruptWal."""
     snapshot = next((each for each in saved_snapshots(snap) if each.record.index <= applied), EMPTY_LOG)
     first = min((segment.index - 1 for segment in list_segments(wal)), default=0)
-    contents, _ = read_tail(wal, max(snapshot.record.index, first), applied)
+    contents, _ = read_tail(wal, max(snapshot.record.index, first), applied, KEY_WRITES)
     if contents.base_index != snapshot.record.index:  # etcd 3.7 and pyetcd also run without their .snap files.
         records = [each for each in contents.snapshots if each.conf_state and 0 < each.index <= applied]
         if not records:
             raise CorruptWal(f"{snap} has no intact .snap file from which the WAL continues")
         snapshot = RaftSnapshot(max(records, key=lambda each: each.index))
-        contents, _ = read_tail(wal, snapshot.record.index, applied)
-    return snapshot, [entry for entry in contents.entries if entry.index <= applied]
+        contents, _ = read_tail(wal, snapshot.record.index, applied, KEY_WRITES)
+    return snapshot, [entry for entry in contents.entries if entry.data and entry.index <= applied]
 
 
 def read_meta_int(reader: BboltReader, name: bytes) -> int:
@@ -246,7 +247,9 @@ def read_meta_int(reader: BboltReader, name: bytes) -> int:
     return int.from_bytes(dict(reader.rows(Bucket.META)).get(name, b""), "big")
 
 
-def read_tail(wal: str, after: int, applied: int = 0) -> tuple[WalContents, TornTail | None]:
+def read_tail(
+    wal: str, after: int, applied: int = 0, omitted: tuple[bytes, ...] = ()
+) -> tuple[WalContents, TornTail | None]:
     """Read the entries with an index above ``after`` from the WAL directory ``wal``, without modifying the WAL.
 
     ``applied`` is the index of the last entry that the database has applied.
@@ -255,7 +258,7 @@ def read_tail(wal: str, after: int, applied: int = 0) -> tuple[WalContents, Torn
     behind. ``torn`` is None if all records are complete.
     """
     try:
-        return read_wal(wal, after, applied), None
+        return read_wal(wal, after, applied, omitted), None
     except TornTail as torn:
         with tempfile.TemporaryDirectory() as directory:
             for segment in list_segments(wal):
@@ -265,7 +268,7 @@ def read_tail(wal: str, after: int, applied: int = 0) -> tuple[WalContents, Torn
             shutil.copyfile(torn.path, repaired)
             os.truncate(repaired, torn.offset)
             try:
-                contents = read_wal(directory, after, applied)
+                contents = read_wal(directory, after, applied, omitted)
             except TornTail:
                 raise CorruptWal(str(torn)) from None
         contents.segments = list_segments(wal)[-len(contents.segments) :]

@@ -22,6 +22,7 @@ from pyetcd.server.datadir.force_new_cluster import membership_after
 from pyetcd.server.datadir.hide_wal_from_etcd import find_segment_directory
 from pyetcd.server.datadir.import_etcd import MEMBERS, RECORD, UNCONFIRMED, VERIFIED
 from pyetcd.server.datadir.raft_members import (
+    KEY_WRITES,
     added_member,
     detached,
     is_recorded,
@@ -114,7 +115,7 @@ def _read_original(data_dir: str, wal_dir: str, index: object) -> ImportedMember
 def _replay_since_import(original: ImportedMemberInfo, stored: Membership, wal: str, applied: int) -> Membership | None:
     """Apply pyetcd's log to the true membership of the import. Return None if a part of that log is gone."""
     try:
-        contents, _ = read_tail(wal, original.applied, applied)
+        contents, _ = read_tail(wal, original.applied, applied, KEY_WRITES)
     except CorruptWal:
         return None
     if contents.base_index != original.applied:

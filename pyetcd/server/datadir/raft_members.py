@@ -27,6 +27,8 @@ from pyetcd.storage.snap_files import decode_snap
 from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord
 
 FIRST_WITHOUT_V2 = ClusterVersion(3, 6)
+KEY_WRITES = (entry_codec.TAGS["put"], entry_codec.TAGS["txn"])
+"""Prefixes of the entries that fill most of a log, which can have gigabytes, but never affect the membership."""
 _ATTRIBUTES, _VERSION = "cluster_member_attr_set", "cluster_version_set"
 
 

@@ -7,14 +7,19 @@ from types import SimpleNamespace
 import pytest
 
 from pyetcd.consensus.raft.conf_change import encode_conf_change
-from pyetcd.consensus.raft.wal_records import ConfState, Entry, EntryType
+from pyetcd.consensus.raft.wal_records import ConfState, Entry, EntryType, HardState
 from pyetcd.server.datadir import membership_repair
+from pyetcd.server.datadir.etcd_directory import read_raft_log
 from pyetcd.server.datadir.membership_repair import _correct_records
+from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.server.datadir.raft_members import RaftSnapshot, detached, read_membership
+from pyetcd.state.apply.entry_codec import TAGS
 from pyetcd.state.cluster import membership_changes as changes
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.cluster.v2_store import v2_store
-from pyetcd.storage.wal_reader import SnapshotRecord
+from pyetcd.storage.file_ops import FileOps
+from pyetcd.storage.wal import create_wal
+from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
 
 
 def voter(id, port=0):
@@ -100,3 +105,13 @@ def test_repair_after_a_rejected_learner_keeps_the_voter_that_joined(between, re
     stored = listing(voter(1), learner(2), voter(retried, 3))
     repaired = membership_repair._replay_since_import(original, stored, "", entries[-1].index)
     assert repaired.conf_state() == ConfState((1, 2, expected))
+
+
+def test_reading_the_log_for_its_members_keeps_no_key_writes(tmp_path):
+    directory, added = str(tmp_path / "wal"), encode_conf_change(changes.addition(voter(1)))
+    writes = [Entry(2, index, EntryType.NORMAL, TAGS[kind] + b"\0") for index, kind in enumerate(("put", "txn"), 1)]
+    create_wal(directory, b"member")
+    wal = OfflineWal(read_wal(directory), FileOps())
+    wal.append([*writes, Entry(2, 3, EntryType.CONF_CHANGE, added)], HardState(2, 0, 3))
+    wal.close()
+    assert [each.data for each in read_raft_log(str(tmp_path), directory, 3)[1]] == [added]
