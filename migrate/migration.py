@@ -27,11 +27,10 @@ from pyetcd.remote_cluster.snapshot import DownloadBackoff
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread, run_or_retry_later
 
 from .background_task_names import HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY, UNFENCE
-from .compare.verify import Verification
 from .copy.auth import AuthReader
 from .copy.full_resync import FullResync
 from .copy.prepare_data_dir import DataDirPreparer
-from .cutover.coordinator import CutoverCoordinator
+from .cutover.coordinator import FENCE_SECONDS, SHUTDOWN_SECONDS, STARTUP_SECONDS, CutoverCoordinator
 from .cutover.fence_removal import ActiveFence
 from .cutover.mirror_target import MirrorTarget
 from .cutover.operation_mutex import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
@@ -39,6 +38,8 @@ from .cutover.options import CutoverOptions
 from .cutover.split_brain_guard import RENEW_SECONDS
 from .cutover.unblock_source_after_crash import UNFENCE_TIMEOUT_SECONDS, leftover_fence_message
 from .errors import MigrateError
+from .methods.mirror.status import mirror_fields
+from .methods.mirror.verification import Verification
 from .mirror_interface import DataDirBuilder, MirrorMember
 from .options import MigrationOptions
 from .plan import FENCES
@@ -51,16 +52,12 @@ from .replication_direction import Replication
 from .source_membership import save_membership
 from .state_file import StateFile
 from .states import PRIMARY_STATES, State
-from .status import mirror_fields
 
 LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0
 AUTH_SECONDS = 5.0
 REFRESH_SECONDS = 60.0  # interval for refreshing the source's identity
-STARTUP_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
-FENCE_SECONDS = 1.0  # interval for removing the fence of an aborted cutover
 SYNC_SAVE_SECONDS = 30.0  # interval for saving when the mirror was last in sync
-SHUTDOWN_SECONDS = 14.0  # less than the shutdown timeout of the process
 WHILE_FOLLOWING = frozenset((State.FOLLOWING,))
 
 

@@ -13,7 +13,19 @@ from typing import Protocol
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .replication.write_forwarding import WriteForwarder
+
+class Forwarder(Protocol):
+    """The connection through which the member forwards requests. ``WriteForwarder`` documents the methods."""
+
+    def send(
+        self, path: str, message: bytes, on_response: Callable[[bytes, int, str], object]
+    ) -> Callable[[], None]: ...
+
+    def renew(self, lease: int, is_authorized: bool, on_response: Callable[[bytes, int, str], object]) -> None: ...
+
+    def request_revision(self, on_revision: Callable[[int, str], object]) -> None: ...
+
+    def confirm_permissions(self, on_revision: Callable[[int, str], object]) -> None: ...
 
 
 class TransactionSink(Protocol):
@@ -110,7 +122,7 @@ class MirrorMember(Replica, Protocol):
         The limit applies until ``accept_writes()`` or ``stop_writes()`` is called.
         """
 
-    def forward_to(self, forwarder: WriteForwarder) -> None:
+    def forward_to(self, forwarder: Forwarder) -> None:
         """Set the object that this member uses to forward client writes to the source cluster."""
 
     def poll_forwarded_requests(self) -> int:

@@ -15,11 +15,11 @@ import grpc
 from pyetcd.remote_cluster.endpoint_selection import connect
 
 from .errors import MigrateError
+from .methods.mirror.status import summarize_data
 from .migration import Migration
 from .replication_direction import Replication
 from .state_file import StateFile
 from .states import State
-from .status import summarize_data
 
 POLL_SECONDS = 0.02
 NO_PROGRESS_SECONDS = 20.0

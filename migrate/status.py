@@ -6,8 +6,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
-from pyetcd.pb import rpc_pb2 as rpc
-
 from .background_task_names import ROUTE
 from .errors import MigrateError
 from .state_file import StateFile
@@ -20,9 +18,7 @@ if TYPE_CHECKING:
     from .compare.verify import VerificationRunner
     from .cutover.coordinator import CutoverCoordinator
     from .cutover.fence_removal import ActiveFence
-    from .mirror_interface import MirrorMember
     from .options import MigrationOptions
-    from .replication_direction import Replication
 
 SECRET_FIELDS = ("password", "passwords", "command", "undo", "hold_command", "route_command")
 """A user-supplied command can contain a password."""
@@ -73,38 +69,6 @@ def _fields(m: RunningMigration) -> Iterator[tuple[str, Any]]:
     yield "last_error", m.errors.last or None
     yield "last_error_at", m.errors.last_at
     yield from ((name, m.state_file.get(name)) for name in SAVED_FIELDS)
-
-
-def mirror_fields(replication: Replication, state: State) -> Iterator[tuple[str, Any]]:
-    lag, reverse = replication.replicator.lag, replication.reverse
-    if lag is not None and state not in PRIMARY_STATES:
-        yield "revision", lag.mirror_revision
-        yield "source_revision", lag.source_revision
-        yield "lag_revisions", lag.revisions
-        yield "lag_seconds", round(lag.seconds, 3)
-        yield "lag_trend", lag.trend
-        yield "transactions", lag.transactions
-        yield "synced_at", max(replication.health.synced_at, replication.state_file.get("synced_at", 0.0)) or None
-    yield "leases", replication.member.lease_count
-    yield "reverse", reverse.status(reverse.lag) if reverse is not None and state is State.REVERSING else None
-
-
-def summarize_data(member: MirrorMember) -> dict[str, Any]:
-    """Return a summary of the member's data for JSON output.
-
-    The summary has the numbers of keys, leases and users, the database size, the revision, and whether authentication
-    is enabled.
-    """
-    everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
-    auth = member.auth()
-    return {
-        "keys": rpc.RangeResponse.FromString(member.range(everything)).count,
-        "bytes": member.status().dbSize,
-        "revision": member.revision,
-        "leases": member.lease_count,
-        "users": len(auth.users),
-        "auth_enabled": auth.enabled,
-    }
 
 
 def recorded_status(data_dir: Path) -> dict[str, Any]:

@@ -18,7 +18,7 @@ from pyetcd.remote_cluster.client import RANGE, ClusterClient
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 from pyetcd.remote_cluster.pages import read_pages
 
-from ..replication.auth_sync import users_and_roles
+from ..compare.users import users_and_roles
 from .diff import MAX_SAMPLES, Diff
 from .named_items import find_differences, lasting_differences
 

@@ -37,6 +37,11 @@ from .preconditions import (
     switch_conditions,
 )
 
+STARTUP_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
+FENCE_SECONDS = 1.0  # interval for removing the fence of an aborted cutover
+SHUTDOWN_SECONDS = 14.0  # less than the shutdown timeout of the process
+
+
 SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear
 RECOVERY_SECONDS = 15.0  # Tasks can need this long to retry after both clusters have become available again.
 POLL_SECONDS = 0.1

@@ -23,7 +23,7 @@ from pyetcd.remote_cluster.connection_settings import read_endpoints
 from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
 
 from ..errors import MigrateError
-from ..replace.launch import is_local_host
+from ..local_host import is_local_host
 from ..source_membership import WILDCARDS, address_of, host_of, known_endpoints, known_members, read_members
 from ..state_file import StateFile
 from ..states import SourceMember

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from ..compare.verify import Verification
 from ..errors import MigrateError
 from ..methods.mirror.switch import FromMember, MemberSide, ToMember
+from ..methods.mirror.verification import Verification
 from ..plan import KINE_STEPS, cutover_steps
 from ..preflight.context import Context
 from ..preflight.facts import ClusterFacts

@@ -18,11 +18,10 @@ from ..cutover.fence_removal import ActiveFence
 from ..cutover.health import Outage, find_problems
 from ..cutover.operation_mutex import OperationLock
 from ..errors import MigrateError
-from ..reverse.destination import Rules
+from ..reverse.destination import TO_OLD_CLUSTER, Rules
 from ..reverse.engine import Engine
 from ..reverse.new_target import has_only_sent_writes
 from ..reverse.remote_origin import RemoteOrigin
-from ..reverse.reverse_replication import TO_OLD_CLUSTER
 from ..state_file import StateFile, TargetStateFile
 from ..states import PRIMARY_STATES
 from .options import MoveOptions

@@ -14,11 +14,10 @@ from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from ..background_task_names import FINISH_OPERATION, HEALTH_CHECK, IDENTIFIERS, UNFENCE
 from ..compare.diff import format_key
-from ..cutover.coordinator import CutoverCoordinator
+from ..cutover.coordinator import FENCE_SECONDS, SHUTDOWN_SECONDS, STARTUP_SECONDS, CutoverCoordinator
 from ..cutover.options import CutoverOptions
 from ..errors import MigrateError
 from ..methods.move.promotion import promote_target
-from ..migration import FENCE_SECONDS, SHUTDOWN_SECONDS, STARTUP_SECONDS
 from ..reverse.engine import Engine
 from ..reverse.handover import hand_over, review_switch, settle
 from ..source_membership import DISCOVERY_SECONDS, address_of, member_discovery, save_membership

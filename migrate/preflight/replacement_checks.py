@@ -13,8 +13,8 @@ from typing import Any
 from pyetcd.remote_cluster.versions import OLDEST_PEER, STALE_MEMBERS, parse_version
 
 from ..errors import MigrateError
+from ..local_host import is_local_host
 from ..replace.identify_program import MayBeIncomplete
-from ..replace.launch import is_local_host
 from ..replace.member_http_client import clock_offset
 from ..replace.member_pairing import peer_host
 from ..replace.membership import MembershipClient

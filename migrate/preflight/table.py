@@ -1,5 +1,7 @@
 """The table of preflight checks, with the severity of each check for each method and step.
 
+A rolling replacement has its own rows, in ``replace/check_table.py``.
+
 A check reports a problem as a warning or as a blocker. The severity is the highest level that a step accepts from that
 check, so the severity WARNING turns a blocker into a warning. A step without a severity does not run the check.
 
@@ -17,7 +19,6 @@ from pyetcd.remote_cluster.recent_errors import describe_error
 
 from ..errors import MigrateError
 from . import machine_checks as machine
-from . import replacement_checks as replacement
 from . import source_checks as source
 from . import target_checks as target
 from . import target_settings as settings
@@ -25,7 +26,6 @@ from .context import Context, Step
 from .facts import UNKNOWN
 from .replication_rate import check_rate
 from .results import BLOCKER, WARNING, Finding
-from .stored_members import check_stored_members
 from .v2_usage import check_v2
 
 Severities = Mapping[Step, str]
@@ -36,11 +36,9 @@ WARNS_AT_START: Severities = {"plan": BLOCKER, "start": WARNING}
 BLOCKS_CUTOVER: Severities = {**WARNS_AT_START, "cutover": BLOCKER}
 # A rollback may be the way out of an emergency, so it is refused only if it cannot work.
 BLOCKS_START: Severities = {"plan": BLOCKER, "start": BLOCKER, "rollback": WARNING}
-BLOCKS_ROLLBACK: Severities = {**BLOCKS_START, "rollback": BLOCKER}
 BEFORE_COPY: Severities = {"plan": BLOCKER, "start": BLOCKER}
 BEFORE_WRITES: Severities = {**BEFORE_COPY, "cutover": BLOCKER}
 UNTIL_CUTOVER: Severities = {"plan": WARNING, "start": WARNING, "cutover": WARNING}
-EVERY_STEP: Severities = {**BLOCKS_ROLLBACK, "resume": BLOCKER, "complete": BLOCKER}
 
 
 def always(_: Context) -> bool:
@@ -82,31 +80,22 @@ class Check:
 CHECKS = (
     Check("directory", machine.check_directory, always, mirror=PLAN_ONLY, move=PLAN_ONLY),
     Check("source", source.check_members, always, mirror=WARNS_AT_START, move=BEFORE_COPY),
-    Check("members", replacement.check_members, replace=BLOCKS_ROLLBACK),
-    Check("versions", lambda each: replacement.check_versions(each.view, each.runs_pyetcd), replace=BLOCKS_START),
     Check("endpoints", source.check_one_cluster, mirror=PLAN_ONLY, move=PLAN_ONLY),
     Check("base copy", source.check_copy, mirror=PLAN_ONLY),
     Check("quorum", source.check_quorum, mirror=WARNS_AT_START, move=BEFORE_COPY),
-    Check("alarms", source.check_alarms, if_etcd, mirror=WARNS_AT_START, replace=BLOCKS_START, move=WARNS_AT_START),
-    Check("auth", source.check_auth, if_quorum, mirror=BLOCKS_CUTOVER, replace=BLOCKS_ROLLBACK, move=BEFORE_WRITES),
+    Check("alarms", source.check_alarms, if_etcd, mirror=WARNS_AT_START, move=WARNS_AT_START),
+    Check("auth", source.check_auth, if_quorum, mirror=BLOCKS_CUTOVER, move=BEFORE_WRITES),
     Check("auth", source.check_auth_changes, if_quorum, mirror=WARNS_AT_START),
     Check("fence", source.check_fence, mirror=BLOCKS_CUTOVER, move=BLOCKS_CUTOVER),
     Check("leases", source.check_leases, if_etcd, mirror=WARNS_AT_START, move=WARNS_AT_START),
     Check("migration lock", source.check_migration_lock, if_quorum, mirror=WARNS_AT_START, move=WARNS_AT_START),
     Check("direction", source.check_not_retired, if_quorum, move=BEFORE_COPY),
-    Check("clocks", replacement.check_clocks, replace=BLOCKS_START),
-    Check("new members", replacement.check_new_members, replace=BLOCKS_ROLLBACK),
-    Check("stored members", check_stored_members, replace={**BEFORE_COPY, "resume": BLOCKER}),
-    Check("program", replacement.check_etcd_version, replace=EVERY_STEP),
-    Check("command line", replacement.check_command_lines, replace=EVERY_STEP),
-    Check("client URLs", replacement.check_client_urls, replace={"plan": WARNING, "start": WARNING}),
     Check("TLS", source.check_tls, mirror=WARNS_AT_START),
-    Check("TLS", replacement.check_member_tls, replace=EVERY_STEP),
     Check("certificates", lambda each: each.certificates, always, mirror=PLAN_ONLY),
-    Check("disk", machine.check_disk, mirror=WARNS_AT_START, replace=BLOCKS_START),
-    Check("quota", machine.check_quota, mirror=WARNS_AT_START, replace=BLOCKS_START),
-    Check("memory", machine.check_memory, if_unknown=WARNING, mirror=WARNS_AT_START, replace=BLOCKS_START),
-    Check("v2 API", check_v2, if_etcd, mirror=BLOCKS_START, replace=BLOCKS_START, move=BEFORE_COPY),
+    Check("disk", machine.check_disk, mirror=WARNS_AT_START),
+    Check("quota", machine.check_quota, mirror=WARNS_AT_START),
+    Check("memory", machine.check_memory, if_unknown=WARNING, mirror=WARNS_AT_START),
+    Check("v2 API", check_v2, if_etcd, mirror=BLOCKS_START, move=BEFORE_COPY),
     Check("seed", target.check_seed, move=BEFORE_COPY),
     Check("prefix", target.check_shared_fence, always, move={"plan": WARNING, "cutover": BLOCKER, "rollback": BLOCKER}),
     Check("target", target.check_server, always, move=BEFORE_COPY),
@@ -134,10 +123,10 @@ CHECKS = (
 )
 
 
-def run_checks(context: Context, only: str = "") -> list[Finding]:
+def run_checks(context: Context, only: str = "", checks: Iterable[Check] = CHECKS) -> list[Finding]:
     """Run the checks of the context's method and step. ``only`` selects the checks with one severity."""
     findings: list[Finding] = []
-    for check in CHECKS:
+    for check in checks:
         severity = getattr(check, context.method).get(context.step)
         if severity and only in ("", severity) and check.applies(context):
             findings += (

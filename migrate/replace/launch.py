@@ -7,17 +7,16 @@ this module prints the member's command line for the user to run.
 from __future__ import annotations
 
 import shlex
-import socket
 import subprocess
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any
 
 from pyetcd.durable_files import write_atomically
 
 from ..errors import MigrateError
+from ..local_host import is_local_host
 from .member_pairing import peer_host
 from .membership_model import MemberAddress
 from .new_member_command_line import quote_command
@@ -168,21 +167,3 @@ def fill_template(template: str, address: MemberAddress, argv: Sequence[str]) ->
 def starts_here(template: str, address: MemberAddress) -> bool:
     """Return whether this process starts the member directly. ``template`` is the value of ``--run``."""
     return not template and is_local_host(peer_host(address))
-
-
-def is_local_host(host: str) -> bool:
-    """Return whether an IP address or host name belongs to this machine."""
-    try:
-        found = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
-    except OSError:
-        return False
-    return any(_can_bind(family, address) for family, _, _, _, address in found)
-
-
-def _can_bind(family: int, address: tuple[Any, ...]) -> bool:
-    with socket.socket(family, socket.SOCK_STREAM) as probe:
-        try:
-            probe.bind(address)
-        except OSError:
-            return False
-    return True

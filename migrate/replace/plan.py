@@ -7,13 +7,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from ..local_host import is_local_host
 from ..preflight.context import Step
 from ..preflight.facts import ClusterFacts
 from ..preflight.replacement_checks import ReplacementContext
 from ..preflight.results import Finding, PlanResult
 from ..preflight.table import run_checks
 from ..ui.formatting import format_duration, format_size
-from .launch import is_local_host
+from .check_table import CHECKS
 from .member_pairing import peer_host
 from .membership import MembershipClient
 from .membership_model import ClusterView, MemberPair, StoredMembers
@@ -132,4 +133,4 @@ def make_replace_plan(
         settings=settings,
     )
     count = sum(next_step(view, each) is not None for each in pairs)
-    return ReplacePlan(run_checks(context), remaining_steps(view, pairs), context.size, count)
+    return ReplacePlan(run_checks(context, checks=CHECKS), remaining_steps(view, pairs), context.size, count)

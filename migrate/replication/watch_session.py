@@ -5,10 +5,10 @@ from __future__ import annotations
 import queue
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from itertools import chain
-from typing import Any
+from typing import Any, Protocol
 
 import grpc
 from pyetcd.pb import kv_pb2 as kvpb
@@ -19,9 +19,8 @@ from pyetcd.remote_cluster.errors import ClusterUnavailable, Diverged
 from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler, check_readable, raise_if_ended
 from pyetcd.remote_cluster.watch_reader import WatchReader
 
-from ..mirror_interface import TransactionSink
+from ..mirror_interface import MirrorMember, TransactionSink
 from .lag import LagTracker
-from .lease_sync import LeaseSync
 
 PROGRESS_WATCH_ID = -1  # the watch ID in the response to a progress request
 PROGRESS_SECONDS = 0.25  # interval between progress requests
@@ -31,6 +30,14 @@ BATCH = 256  # maximum number of transactions per WAL write
 MAX_PENDING = 512  # maximum number of transactions that are received but not applied
 BATCH_BYTES = 8 << 20  # the size of the events at which a WAL write takes no further transaction
 MAX_PENDING_BYTES = 16 << 20  # the size of the responses after which the reader waits for an empty queue
+
+
+class LeaseCopier(Protocol):
+    """Fetches the leases that ``member`` does not have yet."""
+
+    member: MirrorMember
+
+    def fetch_missing(self, ids: Iterable[int]) -> list[mirror.MirroredLease]: ...
 
 
 class ReplicationSession:
@@ -44,7 +51,12 @@ class ReplicationSession:
     """
 
     def __init__(
-        self, source: ClusterClient, replica: TransactionSink, leases: LeaseSync | None, lag: LagTracker, gapless: bool
+        self,
+        source: ClusterClient,
+        replica: TransactionSink,
+        leases: LeaseCopier | None,
+        lag: LagTracker,
+        gapless: bool,
     ) -> None:
         self.source = source
         self.replica = replica

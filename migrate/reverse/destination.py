@@ -16,6 +16,7 @@ from pyetcd.remote_cluster.leases import describe_leases
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
+from ..background_task_names import REVERSE_REPLICATION
 from ..state_file import StateFile
 from ..states import DestinationRecord, StateKey, StateRecord
 from .cluster_relation import Pair, is_exact_copy
@@ -52,6 +53,15 @@ class Rules:
     undoes_at_once: bool = False  # Whether all foreign changes are undone as soon as they are found.
     probes_at_start: bool = False  # Whether the engine rules out a loop before its first write.
     has_own_clients: bool = False  # Whether applications are expected to use the destination during replication.
+
+
+TO_OLD_CLUSTER = Rules(
+    task=REVERSE_REPLICATION,
+    label="the old cluster",
+    position_key="reverse_at",
+    identity_key="cluster",
+    undoes_at_once=True,
+)
 
 
 class Destination:

@@ -13,25 +13,17 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.errors import SourceCompacted
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
-from ..background_task_names import REVERSE_REPLICATION
 from ..compare.hashes import same_history
 from ..mirror_interface import MirrorMember
 from ..replication.lag import LagTracker
 from ..state_file import StateFile
 from .cluster_relation import returns_to_origin, same_cluster_error
-from .destination import Rules
+from .destination import TO_OLD_CLUSTER
 from .engine import Engine
 from .leases import primary_lease_id
 from .origin import BATCH, BATCH_BYTES, IDLE_SECONDS, Changes, History
 
 MEMBER_BATCH = 200  # The revisions that one call reads on the member's event loop.
-TO_OLD_CLUSTER = Rules(
-    task=REVERSE_REPLICATION,
-    label="the old cluster",
-    position_key="reverse_at",
-    identity_key="cluster",
-    undoes_at_once=True,
-)
 
 
 class MemberOrigin:

@@ -8,6 +8,7 @@ from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.preflight import machine_checks, table
 from pyetcd.migrate.preflight.context import Context
 from pyetcd.migrate.preflight.facts import ClusterFacts, reported_quota
+from pyetcd.migrate.replace import check_table
 
 from pyetcd.launch.certificates import Authority
 from pyetcd.pb import rpc_pb2 as rpc
@@ -19,7 +20,7 @@ from tests.plugins.cleanup import after_test
 from tests.servers import etcdctl
 
 GIB = 1 << 30
-CHECKS = table.CHECKS
+CHECKS = table.CHECKS + check_table.CHECKS
 
 
 def cluster(**status):
@@ -28,10 +29,10 @@ def cluster(**status):
 
 
 @pytest.fixture
-def levels(monkeypatch):
+def levels():
     def run(subject, facts, step="plan", **options):
-        monkeypatch.setattr(table, "CHECKS", [each for each in CHECKS if each.subject == subject])
-        return [each.level for each in table.run_checks(Context(step=step, source=facts, **options))]
+        checks = [each for each in CHECKS if each.subject == subject]
+        return [each.level for each in table.run_checks(Context(step=step, source=facts, **options), checks=checks)]
 
     return run
 

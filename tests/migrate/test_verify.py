@@ -10,8 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.migrate.compare.diff import Diff, compare_pages
-from pyetcd.migrate.compare.verify import Verification
-from pyetcd.migrate.replication.auth_sync import AuthSync, is_same_auth
+from pyetcd.migrate.compare.users import is_same_auth
+from pyetcd.migrate.methods.mirror.verification import Verification
+from pyetcd.migrate.replication.auth_sync import AuthSync
 from pyetcd.migrate.replication.lease_sync import LeaseSync
 from pyetcd.migrate.state_file import StateFile
 

@@ -15,11 +15,12 @@ from pyetcd.installation import require_rocksdb
 from pyetcd.launch.polling import poll
 from pyetcd.launch.python_subprocess import python_module
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.local_host import is_local_host
 from pyetcd.migrate.preflight.machine_checks import is_port_in_use
 from pyetcd.migrate.preflight.results import Finding
 from pyetcd.migrate.replace.finalize import mark_for_completion
 from pyetcd.migrate.replace.identify_program import identify
-from pyetcd.migrate.replace.launch import is_local_host, starts_here
+from pyetcd.migrate.replace.launch import starts_here
 from pyetcd.migrate.replace.listen_addresses import with_listen_urls
 from pyetcd.migrate.replace.member_pairing import peer_host
 from pyetcd.migrate.replace.membership import MembershipClient

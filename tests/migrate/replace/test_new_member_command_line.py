@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replace.launch import Launcher, fill_template, is_local_host
+from pyetcd.migrate.local_host import is_local_host
+from pyetcd.migrate.replace.launch import Launcher, fill_template
 from pyetcd.migrate.replace.member_pairing import NO_ADDRESS
 from pyetcd.migrate.replace.membership_model import MemberAddress, MemberPair
 from pyetcd.migrate.replace.new_member_command_line import ServerProgram, command_line, oldest_release

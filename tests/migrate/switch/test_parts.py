@@ -7,12 +7,12 @@ from contextlib import closing
 from unittest.mock import Mock
 
 import pytest
+from pyetcd.migrate.compare.users import users_and_roles
 from pyetcd.migrate.cutover.fences import AuthFence
 from pyetcd.migrate.cutover.operation_mutex import OperationLock
 from pyetcd.migrate.cutover.options import CutoverOptions
 from pyetcd.migrate.cutover.run_fence_command import run_command
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replication.auth_sync import users_and_roles
 from pyetcd.migrate.state_file import StateFile
 from pyetcd.migrate.switch.pause import Pause
 from pyetcd.migrate.switch.remaining_clients import review_completion
